@@ -35,6 +35,7 @@ pub mod replica;
 mod rpc;
 mod service;
 pub mod service_manager;
+mod sorting;
 mod together;
 mod traces;
 mod web;

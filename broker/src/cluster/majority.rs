@@ -15,6 +15,7 @@ use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::maps::IntoMap;
 use crate::replica::{Members, PartitionHandle};
+use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
 /// The feature level from which on every node answers GetMembers.
@@ -102,7 +103,7 @@ impl Node {
         });
         let mut told = join_all(asked).await;
         told.push((self.id(), self.own_problems()));
-        told.sort_unstable();
+        sort_by_key(&mut told, |(node, _)| *node);
         let each = |(node, problems): (NodeId, Vec<String>)| {
             problems.into_iter().map(move |problem| (node, problem))
         };

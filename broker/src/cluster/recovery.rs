@@ -23,6 +23,7 @@ use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 use crate::replica::Quarantine;
+use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
 /// How long a node may take to look through its copies.
@@ -112,7 +113,7 @@ impl Node {
                 None => {}
             }
         }
-        found.copies.sort_by_key(|copy| {
+        sort_by_key(&mut found.copies, |copy| {
             std::cmp::Reverse((copy.damage.is_empty(), copy.leader_epoch, copy.last_index))
         });
         found

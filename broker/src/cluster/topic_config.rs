@@ -13,6 +13,7 @@ use highwater_proto::typed::excerpt;
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::quantity::Quantity;
+use crate::sorting::sort_by_key;
 
 /// One key.
 #[derive(Debug)]
@@ -359,7 +360,7 @@ pub(crate) fn settings(config: &BTreeMap<String, String>) -> Vec<Setting> {
         })
     });
     let mut all: Vec<Setting> = all.collect();
-    all.sort_by(|one, other| one.name.cmp(&other.name));
+    sort_by_key(&mut all, |setting| setting.name.clone());
     all
 }
 

@@ -10,6 +10,7 @@ use highwater_proto::typed;
 
 use super::{ConfigError, Origin, keys, read_text};
 use crate::maps::IntoMap;
+use crate::sorting::sort_by_key;
 
 /// Prefix of the environment variables that are ours. Everything that begins with it must be a known key.
 const ENVIRONMENT_PREFIX: &str = "HIGHWATER__";
@@ -181,7 +182,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         all.push(Assignment { key: key_of(tail), value, origin });
     }
     // The environment has no order; errors should.
-    all.sort_by(|a, b| a.key.cmp(&b.key));
+    sort_by_key(&mut all, |it| it.key.clone());
     Ok(all)
 }
 

@@ -28,6 +28,7 @@ use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
+use crate::sorting::sort_by_key;
 
 /// Things asked of a coordinator that wait; whoever asks more waits too.
 const COMMANDS_MAX: usize = 1_024;
@@ -197,7 +198,7 @@ impl Groups {
         for commands in self.shards_here()? {
             listed.extend(ask(&commands, |answer| Command::List { answer }).await?);
         }
-        listed.sort_by(|a, b| a.group.cmp(&b.group));
+        sort_by_key(&mut listed, |it| it.group.clone());
         Ok(listed)
     }
 

@@ -16,6 +16,7 @@ use crate::access::{Resource, Right};
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::service::{CallError, TopicView, topic_config, wire_offset};
+use crate::sorting::sort_by_key;
 
 /// A topic that is asked for.
 struct Wanted {
@@ -120,7 +121,7 @@ impl Kafka {
                 let why = "replicas that are placed one by one are not counted as well: say -1";
                 return Err((errors::INVALID_REQUEST, why.to_owned()));
             }
-            placed.sort_unstable_by_key(|(index, _)| *index);
+            sort_by_key(&mut placed, |(index, _)| *index);
             if !placed.iter().map(|(index, _)| *index).eq((0..).take(placed.len())) {
                 let why = "partitions are numbered from 0 on, without gaps".to_owned();
                 return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));

@@ -9,6 +9,7 @@ use highwater_storage::{HardState, Log, LogReader, StorageError};
 use super::core::{Core, joined_key};
 use super::directories::SET_ASIDE;
 use super::engine::{Engine, PartitionSettings, ReplicaError};
+use crate::sorting::sort_by_key;
 
 /// A copy of a group's log on this node.
 #[derive(Clone, Debug)]
@@ -73,7 +74,7 @@ impl Engine {
                 copies.push(self.look_into(&dir, Some(dir.clone())));
             }
         }
-        copies.sort_by_key(|copy| std::cmp::Reverse(copy.rank()));
+        sort_by_key(&mut copies, |copy| std::cmp::Reverse(copy.rank()));
         Ok(copies)
     }
 

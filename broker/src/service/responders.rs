@@ -14,6 +14,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use v1::serve_response::Message as Told;
 
 use crate::error::BrokerError;
+use crate::sorting::sort_by_key;
 
 /// Largest question and largest answer, with what goes along.
 const BYTES_MAX: usize = 1 << 20;
@@ -120,7 +121,8 @@ impl Responders {
         }
         let freed = self.freed(&question.service);
         let mut by_room = there;
-        by_room.sort_by_key(|it| std::cmp::Reverse(it.room.available_permits()));
+        // Room changes meanwhile: a sort that asked for it at each comparison could panic.
+        sort_by_key(&mut by_room, |it| std::cmp::Reverse(it.room.available_permits()));
         for responder in by_room {
             let Ok(permit) = Arc::clone(&responder.room).try_acquire_owned() else { continue };
             let room = Room { permit: Some(permit), freed: Arc::clone(&freed) };

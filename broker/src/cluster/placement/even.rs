@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Loads, Nodes};
 use crate::cluster::NodeId;
+use crate::sorting::sort_by_key;
 
 /// A partition with the nodes it has and those it is to have, in order of preference.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +69,7 @@ fn move_one<K>(
     planned: &mut [Planned<K>],
 ) -> bool {
     let mut by_load = alive.to_vec();
-    by_load.sort_by_key(|id| loads.of(*id).replicas);
+    sort_by_key(&mut by_load, |id| loads.of(*id).replicas);
     for full in by_load.iter().rev() {
         for empty in &by_load {
             if loads.of(*empty).replicas + 1 >= loads.of(*full).replicas {
@@ -123,7 +124,7 @@ fn path_to_fewer<K>(
     planned: &[Planned<K>],
 ) -> Option<Vec<(usize, NodeId)>> {
     let mut by_leaders = alive.to_vec();
-    by_leaders.sort_by_key(|id| std::cmp::Reverse(loads.of(*id).leaders));
+    sort_by_key(&mut by_leaders, |id| std::cmp::Reverse(loads.of(*id).leaders));
     for start in by_leaders {
         // How each node was reached: the partition, and the node that leads it.
         let mut reached: BTreeMap<NodeId, (usize, NodeId)> = BTreeMap::new();

@@ -15,6 +15,7 @@ use super::{Shown, command, field, go_to, pages, table};
 use crate::access::{Resource, Right};
 use crate::maps::IntoMap;
 use crate::service::{DescribeFor, TopicView, is_internal, replication_factor};
+use crate::sorting::sort_by_key;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
@@ -59,7 +60,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         "events" | "size" => {
             let sums = sums(&web, &topics).await;
             let of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
-            topics.sort_by_key(|topic| match sort {
+            sort_by_key(&mut topics, |topic| match sort {
                 "events" => std::cmp::Reverse(u64::try_from(of(topic).events).unwrap_or(0)),
                 _ => std::cmp::Reverse(of(topic).bytes),
             });
@@ -68,7 +69,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         }
         other => {
             if other == "partitions" {
-                topics.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
+                sort_by_key(&mut topics, |topic| std::cmp::Reverse(topic.partitions.len()));
             }
             topics = topics.into_iter().skip(first).take(TOPICS_A_PAGE).collect();
             sums(&web, &topics).await

@@ -2,7 +2,6 @@
 //!
 //! Owns: what belongs to one broker and to nobody else. Never: globals; the runtime is the caller's.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use crate::cluster::peer::PeerStreams;
 use crate::cluster::{FEATURE_LEVEL, Node, NodeDeps, NodeId, StartError};
 use crate::config::{BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, WEB_LISTENER};
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
+use crate::maps::IntoMap;
 use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, turned_on};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
@@ -451,15 +451,15 @@ impl Sockets {
     }
 
     fn addresses(&self) -> io::Result<BoundAddresses> {
-        let clients: io::Result<BTreeMap<String, SocketAddr>> = self
+        let clients = self
             .clients
             .iter()
             .chain(&self.kafka)
             .map(|(name, socket)| (name.as_str(), socket))
             .chain(self.web.iter().map(|socket| (WEB_LISTENER, socket)))
             .map(|(name, socket)| Ok((name.to_owned(), socket.local_addr()?)))
-            .collect();
-        Ok(BoundAddresses { internal: self.internal.local_addr()?, clients: clients? })
+            .collect::<io::Result<Vec<_>>>()?;
+        Ok(BoundAddresses { internal: self.internal.local_addr()?, clients: clients.into_map() })
     }
 }
 

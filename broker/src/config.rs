@@ -23,6 +23,7 @@ use highwater_proto::typed::{self, excerpt};
 
 use crate::cluster::{NodeConfig, NodeId};
 use crate::groups::GroupOptions;
+use crate::maps::IntoMap;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -728,7 +729,7 @@ impl Config {
                 let address = advertised(&advertise, bound.clients.get(&name)?);
                 Some((name, address))
             })
-            .collect();
+            .into_map();
         NodeConfig {
             node_id: self.node.id,
             rack: self.node.rack.clone(),

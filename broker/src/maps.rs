@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-/// For iterators over pairs.
-pub(crate) trait IntoMap<K: Ord, V>: Iterator<Item = (K, V)> + Sized {
+/// For lists of pairs and iterators over them.
+pub(crate) trait IntoMap<K: Ord, V>: IntoIterator<Item = (K, V)> + Sized {
     /// What `collect` gives: of several values with one key the last counts. But `collect` sorts first, and each place that calls it has a sort of its
     /// own, of 3,000 lines for the compiler.
     fn into_map(self) -> BTreeMap<K, V> {
@@ -15,4 +15,4 @@ pub(crate) trait IntoMap<K: Ord, V>: Iterator<Item = (K, V)> + Sized {
     }
 }
 
-impl<K: Ord, V, I: Iterator<Item = (K, V)>> IntoMap<K, V> for I {}
+impl<K: Ord, V, I: IntoIterator<Item = (K, V)>> IntoMap<K, V> for I {}

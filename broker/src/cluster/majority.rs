@@ -207,7 +207,7 @@ impl Node {
     /// Nodes whose replicas of a partition are lost, or make room for newer ones.
     pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
         let metadata = self.metadata();
-        let places = BTreeMap::from([(partition.group, partition)]);
+        let places = [(partition.group, partition)].into_map();
         let assigned = Assigned { metadata: &metadata, places };
         let lost = partition.replicas.iter();
         let lost = lost.filter(|(id, node)| assigned.is_given_up(partition.group, *id, *node));
@@ -217,7 +217,7 @@ impl Node {
     /// What would stand still, or hang on too few replicas, without a node; none if the cluster can do without it.
     pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
         let metadata = self.metadata();
-        let mut names = BTreeMap::from([(METADATA_GROUP, "the metadata group".to_owned())]);
+        let mut names = [(METADATA_GROUP, "the metadata group".to_owned())].into_map();
         for topic in metadata.topics.values() {
             for (number, place) in topic.partitions.iter().enumerate() {
                 if place.assigned_to(node).is_some() {

@@ -23,6 +23,7 @@ use super::registry::Registry;
 use super::view::{ClusterView, NodeView, PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
+use crate::maps::IntoMap;
 use crate::replica::StateMachine;
 
 pub(crate) use nodes::{MetadataTarget, OLD_COPY, removed_message, too_old_message, was_removed};
@@ -348,7 +349,7 @@ impl Metadata {
                 .listeners
                 .iter()
                 .map(|listener| (listener.name.clone(), listener.address.clone()))
-                .collect(),
+                .into_map(),
             version: node.version.clone(),
             rack: node.rack.clone(),
             is_draining: node.is_draining,
@@ -358,7 +359,7 @@ impl Metadata {
             feature_level: self.feature_level,
             version,
             metadata_index: self.applied_index,
-            nodes: self.nodes.values().map(|image| (image.id, node(image))).collect(),
+            nodes: self.nodes.values().map(|image| (image.id, node(image))).into_map(),
             removed_nodes: self.removed_nodes.iter().copied().collect(),
             topics: BTreeMap::clone(&self.topics),
             registry: Arc::clone(&self.registry),
@@ -399,13 +400,13 @@ impl Metadata {
             (view.name.clone(), Arc::new(view))
         };
         let topics: BTreeMap<String, Arc<TopicView>> =
-            image.topics.into_iter().map(topic).collect();
+            image.topics.into_iter().map(topic).into_map();
         let partitions = topics.values().flat_map(|topic| &topic.partitions);
         let moving = partitions.filter(|p| !p.target.is_empty()).map(|p| p.group).collect();
         Self {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
-            nodes: image.nodes.into_iter().map(|node| (node.id, node)).collect(),
+            nodes: image.nodes.into_iter().map(|node| (node.id, node)).into_map(),
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
             topics: Arc::new(topics),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::NodeId;
 use super::view::TopicView;
+use crate::maps::IntoMap;
 
 mod even;
 #[cfg(test)]
@@ -37,7 +38,7 @@ pub(crate) struct Loads(BTreeMap<NodeId, Load>);
 impl Loads {
     /// What these topics put on the nodes, once the moves that are on their way are done.
     pub(crate) fn new<'a>(nodes: &Nodes, topics: impl Iterator<Item = &'a TopicView>) -> Self {
-        let mut loads = Self(nodes.racks.keys().map(|id| (*id, Load::default())).collect());
+        let mut loads = Self(nodes.racks.keys().map(|id| (*id, Load::default())).into_map());
         for partition in topics.flat_map(|topic| &topic.partitions) {
             for (place, node) in partition.destined().enumerate() {
                 loads.count(node, place == 0);

@@ -151,7 +151,7 @@ fn from_flags(flags: &Flags) -> Result<Vec<Assignment>, ConfigError> {
 }
 
 fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment>, ConfigError> {
-    let environment: BTreeMap<String, String> = environment.into_iter().into_map();
+    let environment: BTreeMap<String, String> = environment.into_map();
     let mut all = Vec::new();
     for (name, value) in &environment {
         let value = typed::value(value);

@@ -27,6 +27,7 @@ use super::shard::{Shard, Surroundings};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
+use crate::maps::IntoMap;
 use crate::metrics::Metrics;
 use crate::sorting::sort_by_key;
 
@@ -342,7 +343,7 @@ impl Groups {
         // Small segments: what is not compacted yet is all that a new coordinator reads beside one record for each key.
         let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into();
+            .into_map();
         let partitions = options.offsets_partitions;
         match node.create_topic(OFFSETS_TOPIC, partitions, replicas, config).await {
             Ok(topic) => Ok(topic.partitions.len()),

@@ -75,7 +75,7 @@ impl Kafka {
             Ok(()) => self.commit(&group, member, generation, offsets).await,
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
-        let not_stored: BTreeMap<Place, NotStored> = not_stored.into_iter().into_map();
+        let not_stored: BTreeMap<Place, NotStored> = not_stored.into_map();
         let codes = topics.into_iter().map(|(topic, partitions)| {
             let codes = partitions.into_iter().map(|(index, new)| {
                 let code = match not_stored.get(&(topic.name.clone(), new.partition)) {
@@ -204,7 +204,7 @@ impl Kafka {
             Ok(known) => (errors::NONE, known),
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
-        let mut known: BTreeMap<Place, Progress> = known.into_iter().into_map();
+        let mut known: BTreeMap<Place, Progress> = known.into_map();
         let Some(topics) = topics else {
             let mut all: BTreeMap<String, Vec<(i32, Option<Progress>)>> = BTreeMap::new();
             for ((topic, partition), progress) in known {

@@ -191,7 +191,7 @@ fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersC
     MembersChange {
         transition: ConfChangeTransition::Auto as i32,
         changes: vec![single(change_type, replica)],
-        nodes: node.map(|node| (replica, node)).into_iter().into_map(),
+        nodes: node.map(|node| (replica, node)).into_map(),
     }
 }
 

@@ -119,7 +119,7 @@ pub(super) fn peer_error(address: &str, status: &Status) -> PeerError {
             address: address.to_owned(),
             reason: info.reason,
             message: status.message().to_owned(),
-            metadata: info.metadata.into_iter().into_map(),
+            metadata: info.metadata.into_map(),
         },
         _ => {
             PeerError::Unreachable { address: address.to_owned(), why: status.message().to_owned() }

@@ -15,6 +15,7 @@ use super::{CallError, Customs, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::error::BrokerError;
+use crate::maps::IntoMap;
 use crate::net::{ByteBudget, InFlight, Seldom, turned_on};
 
 /// The topic. Nobody writes to it through a door.
@@ -116,7 +117,7 @@ impl Service {
             return Ok(());
         }
         let nodes = u32::try_from(view.nodes.len()).unwrap_or(u32::MAX);
-        let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into();
+        let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into_map();
         match self.node.create_topic(AUDIT_TOPIC, 1, nodes.min(REPLICAS_MAX), config).await {
             // Another node was faster.
             Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),

@@ -23,7 +23,7 @@ use crate::traces;
 /// Records as they go to their partitions.
 struct Spread {
     /// One encoded batch for each partition.
-    batches: BTreeMap<u32, Bytes>,
+    batches: Vec<(u32, Bytes)>,
     /// The partition of each record, in the order given; none for a batch that came encoded.
     places: Vec<u32>,
 }
@@ -61,7 +61,7 @@ impl Service {
         &self,
         in_flight: &InFlight,
         request: &v1::ProduceRequest,
-        batches: BTreeMap<u32, Bytes>,
+        batches: Vec<(u32, Bytes)>,
     ) -> Result<v1::ProduceResponse, CallError> {
         let produced = batches.into_iter().map(|(partition, batch)| {
             let one = v1::ProduceRequest {
@@ -175,7 +175,7 @@ impl Service {
             (false, false, _) => return refuse("batch", "give either records or a batch"),
             (false, true, None) => return refuse("partition", "an encoded batch needs one"),
             (false, true, Some(partition)) => {
-                let batches = [(partition, request.batch.clone())].into();
+                let batches = vec![(partition, request.batch.clone())];
                 return Ok(Spread { batches, places: Vec::new() });
             }
             (true, false, _) => {}

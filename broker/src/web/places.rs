@@ -7,6 +7,7 @@ use highwater_proto::v1::position::{At, End, Start};
 use prost_types::Timestamp;
 
 use super::refusal::Refusal;
+use crate::maps::IntoMap;
 use crate::quantity::Quantity;
 use crate::service::Cursor;
 
@@ -114,12 +115,12 @@ pub(super) fn cursor(topic: &str, text: &str) -> Option<Cursor> {
     let (next, is_whole) = match rest.strip_prefix('p') {
         Some(one) => {
             let (partition, rest) = one.split_once('.')?;
-            ([(partition.parse().ok()?, offset(rest)?)].into(), false)
+            ([(partition.parse().ok()?, offset(rest)?)].into_map(), false)
         }
         None => {
             let offsets = rest.split('.').zip(0_u32..);
             let next = offsets.map(|(text, partition)| Some((partition, offset(text)?)));
-            (next.collect::<Option<_>>()?, true)
+            (next.collect::<Option<Vec<_>>>()?.into_map(), true)
         }
     };
     let is_id = !topic_id.is_empty()

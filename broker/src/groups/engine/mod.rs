@@ -16,6 +16,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::maps::IntoMap;
+
 /// A partition of a topic.
 pub(crate) type Place = (String, u32);
 
@@ -282,7 +284,7 @@ impl Group {
             .topics_read()
             .into_iter()
             .filter_map(|name| topic_of(name).map(|topic| (name.to_owned(), topic)))
-            .collect();
+            .into_map();
         let known = |name: &str, topic: &Topic| {
             let known = self.topics.get(name).filter(|known| known.id == topic.id);
             known.map_or(0, |known| known.partitions)
@@ -360,7 +362,7 @@ impl Group {
         });
         self.effects.must_store |= self.owners.len() != before;
         let members: BTreeMap<&str, &BTreeSet<String>> =
-            self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).collect();
+            self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).into_map();
         let owned = |place: &Place| self.owners.get(place).map(|owner| owner.member_id.as_str());
         for (place, to) in assign::target(&places, &members, owned) {
             match self.owners.get_mut(&place) {

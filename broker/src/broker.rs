@@ -160,7 +160,7 @@ impl Broker {
         };
         let node_config = config.to_node_config(&addresses);
         // Recovery reads files.
-        let node = tasks.spawn_blocking(move || Node::start(node_config, deps)).await;
+        let node = tasks.run_blocking(move || Node::start(node_config, deps)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
         streams.set_events(Arc::new(node.clone()));
         let reload_pause = Duration::from_millis(config.tls.reload_ms);

@@ -4,6 +4,7 @@
 //! simulator can replace them and several brokers can live in one process. Never: any knowledge of what runs on them.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::future::Future;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -12,6 +13,7 @@ use futures::future::BoxFuture;
 use highwater_transport::tasks::RepollOnce;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
+use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
 /// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use [`Clock::wall_ms`].
@@ -96,9 +98,17 @@ impl Tasks {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        // As above.
-        let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
         self.tracker.spawn_blocking_on(work, &self.runtime)
+    }
+
+    /// The same, with one type of task whatever the work returns. The work starts at once, and goes on if the future is dropped.
+    pub(crate) fn run_blocking<F, T>(&self, work: F) -> BoxFuture<'static, Result<T, JoinError>>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        let work: Box<dyn FnOnce() -> Erased + Send> = Box::new(|| Box::new(work()));
+        Box::pin(typed(self.spawn_blocking(work)))
     }
 
     /// Completes when every task started so far has ended.
@@ -106,6 +116,13 @@ impl Tasks {
         self.tracker.close();
         self.tracker.wait().await;
     }
+}
+
+/// What blocking work returned.
+type Erased = Box<dyn Any + Send>;
+
+async fn typed<T: 'static>(task: tokio::task::JoinHandle<Erased>) -> Result<T, JoinError> {
+    Ok(*task.await?.downcast().expect("the task returns what its work does"))
 }
 
 /// For the tasks of HTTP/2. Nobody waits for their end: they last as long as their connection or channel, and some channels as long as the

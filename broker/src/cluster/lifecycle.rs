@@ -325,7 +325,7 @@ impl Node {
 
     async fn become_member_off_thread(&self, founding: Founding) -> Result<(), BrokerError> {
         let node = self.clone();
-        let done = self.inner.deps.tasks.spawn_blocking(move || node.become_member(&founding));
+        let done = self.inner.deps.tasks.run_blocking(move || node.become_member(&founding));
         match done.await {
             Ok(outcome) => outcome.map_err(|error| BrokerError::Internal(error.to_string())),
             Err(error) => Err(BrokerError::Internal(error.to_string())),
@@ -350,7 +350,7 @@ impl Node {
             .inner
             .deps
             .tasks
-            .spawn_blocking(move || node.inner.membership.founder.promise(founding));
+            .run_blocking(move || node.inner.membership.founder.promise(founding));
         done.await.map_err(|error| BrokerError::Internal(error.to_string()))?
     }
 
@@ -449,7 +449,7 @@ impl Node {
     async fn forget_starts(&self) {
         let node = self.clone();
         let stored =
-            self.inner.deps.tasks.spawn_blocking(move || node.inner.membership.forget_starts());
+            self.inner.deps.tasks.run_blocking(move || node.inner.membership.forget_starts());
         let why = match stored.await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
@@ -590,7 +590,7 @@ impl Node {
         self.inner.cancel.cancel();
         self.inner.deps.streams.close();
         let engine = self.engine().clone();
-        if self.inner.deps.tasks.spawn_blocking(move || engine.stop()).await.is_err() {
+        if self.inner.deps.tasks.run_blocking(move || engine.stop()).await.is_err() {
             tracing::error!("the engine did not stop cleanly");
         }
         self.inner.membership.unlock();

@@ -72,7 +72,7 @@ impl Node {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        let done = self.inner.deps.tasks.spawn_blocking(work).await;
+        let done = self.inner.deps.tasks.run_blocking(work).await;
         done.map_err(|error| format!("writing compacted segments failed: {error}"))
     }
 

@@ -60,7 +60,7 @@ impl Node {
         let taken_out = self.engine().taken_out();
         let was_complete = last.complete_at.take() == Some(taken_out);
         // Opening files blocks: not on the runtime's threads.
-        let serving = self.inner.deps.tasks.spawn_blocking(move || {
+        let serving = self.inner.deps.tasks.run_blocking(move || {
             let mut missing = Vec::new();
             let mut looked_at = Vec::new();
             for (name, topic) in &*state.topics {

@@ -290,7 +290,7 @@ impl Node {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        match self.inner.deps.tasks.spawn_blocking(work).await {
+        match self.inner.deps.tasks.run_blocking(work).await {
             Ok(done) => done,
             // The runtime cancels it only when it ends, and then nobody waits here.
             Err(error) => std::panic::resume_unwind(error.into_panic()),

@@ -298,7 +298,7 @@ impl Certificates {
             tokio::time::sleep(pause).await;
             let looking = self.clone();
             // Reading files blocks.
-            let Ok(looks) = tasks.spawn_blocking(move || looking.look()).await else { continue };
+            let Ok(looks) = tasks.run_blocking(move || looking.look()).await else { continue };
             metrics.set_tls_files_refused(
                 looks.iter().any(|look| matches!(look, Look::Refused { .. })),
             );

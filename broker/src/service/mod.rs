@@ -205,7 +205,7 @@ impl Service {
         work: impl FnOnce() -> Result<T, BrokerError> + Send + 'static,
     ) -> Result<T, BrokerError> {
         let failed = |error| Err(BrokerError::Internal(format!("{what} failed: {error}")));
-        self.tasks.spawn_blocking(work).await.unwrap_or_else(failed)
+        self.tasks.run_blocking(work).await.unwrap_or_else(failed)
     }
 
     /// The topic of this name; created if the cluster is configured so and `may_create` says that the caller writes. `id` is what the caller

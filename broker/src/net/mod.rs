@@ -20,7 +20,7 @@ pub(crate) use incoming::{
     Accepted, Caller, Connection, ConnectionLimits, Opening, Socket, from_administrators,
     from_clients, from_nodes, from_probes,
 };
-pub(crate) use names::{LOOKUP_MAX, Names};
+pub(crate) use names::Names;
 pub(crate) use seats::{Seat, Seats};
 pub(crate) use seldom::Seldom;
 pub(crate) use serving::{run_http, serve_each};

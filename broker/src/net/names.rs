@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tower::Service;
 
 /// Longest wait for what a name means: a resolver that finds its first server dead asks the second after 5 s.
-pub(crate) const LOOKUP_MAX: Duration = Duration::from_secs(10);
+const LOOKUP_MAX: Duration = Duration::from_secs(10);
 /// The same where the name is known from before.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
 

@@ -14,6 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
+use tonic::ConnectError;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::ServiceExt;
 use tower::util::ServiceFn;
@@ -21,7 +22,7 @@ use tower::util::ServiceFn;
 use super::{CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES};
 use crate::cluster::NodeId;
 use crate::env::Tasks;
-use crate::net::{LOOKUP_MAX, Names, NodeTls, PlainOrTls};
+use crate::net::{Names, NodeTls, PlainOrTls};
 
 /// Longest wait for a connection, and for its TLS handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -29,10 +30,10 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The nodes that are known to be at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
 
-/// What tonic asks for connections. One type: it compiles all of a client for each.
-type Connector = ServiceFn<
-    Box<dyn FnMut(Uri) -> BoxFuture<'static, io::Result<TokioIo<PlainOrTls>>> + Send + Sync>,
->;
+/// What tonic asks for connections. It compiles a whole HTTP/2 client for each type of connector, so there is one, and it goes to `Channel`
+/// directly: `Endpoint` would wrap it in two more.
+type Connector = ServiceFn<Box<dyn FnMut(Uri) -> Connecting + Send + Sync>>;
+type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
 
 /// Opens connections to other nodes.
 #[derive(Clone)]
@@ -51,25 +52,28 @@ impl Dialer {
     /// Connects to a node.
     pub(super) async fn connect(&self, address: &str, node: NodeId) -> Result<Channel, Error> {
         let connector = self.connector(address, Box::new(move |_| vec![node]));
-        self.endpoint(address)?.connect_with_connector(connector).await
+        Channel::connect(connector, self.endpoint(address)?).await
     }
 
     /// A channel that connects when it is used, as often as it has to. `nodes_at` says which nodes are known to be at the address;
     /// if none is, every node of the cluster will do.
     pub(super) fn channel(&self, address: &str, nodes_at: NodesAt) -> Result<Channel, Error> {
         let connector = self.connector(address, nodes_at);
-        Ok(self.endpoint(address)?.connect_with_connector_lazy(connector))
+        Ok(Channel::new(connector, self.endpoint(address)?))
     }
 
     fn connector(&self, address: &str, nodes_at: NodesAt) -> Connector {
         let (dialer, to) = (self.clone(), address.to_owned());
         let connect = move |_| {
             let (dialer, to, nodes) = (dialer.clone(), to.clone(), nodes_at(&to));
-            async move { dialer.open(&to, &nodes).await }.boxed()
+            // By this type of error callers know that nothing was sent.
+            let not_sent = |error: io::Error| ConnectError(error.into());
+            async move { dialer.open(&to, &nodes).await.map_err(not_sent) }.boxed()
         };
         tower::service_fn(Box::new(connect))
     }
 
+    /// Each step has a time limit: finding the address, connecting, and the TLS handshake.
     async fn open(&self, address: &str, nodes: &[NodeId]) -> io::Result<TokioIo<PlainOrTls>> {
         let to = format!("http://{address}").parse::<Uri>().map_err(io::Error::other)?;
         let stream = self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?;
@@ -94,7 +98,6 @@ impl Dialer {
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
         Ok(Endpoint::from_shared(format!("http://{address}"))?
             .executor(self.tasks.clone())
-            .connect_timeout(LOOKUP_MAX + 2 * CONNECT_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_adaptive_window(false)
@@ -110,7 +113,7 @@ mod certs;
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
     use crate::config::Config;
@@ -121,6 +124,19 @@ mod tests {
         config.internal_tls.key_file = Some(issued.key.clone());
         config.internal_tls.ca_file = Some(authority.file.clone());
         NodeTls::load(&config).unwrap().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_call_that_finds_no_connection_is_known_not_to_have_been_sent() {
+        // Bound but not listening: connections are refused, and no other test gets the port.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        let dialer = Dialer::new(None, Tasks::new(tokio::runtime::Handle::current()));
+        let channel = dialer.channel(&address, Box::new(|_| Vec::new())).unwrap();
+        let error = channel.oneshot(http::Request::default()).await.unwrap_err();
+        let status = tonic::Status::from_error(error.into());
+        assert!(crate::rpc::status::was_not_sent(&status), "{status:?}");
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@
 //!
 //! Owns: what was told, and which address counts. Never: asks anybody (`search` does).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use highwater_proto::internal::{FoundingMember, NodeImage};
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ struct Told {
 /// See the module.
 #[derive(Default)]
 pub(super) struct AddressBook {
-    told: Mutex<BTreeMap<NodeId, Told>>,
+    told: Mutex<HashMap<NodeId, Told>>,
     /// Something in it has changed.
     pub(super) changed: Notify,
 }

@@ -2,7 +2,7 @@
 //!
 //! Owns: that question, and the facts that leaders tell for it. Never: changes anything; whoever is about to asks first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use highwater_proto::internal::{
@@ -245,7 +245,7 @@ impl Node {
     }
 
     /// The members of these groups, from every node that leads some of them.
-    async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> BTreeMap<GroupId, GroupMembers> {
+    async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> HashMap<GroupId, GroupMembers> {
         let view = self.view();
         let request = GetMembersRequest { group_ids: groups, wants_proof: false };
         let others = view.nodes.values().filter(|node| node.id != self.id());
@@ -254,7 +254,7 @@ impl Node {
             .map(|node| self.inner.deps.calls.get_members(&node.internal_address, request.clone()));
         let (own, told) = futures::join!(self.members_of_led(&request), join_all(asked));
         let told = told.into_iter().flatten().flat_map(|answer| answer.groups);
-        told.chain(own.groups).map(|group| (group.group_id, group)).into_map()
+        told.chain(own.groups).map(|group| (group.group_id, group)).collect()
     }
 
     /// The members of a group, from a leader that knows the metadata up to here: one that is behind might still take in a replica that is given up.

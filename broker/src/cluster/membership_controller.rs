@@ -75,7 +75,7 @@ impl Node {
         };
         let actions = plan(Facts {
             metadata: &metadata,
-            levels: metadata.nodes.keys().map(level).into_map(),
+            levels: metadata.nodes.keys().map(level).collect(),
             placeable: self.placeable(&metadata),
             followers: replica.members().nodes.values().copied().collect(),
             next_step: replica.step_towards(&voters, &learners),

@@ -2,7 +2,7 @@
 //!
 //! Owns: when, of which of their starts, and what they say that they understand. Never: where they are (`addresses` knows), or sends anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ pub(super) struct Peers {
     /// When each was last heard from, by the monotonic clock.
     heard: Mutex<BTreeMap<NodeId, Duration>>,
     /// Each one's data directory, and the highest boot counter of it that was seen since this process started.
-    starts: Mutex<BTreeMap<NodeId, (String, u64)>>,
+    starts: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level that each said it understands when it last said hello.
-    levels: Mutex<BTreeMap<NodeId, u32>>,
+    levels: Mutex<HashMap<NodeId, u32>>,
 }
 
 impl Peers {

@@ -3,7 +3,7 @@
 //! Owns: the offsets topic's existence, the coordinators of its partitions that this node leads, and the calls to them. Never: what a
 //! call means; `shard` and below have that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -51,7 +51,7 @@ struct Running {
 struct Inner {
     surroundings: Surroundings,
     tasks: Tasks,
-    shards: Mutex<BTreeMap<u32, Running>>,
+    shards: Mutex<HashMap<u32, Running>>,
     sessions: AtomicU64,
     polled: Polled,
 }

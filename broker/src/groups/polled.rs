@@ -3,7 +3,7 @@
 //! To the group they are members like all others, and may be in one group with those. Owns: what each of them was told and has said. Never: who owns
 //! what, which the group decides, or a protocol's fields.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ type Name = (String, String);
 
 /// The members of this kind whose groups this node coordinates.
 #[derive(Debug, Default)]
-pub(super) struct Polled(Mutex<BTreeMap<Name, Arc<tokio::sync::Mutex<Session>>>>);
+pub(super) struct Polled(Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Session>>>>);
 
 /// One of them.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //!
 //! Owns: the encoding and its version. Never: where the records lie, or what follows from them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -94,9 +94,9 @@ pub(super) fn offset(group: &str, place: &Place, progress: Option<&Progress>) ->
 
 fn value(group: &Group, empty_for: Duration) -> GroupValue {
     let topics = group.topics_read();
-    let numbers: BTreeMap<&str, u32> = topics.iter().copied().zip(0..).into_map();
+    let numbers: HashMap<&str, u32> = topics.iter().copied().zip(0..).collect();
     let number = |topic: &str| numbers.get(topic).copied().unwrap_or(u32::MAX);
-    let mut owned: BTreeMap<&str, BTreeMap<u32, OwnedTopic>> = BTreeMap::new();
+    let mut owned: HashMap<&str, BTreeMap<u32, OwnedTopic>> = HashMap::new();
     for ((topic, partition), owner) in &group.owners {
         let topic = number(topic);
         let topics = owned.entry(&owner.member_id).or_default();

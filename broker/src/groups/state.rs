@@ -3,7 +3,7 @@
 //! Owns: the order of what changes and what is said about it. Never: waits; records and messages are handed out as data, and
 //! `shard` sends the messages only when the records are committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -63,8 +63,8 @@ pub(super) struct GroupState {
     empty_before: Duration,
     /// How long the log says.
     empty_stored: Duration,
-    lines: BTreeMap<String, Line>,
-    activity: BTreeMap<Place, Activity>,
+    lines: HashMap<String, Line>,
+    activity: HashMap<Place, Activity>,
 }
 
 impl GroupState {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the fields, and "none" as Kafka says it. Never: who may commit; the group decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::names::Named;
 use super::wire::{Malformed, Reader, Writer};
@@ -75,7 +75,7 @@ impl Kafka {
             Ok(()) => self.commit(&group, member, generation, offsets).await,
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
-        let not_stored: BTreeMap<Place, NotStored> = not_stored.into_map();
+        let not_stored: HashMap<Place, NotStored> = not_stored.into_iter().collect();
         let codes = topics.into_iter().map(|(topic, partitions)| {
             let codes = partitions.into_iter().map(|(index, new)| {
                 let code = match not_stored.get(&(topic.name.clone(), new.partition)) {

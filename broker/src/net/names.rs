@@ -3,7 +3,7 @@
 //! Owns: what a name means, also while nobody who knows answers, and that one dead address of several costs little. Never: what is said on
 //! a connection.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ type Found = io::Result<Vec<SocketAddr>>;
 #[derive(Clone)]
 pub(crate) struct Names {
     look_up: fn(Name) -> BoxFuture<'static, Found>,
-    known: Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>,
+    known: Arc<Mutex<HashMap<String, Vec<SocketAddr>>>>,
 }
 
 impl Names {

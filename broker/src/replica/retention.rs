@@ -2,7 +2,7 @@
 //!
 //! Owns: the rules. The leader proposes a new start of the log; every replica unlinks after applying it. Never: unlinks.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use highwater_storage::SegmentInfo;
@@ -22,7 +22,7 @@ pub(crate) struct Now {
 /// Segments whose entries are stamped far ahead of now, since a clock was wrong when they came: they age from when they were first seen as
 /// they are now, sealed or not. By their stamps they would stay until the clocks have caught up.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead(BTreeMap<(u64, bool), Duration>);
+pub(crate) struct Ahead(HashMap<(u64, bool), Duration>);
 
 impl Ahead {
     /// Whether a time in a segment is longer ago than `age_ms`.

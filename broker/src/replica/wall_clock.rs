@@ -3,7 +3,7 @@
 //! Owns: the comparison of this machine's clock with its own past and with the clocks of other nodes. A real-time clock may be wrong before the
 //! network has set it, and that of a restored machine stands still. Never: reads time itself (`env::Clock` does), or decides what follows.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ struct State {
     /// Since when the clock has been somewhere else, and where.
     doubted: Option<(Duration, i64)>,
     /// By node, with the time it was heard.
-    others: BTreeMap<u64, (Duration, i64)>,
+    others: HashMap<u64, (Duration, i64)>,
 }
 
 impl WallClock {

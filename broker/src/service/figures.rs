@@ -45,7 +45,7 @@ impl Service {
     /// What every replica on this node looks like.
     async fn replica_figures(&self) -> Vec<ReplicaFigures> {
         let view = self.node.view();
-        let mut names: BTreeMap<GroupId, Named<'_>> = BTreeMap::new();
+        let mut names: HashMap<GroupId, Named<'_>> = HashMap::new();
         for topic in view.topics.values() {
             for (place, partition) in topic.partitions.iter().zip(0_u32..) {
                 let replicas = place.replicas.len();

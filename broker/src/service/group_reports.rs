@@ -3,7 +3,7 @@
 //! Owns: that sum, from what the coordinator and the partitions' leaders say. Never: estimates; the time is that of the first event which is not
 //! done.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,7 +13,6 @@ use highwater_proto::v1;
 use super::lag::left;
 use super::{DescribeFor, Service};
 use crate::cluster::TopicView;
-use crate::maps::IntoMap;
 
 /// Events looked at at once for their age.
 const LOOKS_AT_ONCE: usize = 16;
@@ -106,7 +105,7 @@ impl Service {
         let view = self.node.view();
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
-        let logs: BTreeMap<(String, u32), Log> = self
+        let logs: HashMap<(String, u32), Log> = self
             .partitions_of(&topics, DescribeFor::Ends)
             .await
             .into_iter()
@@ -118,7 +117,7 @@ impl Service {
                 };
                 ((topic, it.partition), log)
             })
-            .into_map();
+            .collect();
         let mut reports: Vec<GroupReport> =
             groups.into_iter().map(|group| report(group, &logs)).collect();
         let late = reports.iter_mut().flat_map(|group| &mut group.partitions);
@@ -140,7 +139,7 @@ impl Service {
 
 fn report(
     group: v1::GroupServiceDescribeResponse,
-    logs: &BTreeMap<(String, u32), Log>,
+    logs: &HashMap<(String, u32), Log>,
 ) -> GroupReport {
     let away: BTreeSet<&str> = group
         .members

@@ -1,6 +1,6 @@
 //! What each node of the cluster carries. Owns: that count, from what everybody knows. Never: asks anybody.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use crate::cluster::{ClusterView, NodeId};
 
@@ -14,8 +14,8 @@ pub(crate) struct Load {
 }
 
 /// The load of every node that has any.
-pub(crate) fn loads(view: &ClusterView) -> BTreeMap<NodeId, Load> {
-    let mut loads: BTreeMap<NodeId, Load> = BTreeMap::new();
+pub(crate) fn loads(view: &ClusterView) -> HashMap<NodeId, Load> {
+    let mut loads: HashMap<NodeId, Load> = HashMap::new();
     for topic in view.topics.values() {
         // A topic's groups mostly follow one another, and so do their leaders.
         let mut leaders = view.leaders.range(..0);

@@ -2,7 +2,7 @@
 //!
 //! Owns: who of them has room for another question, and whose answer is whose. Never: other nodes (`ask` asks those), or a protocol's streams.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,9 +27,9 @@ type Said = Result<v1::Answer, BrokerError>;
 /// The instances whose streams this node has.
 #[derive(Debug, Default)]
 pub(crate) struct Responders {
-    services: Mutex<BTreeMap<String, Vec<Arc<Responder>>>>,
+    services: Mutex<HashMap<String, Vec<Arc<Responder>>>>,
     /// For each service that somebody waits for: told when an instance has room again, or comes.
-    waits: Mutex<BTreeMap<String, Arc<Notify>>>,
+    waits: Mutex<HashMap<String, Arc<Notify>>>,
 }
 
 /// One instance.

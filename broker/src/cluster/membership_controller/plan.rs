@@ -2,7 +2,7 @@
 //!
 //! Owns: the order (nobody leaves who holds something), and how much is on its way at once. Never: asks or does anything.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use highwater_proto::internal::RaiseFeatureLevel;
 
@@ -18,7 +18,7 @@ const DRAINING_MAX: usize = 64;
 pub(super) struct Facts<'a> {
     pub(super) metadata: &'a Metadata,
     /// What each node understands; 0 where it has said nothing to this leader yet.
-    pub(super) levels: BTreeMap<NodeId, u32>,
+    pub(super) levels: HashMap<NodeId, u32>,
     /// Where replicas may go.
     pub(super) placeable: placement::Nodes,
     /// The nodes with a replica of the metadata group.
@@ -115,7 +115,7 @@ mod tests {
             name: "orders".into(),
             id: "a".into(),
             partitions: (1..).zip(placed).map(partition).collect(),
-            config: BTreeMap::new(),
+            config: [].into(),
         };
         Metadata {
             feature_level: 2,

@@ -2,7 +2,7 @@
 //!
 //! Owns: the plan, the shortest that this way of looking finds. Never: moves anything.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use super::{Loads, Nodes};
 use crate::cluster::NodeId;
@@ -127,7 +127,7 @@ fn path_to_fewer<K>(
     sort_by_key(&mut by_leaders, |id| std::cmp::Reverse(loads.of(*id).leaders));
     for start in by_leaders {
         // How each node was reached: the partition, and the node that leads it.
-        let mut reached: BTreeMap<NodeId, (usize, NodeId)> = BTreeMap::new();
+        let mut reached: HashMap<NodeId, (usize, NodeId)> = HashMap::new();
         let mut frontier = vec![start];
         while let Some(node) = frontier.pop() {
             if loads.of(node).leaders + 1 < loads.of(start).leaders {

@@ -9,7 +9,7 @@ pub(crate) mod consumer;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -130,7 +130,7 @@ pub(crate) struct Classic<W> {
     leader_id: String,
     members: BTreeMap<String, Member<W>>,
     /// Ids that were given out and not come back with yet, and until when they may.
-    awaited: BTreeMap<String, Duration>,
+    awaited: HashMap<String, Duration>,
     /// When the phase ends for those who have not done their part.
     phase_ends: Duration,
     /// Until when the first rebalance may be put off for more members.
@@ -147,7 +147,7 @@ impl<W> Default for Classic<W> {
             protocol: String::new(),
             leader_id: String::new(),
             members: BTreeMap::new(),
-            awaited: BTreeMap::new(),
+            awaited: HashMap::new(),
             phase_ends: Duration::ZERO,
             gathers_until: None,
             replies: Vec::new(),

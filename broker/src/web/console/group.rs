@@ -2,7 +2,7 @@
 //!
 //! Owns: that page, and its words for what a partition waits for. Never: moves a group that has members; the coordinator refuses it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -15,7 +15,6 @@ use super::text::{count, duration, escaped, number, word};
 use super::{Shown, command, field, go_to, groups, head, table};
 use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::service::{Flow, GroupReport, PartitionReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, Named};
@@ -101,8 +100,8 @@ fn verdict(report: &GroupReport) -> Markup {
 }
 
 fn partitions(report: &GroupReport) -> Markup {
-    let named: BTreeMap<&str, &str> =
-        report.members.iter().map(|it| (it.member_id.as_str(), it.client_id.as_str())).into_map();
+    let named: HashMap<&str, &str> =
+        report.members.iter().map(|it| (it.member_id.as_str(), it.client_id.as_str())).collect();
     let member = |it: &PartitionReport| match named.get(it.member_id.as_str()) {
         Some(name) if !name.is_empty() => (*name).to_owned(),
         _ if it.member_id.is_empty() => "-".to_owned(),

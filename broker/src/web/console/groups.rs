@@ -2,7 +2,7 @@
 //!
 //! Owns: the list and its pages. Never: looks at groups that are not on the page.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -13,7 +13,6 @@ use super::Column::{Number, Text};
 use super::text::{count, duration, escaped, number};
 use super::{Shown, head, pages, table};
 use crate::access::{Resource, Right};
-use crate::maps::IntoMap;
 use crate::service::{Gathered, GroupReport};
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -48,8 +47,8 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let names = found.iter().map(|it| it.group.clone()).collect();
     let described = web.service.describe_groups(names, "").await?.found;
     let reports = web.service.with_lag(described).await;
-    let reports: BTreeMap<&str, &GroupReport> =
-        reports.iter().map(|report| (report.group.as_str(), report)).into_map();
+    let reports: HashMap<&str, &GroupReport> =
+        reports.iter().map(|report| (report.group.as_str(), report)).collect();
     let main = html! {
         h1 { "Consumer groups" }
         form.filter method="get" role="search" {

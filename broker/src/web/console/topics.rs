@@ -2,7 +2,7 @@
 //!
 //! Owns: searching, sorting and cutting the list into pages, on the server. Never: what may be a topic.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -94,8 +94,8 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     Ok(web.page("/topics", "Topics", main))
 }
 
-async fn sums(web: &Web, topics: &[Arc<TopicView>]) -> BTreeMap<String, Sum> {
-    let mut sums: BTreeMap<String, Sum> = BTreeMap::new();
+async fn sums(web: &Web, topics: &[Arc<TopicView>]) -> HashMap<String, Sum> {
+    let mut sums: HashMap<String, Sum> = HashMap::new();
     for (topic, partition) in web.service.partitions_of(topics, DescribeFor::Health).await {
         let sum = sums.entry(topic).or_default();
         sum.events += partition.high_watermark - partition.log_start_offset;
@@ -111,7 +111,7 @@ async fn sums(web: &Web, topics: &[Arc<TopicView>]) -> BTreeMap<String, Sum> {
 
 fn rows(
     topics: &[Arc<TopicView>],
-    sums: &BTreeMap<String, Sum>,
+    sums: &HashMap<String, Sum>,
     sort: &str,
     link: impl Fn(&str) -> String,
 ) -> Markup {

@@ -10,23 +10,17 @@ mod calls;
 mod clusters;
 mod consume;
 mod credit;
-mod dial;
 mod groups;
 mod guard;
 mod listener_context;
 mod membership;
 mod methods;
-mod node_methods;
-mod nodes;
 mod observe;
 mod opening;
-mod peer_calls;
-mod peer_streams;
+mod peers;
 mod produce;
 mod produce_stream;
-mod raft_transport;
 mod registry;
-mod sender;
 mod serve;
 mod serving;
 mod status;
@@ -42,9 +36,7 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
-pub(crate) use dial::Dialer;
-pub(crate) use peer_calls::GrpcPeerCalls;
-pub(crate) use peer_streams::GrpcPeerStreams;
+pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams};
 
 use crate::access::Principal;
 use crate::env;
@@ -236,8 +228,8 @@ impl Servers {
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
-        nodes::Nodes { door, in_flight }.add_to(&mut calls);
-        raft_transport::RaftTransport { events, closing }.add_to(&mut calls);
+        peers::Nodes { door, in_flight }.add_to(&mut calls);
+        peers::RaftTransport { events, closing }.add_to(&mut calls);
         let served = calls.served(Routes::default());
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
         // There are few nodes, and what they send is never left unread for long.

@@ -19,10 +19,12 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::ServiceExt;
 use tower::util::ServiceFn;
 
-use super::{CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES};
 use crate::cluster::NodeId;
 use crate::env::Tasks;
 use crate::net::{Names, NodeTls, PlainOrTls};
+use crate::rpc::{
+    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+};
 
 /// Longest wait for a connection, and for its TLS handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -108,7 +110,7 @@ impl Dialer {
 }
 
 #[cfg(test)]
-#[path = "../../tests/it/certs.rs"]
+#[path = "../../../tests/it/certs.rs"]
 mod certs;
 
 #[cfg(test)]

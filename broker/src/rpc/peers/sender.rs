@@ -5,10 +5,10 @@
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use super::status;
 use crate::cluster::{ClusterView, NodeId, removed_message};
 use crate::error::BrokerError;
 use crate::net::Caller;
+use crate::rpc::status;
 
 /// The cluster that the sender belongs to; not there while it belongs to none.
 const CLUSTER: &str = "highwater-cluster-id";

@@ -10,20 +10,22 @@ use highwater_transport::grpc;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::calls::{Answers, Calls};
-use super::{sender, status, turned_on};
+use super::sender;
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerEvents;
+use crate::net::turned_on;
+use crate::rpc::calls::{Answers, Calls};
+use crate::rpc::status;
 
 /// RaftTransportService of the internal listener.
-pub(super) struct RaftTransport {
-    pub(super) events: Arc<dyn PeerEvents>,
+pub(in crate::rpc) struct RaftTransport {
+    pub(in crate::rpc) events: Arc<dyn PeerEvents>,
     /// True once the broker closes its streams.
-    pub(super) closing: watch::Receiver<bool>,
+    pub(in crate::rpc) closing: watch::Receiver<bool>,
 }
 
 impl RaftTransport {
-    pub(super) fn add_to(self, calls: &mut Calls) {
+    pub(in crate::rpc) fn add_to(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.stream(grpc::EXCHANGE, &service, Self::exchange);
     }

@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tonic::{Status, Streaming};
 
-use super::INTERNAL_MESSAGE_BYTES_MAX;
 use super::dial::Dialer;
 use crate::cluster::NodeId;
 use crate::cluster::peer::{PeerEvents, PeerStreams};
 use crate::env::Tasks;
+use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
 /// Most batches in the queue of a peer.
 const QUEUED_BATCHES_MAX: usize = 1_024;

@@ -9,19 +9,20 @@ use std::sync::Arc;
 use highwater_proto::{internal, v1};
 use tonic::{Request, Response, Status};
 
-use super::calls::Calls;
-use super::listener_context::ListenerContext;
-use super::{node_methods, sender, status};
+use super::{node_methods, sender};
 use crate::cluster::was_removed;
 use crate::error::BrokerError;
 use crate::net::InFlight;
+use crate::rpc::calls::Calls;
+use crate::rpc::listener_context::ListenerContext;
+use crate::rpc::status;
 use crate::service::DescribeFor;
 
 /// NodeService of the internal listener.
-pub(super) struct Nodes {
-    pub(super) door: ListenerContext,
+pub(in crate::rpc) struct Nodes {
+    pub(in crate::rpc) door: ListenerContext,
     /// Bounds what other nodes pass on.
-    pub(super) in_flight: Arc<InFlight>,
+    pub(in crate::rpc) in_flight: Arc<InFlight>,
 }
 
 impl Nodes {
@@ -44,7 +45,7 @@ fn required<T>(field: Option<T>, name: &str) -> Result<T, BrokerError> {
 }
 
 impl Nodes {
-    pub(super) fn add_to(self, calls: &mut Calls) {
+    pub(in crate::rpc) fn add_to(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.unary(node_methods::GET_FOUNDING_STATE, &service, Self::get_founding_state);
         calls.unary(node_methods::PROMISE_FOUNDING, &service, Self::promise_founding);

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use highwater_proto::{internal, v1};
 use tonic::{Request, Response, Status};
 
-use super::{node_methods, sender};
+use super::node_methods;
+use super::sender::{Sender, check_node};
 use crate::cluster::was_removed;
 use crate::error::BrokerError;
 use crate::net::InFlight;
@@ -28,7 +29,7 @@ pub(in crate::rpc) struct Nodes {
 impl Nodes {
     /// Who does not belong here is not answered, except where it asks which cluster this is, or to be taken in.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        sender::check_member(request, &self.door.node.view())
+        Sender::of(request).check_member(&self.door.node.view())
     }
 }
 
@@ -76,11 +77,10 @@ impl Nodes {
         self: Arc<Self>,
         request: Request<internal::GetFoundingStateRequest>,
     ) -> Result<Response<internal::GetFoundingStateResponse>, Status> {
-        let certified = sender::certified(&request);
+        let certified = Sender::of(&request).certified;
         let mut request = request.into_inner();
         // Who says that it is another node than its certificate names is not believed where that is.
-        request.member =
-            request.member.filter(|it| sender::check_node(certified, it.node_id).is_ok());
+        request.member = request.member.filter(|it| check_node(certified, it.node_id).is_ok());
         Ok(Response::new(self.door.node.founding_state(&request)))
     }
 
@@ -106,11 +106,12 @@ impl Nodes {
         self: Arc<Self>,
         request: Request<internal::JoinClusterRequest>,
     ) -> Result<Response<internal::JoinClusterResponse>, Status> {
-        sender::check(&request, &self.door.node.view().cluster_id)?;
-        let certified = sender::certified(&request);
+        let sender = Sender::of(&request);
+        sender.check(&self.door.node.view().cluster_id)?;
+        let certified = sender.certified;
         let join = request.into_inner();
         let asks_for = join.node.as_ref().map_or(0, |node| node.node_id);
-        if let Err(why) = sender::check_node(certified, asks_for) {
+        if let Err(why) = check_node(certified, asks_for) {
             let field = "node id".to_owned();
             return answer(Err(BrokerError::InvalidArgument { field, why }));
         }
@@ -122,8 +123,9 @@ impl Nodes {
         request: Request<internal::ProposeMetadataRequest>,
     ) -> Result<Response<internal::ProposeMetadataResponse>, Status> {
         let view = self.door.node.view();
-        sender::check(&request, &view.cluster_id)?;
-        if let Some(removed) = sender::removed(&request, &view) {
+        let sender = Sender::of(&request);
+        sender.check(&view.cluster_id)?;
+        if let Some(removed) = sender.removed(&view) {
             // That is how it learns of it, and ends.
             let outcome = Some(was_removed(removed));
             return Ok(Response::new(internal::ProposeMetadataResponse { outcome }));

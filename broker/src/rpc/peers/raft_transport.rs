@@ -10,7 +10,7 @@ use highwater_transport::grpc;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::sender;
+use super::sender::{Sender, check_node};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerEvents;
 use crate::net::turned_on;
@@ -34,13 +34,13 @@ impl RaftTransport {
         self: Arc<Self>,
         request: Request<Streaming<internal::ExchangeRequest>>,
     ) -> Result<Response<Answers<internal::ExchangeResponse>>, Status> {
-        let certified = sender::certified(&request);
+        let certified = Sender::of(&request).certified;
         let mut inbound = request.into_inner();
         let hello = match inbound.message().await? {
             Some(internal::ExchangeRequest { message: Some(Message::Hello(hello)) }) => hello,
             _ => return Err(Status::invalid_argument("the first message must be hello")),
         };
-        sender::check_node(certified, hello.node_id).map_err(Status::permission_denied)?;
+        check_node(certified, hello.node_id).map_err(Status::permission_denied)?;
         let own = self.events.hello(&hello).map_err(|error| status::status(&error, &|_| None))?;
         let receiver = Receiver {
             inbound,

@@ -3,7 +3,7 @@
 //! Owns: the names of those metadata and the check. Never: who belongs to the cluster; the node knows.
 
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
+use tonic::{Extensions, Request, Status};
 
 use crate::cluster::{ClusterView, NodeId, removed_message};
 use crate::error::BrokerError;
@@ -26,57 +26,66 @@ pub(super) fn put(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
     }
 }
 
-/// Refuses a call from another cluster, and one whose sender says that it is another node than its certificate names. `own` is the
-/// cluster of this node, or empty. A sender of an older version says nothing of itself.
-pub(super) fn check<T>(request: &Request<T>, own: &str) -> Result<(), Status> {
-    let refuse = |why: String| {
-        let error = BrokerError::InvalidArgument { field: "sender".to_owned(), why };
-        Err(status::status(&error, &|_| None))
-    };
-    if let Some(cluster) = said(request, CLUSTER)
-        && !own.is_empty()
-        && cluster != own
-    {
-        return refuse(format!("cluster {cluster} is not this one, {own}"));
-    }
-    match said_node(request) {
-        Some(node) => check_node(certified(request), node).or_else(refuse),
-        None => Ok(()),
-    }
+/// Who sent a call. A sender of an older version says nothing of itself.
+pub(super) struct Sender<'a> {
+    /// The cluster that it says it belongs to.
+    cluster: Option<&'a str>,
+    /// The node that it says it is.
+    node: Option<NodeId>,
+    /// The node that its certificate names; `None` in plain text.
+    pub(super) certified: Option<NodeId>,
 }
 
-/// Refuses what [`check`] refuses, and nodes that were removed from the cluster.
-pub(super) fn check_member<T>(request: &Request<T>, view: &ClusterView) -> Result<(), Status> {
-    check(request, &view.cluster_id)?;
-    match removed(request, view) {
-        // What it passed on for a client has changed nothing, and may go through another node.
-        Some(node) => {
-            let error = BrokerError::NotReady { why: removed_message(node) };
-            Err(status::status(&error, &|_| None))
+impl<'a> Sender<'a> {
+    pub(super) fn of<T>(request: &'a Request<T>) -> Self {
+        Self::read(request.metadata(), request.extensions())
+    }
+
+    fn read(metadata: &'a MetadataMap, extensions: &Extensions) -> Self {
+        let said = |name| metadata.get(name).and_then(|value| value.to_str().ok());
+        Self {
+            cluster: said(CLUSTER),
+            node: said(NODE).and_then(|text| text.parse().ok()),
+            certified: extensions.get::<Caller>().and_then(|caller| caller.node),
         }
-        None => Ok(()),
     }
-}
 
-/// The node that sends, if it was removed from the cluster.
-pub(super) fn removed<T>(request: &Request<T>, view: &ClusterView) -> Option<NodeId> {
-    let sender = certified(request).or_else(|| said_node(request));
-    sender.filter(|node| view.removed_nodes.contains(node))
-}
+    /// Refuses a sender from another cluster, and one that says it is another node than its certificate names. `own` is the cluster of this
+    /// node, or empty.
+    pub(super) fn check(&self, own: &str) -> Result<(), Status> {
+        let refuse = |why: String| {
+            let error = BrokerError::InvalidArgument { field: "sender".to_owned(), why };
+            Err(status::status(&error, &|_| None))
+        };
+        if let Some(cluster) = self.cluster
+            && !own.is_empty()
+            && cluster != own
+        {
+            return refuse(format!("cluster {cluster} is not this one, {own}"));
+        }
+        match self.node {
+            Some(node) => check_node(self.certified, node).or_else(refuse),
+            None => Ok(()),
+        }
+    }
 
-/// A word that the sender says of itself.
-fn said<'a, T>(request: &'a Request<T>, name: &str) -> Option<&'a str> {
-    request.metadata().get(name).and_then(|value| value.to_str().ok())
-}
+    /// Refuses what [`Self::check`] refuses, and nodes that were removed from the cluster.
+    pub(super) fn check_member(&self, view: &ClusterView) -> Result<(), Status> {
+        self.check(&view.cluster_id)?;
+        match self.removed(view) {
+            // What it passed on for a client has changed nothing, and may go through another node.
+            Some(node) => {
+                let error = BrokerError::NotReady { why: removed_message(node) };
+                Err(status::status(&error, &|_| None))
+            }
+            None => Ok(()),
+        }
+    }
 
-/// The node that the sender says it is.
-fn said_node<T>(request: &Request<T>) -> Option<NodeId> {
-    said(request, NODE).and_then(|text| text.parse().ok())
-}
-
-/// The node that the certificate names which a call came with; `None` in plain text.
-pub(super) fn certified<T>(request: &Request<T>) -> Option<NodeId> {
-    request.extensions().get::<Caller>().and_then(|caller| caller.node)
+    /// The node that sends, if it was removed from the cluster.
+    pub(super) fn removed(&self, view: &ClusterView) -> Option<NodeId> {
+        self.certified.or(self.node).filter(|node| view.removed_nodes.contains(node))
+    }
 }
 
 /// Refuses a node that its certificate does not name. The error is for people.
@@ -113,7 +122,7 @@ mod tests {
             ("b", 3, Some(3), "a", false),
             ("a", 4, Some(3), "a", false),
         ] {
-            let outcome = check(&request(cluster, node, certified), own);
+            let outcome = Sender::of(&request(cluster, node, certified)).check(own);
             assert_eq!(outcome.is_ok(), is_let_in, "{cluster} {node} {certified:?} {own}");
         }
     }
@@ -129,8 +138,9 @@ mod tests {
             [(4, Some(4), false), (0, Some(4), false), (4, None, false), (3, Some(3), true)]
         {
             let request = request("a", node, certified);
-            assert!(check(&request, "a").is_ok(), "it may ask to join, and is told why it cannot");
-            let outcome = check_member(&request, &view);
+            let sender = Sender::of(&request);
+            assert!(sender.check("a").is_ok(), "it may ask to join, and is told why it cannot");
+            let outcome = sender.check_member(&view);
             assert_eq!(outcome.is_ok(), is_let_in, "{node} {certified:?}");
             if let Err(status) = outcome {
                 assert!(status.message().contains("node 4 was removed"), "{status}");

@@ -64,7 +64,6 @@ pub(crate) use poll::{Place, PollBounds, Polled};
 pub(crate) use positions::{Found, Sought};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::in_words as quota_in_words;
-pub(crate) use registry::instance;
 pub(crate) use responders::Line;
 pub(crate) use scan::{Page, PageBounds, Way};
 pub(crate) use topics::summary;

@@ -1,12 +1,15 @@
-//! The registry of services, as any node answers about it. Owns: passing renewals on. Never: leases; the metadata group has them.
+//! The registry of services, as any node answers about it.
+//!
+//! Owns: passing renewals on, and what a watcher is told. Never: leases; the metadata group has them.
 
 use std::sync::Arc;
 
+use futures::{Stream, stream};
 use highwater_proto::v1;
 
 use super::Service;
 use super::error::{CallError, from_peer};
-use crate::cluster::{Lease, Registry, check_service_name};
+use crate::cluster::{Lease, Registry, ServiceInstances, check_service_name};
 use crate::error::BrokerError;
 
 impl Service {
@@ -36,6 +39,32 @@ impl Service {
         Ok(v1::RegistryServiceListResponse { instances })
     }
 
+    /// The instances of a service: all of them first, then what changes.
+    pub(crate) fn watch_instances(
+        &self,
+        service: String,
+    ) -> Result<impl Stream<Item = v1::RegistryServiceWatchResponse> + Send + use<>, BrokerError>
+    {
+        check_service_name(&service)?;
+        self.registry()?;
+        // What was told last is all that is kept for a watcher, however slowly it reads: it is asked for the next message only
+        // when the last one is on its way.
+        let state = (self.node.watch_view(), None::<Arc<ServiceInstances>>);
+        let changes = stream::unfold(state, move |(mut views, told)| {
+            let service = service.clone();
+            async move {
+                loop {
+                    let now = views.borrow_and_update().registry.service(&service);
+                    if let Some(message) = changes_since(told.as_deref(), &now) {
+                        return Some((message, (views, Some(now))));
+                    }
+                    views.changed().await.ok()?;
+                }
+            }
+        });
+        Ok(changes)
+    }
+
     pub(crate) async fn renew_at_leader(
         &self,
         request: &v1::RegistryServiceRenewRequest,
@@ -59,6 +88,61 @@ impl Service {
 }
 
 /// An instance as clients see it.
-pub(crate) fn instance(lease: &Lease) -> v1::ServiceInstance {
+fn instance(lease: &Lease) -> v1::ServiceInstance {
     v1::ServiceInstance::clone(&lease.instance)
+}
+
+/// What to tell a watcher that was told this before; none if nothing has changed.
+fn changes_since(
+    told: Option<&ServiceInstances>,
+    now: &ServiceInstances,
+) -> Option<v1::RegistryServiceWatchResponse> {
+    if told.is_some_and(|told| std::ptr::eq(told, now)) {
+        return None;
+    }
+    let none = ServiceInstances::new();
+    let before = told.unwrap_or(&none);
+    let is_known = |lease: &&Lease| {
+        before.get(&lease.instance.id).is_some_and(|known| known.instance == lease.instance)
+    };
+    let instances: Vec<_> = now.values().filter(|lease| !is_known(lease)).map(instance).collect();
+    let gone_ids: Vec<_> = before.keys().filter(|id| !now.contains_key(*id)).cloned().collect();
+    let is_whole = told.is_none();
+    let is_news = is_whole || !instances.is_empty() || !gone_ids.is_empty();
+    is_news.then_some(v1::RegistryServiceWatchResponse { is_whole, instances, gone_ids })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lease(id: &str, address: &str, granted_index: u64) -> (String, Lease) {
+        let instance = v1::ServiceInstance {
+            service: "pricing".into(),
+            id: id.into(),
+            address: address.into(),
+            ..Default::default()
+        };
+        (id.to_owned(), Lease { instance: Arc::new(instance), granted_index })
+    }
+
+    #[test]
+    fn a_watcher_is_told_everything_first_and_then_what_is_new_to_it() {
+        let first = ServiceInstances::from([lease("a", "h1", 1), lease("b", "h2", 2)]);
+        let told = changes_since(None, &first).unwrap();
+        assert!(told.is_whole && told.gone_ids.is_empty());
+        assert_eq!(told.instances.len(), 2);
+        // Also that there is nobody.
+        assert!(changes_since(None, &ServiceInstances::new()).unwrap().is_whole);
+        // Another lease is no news.
+        let again = ServiceInstances::from([lease("a", "h1", 7), lease("b", "h2", 8)]);
+        assert_eq!(changes_since(Some(&first), &again), None);
+        // One went, one came, one is elsewhere, all told at once.
+        let next = ServiceInstances::from([lease("b", "h9", 9), lease("c", "h3", 10)]);
+        let told = changes_since(Some(&first), &next).unwrap();
+        assert!(!told.is_whole);
+        assert_eq!(told.gone_ids, ["a"]);
+        let ids: Vec<_> = told.instances.iter().map(|it| it.id.as_str()).collect();
+        assert_eq!(ids, ["b", "c"]);
+    }
 }

@@ -15,7 +15,6 @@ use crate::cluster::{NodeId, NodeView};
 use crate::config::DEFAULT_LISTENER;
 use crate::error::BrokerError;
 use crate::net::turned_on;
-use crate::replica::PartitionHandle;
 use crate::service::{CallError, Service};
 
 /// One listener's view of [`Service`]. Cheap to clone.
@@ -95,17 +94,6 @@ impl ListenerContext {
     /// The failure of one item of a stream.
     pub(super) fn detail(&self, error: &BrokerError) -> v1::ErrorDetail {
         status::detail(error, &|node| self.address_of(node))
-    }
-
-    /// Where a client in `rack` should read a partition that this node leads, if not here, with the address for clients of this listener.
-    pub(super) fn nearest(
-        &self,
-        handle: &PartitionHandle,
-        partition: u32,
-        rack: &str,
-    ) -> Option<(NodeId, String)> {
-        let node = self.nearest_node(handle, partition, rack)?;
-        Some((node, self.address_of(node)?))
     }
 
     /// What this node says of itself.

@@ -1,7 +1,7 @@
 //! The gRPC front door: one server for each client listener, one for other nodes, and the calls this node makes to them.
 //!
 //! Owns: every name of tonic's in this crate, the transport's limits, and the table between errors and statuses. Never:
-//! what a request does; that is [`crate::groups`]', [`crate::cluster`]'s and [`crate::replica`]'s.
+//! what a request does; that is [`crate::service`]'s.
 
 mod access;
 mod any_message;
@@ -9,7 +9,6 @@ mod ask;
 mod calls;
 mod clusters;
 mod consume;
-mod credit;
 mod groups;
 mod guard;
 mod listener_context;

@@ -4,7 +4,8 @@ use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
 use super::error::{CallError, from_peer};
-use super::{Cursor, Service, start};
+use super::fetch::start;
+use super::{Cursor, Service};
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{NewOffset, Progress};

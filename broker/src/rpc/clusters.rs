@@ -11,10 +11,9 @@ use super::caller_of;
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{ClusterView, NodeView, TopicView};
 use crate::error::BrokerError;
-use crate::service::loads;
+use crate::service::topic_config::TopicConfig;
+use crate::service::{ClusterView, NodeView, TopicView, loads};
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/GetCluster", door, get_cluster);

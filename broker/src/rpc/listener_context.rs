@@ -11,11 +11,10 @@ use tonic::{Response, Status};
 
 use super::status;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{NodeId, NodeView};
 use crate::config::DEFAULT_LISTENER;
 use crate::error::BrokerError;
 use crate::net::turned_on;
-use crate::service::{CallError, Service};
+use crate::service::{CallError, NodeId, NodeView, Service};
 
 /// One listener's view of [`Service`]. Cheap to clone.
 #[derive(Clone)]

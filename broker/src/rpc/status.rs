@@ -1,7 +1,6 @@
 //! The one table between errors and what goes over the wire.
 //!
-//! Owns: which gRPC code a reason has, the facts that go with it, and the way back for calls between nodes. Never: text
-//! that anybody branches on.
+//! Owns: which gRPC code a reason has, and the facts that go with it. Never: text that anybody branches on.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,11 +8,8 @@ use highwater_proto::v1;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
-use crate::cluster::NodeId;
-use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
-use crate::service::{CallError, facts, may_pass};
+use crate::service::{CallError, NodeId, facts, may_pass};
 
 /// `ErrorInfo.domain` of every error.
 pub(super) const DOMAIN: &str = "highwater";
@@ -112,27 +108,6 @@ pub(super) fn detail(
     }
 }
 
-/// The way back: what another node's status means. A status without our details was made by the transport.
-pub(super) fn peer_error(address: &str, status: &Status) -> PeerError {
-    match status.get_details_error_info() {
-        Some(info) if info.domain == DOMAIN => PeerError::Refused {
-            address: address.to_owned(),
-            reason: info.reason,
-            message: status.message().to_owned(),
-            metadata: info.metadata.into_map(),
-        },
-        _ => {
-            PeerError::Unreachable { address: address.to_owned(), why: status.message().to_owned() }
-        }
-    }
-}
-
-/// Whether a call certainly did not arrive: there was no connection to send it on.
-pub(super) fn was_not_sent(status: &Status) -> bool {
-    let mut causes = std::iter::successors(std::error::Error::source(status), |it| it.source());
-    causes.any(|cause| cause.is::<tonic::ConnectError>())
-}
-
 /// The name of a code as `highwater_requests_total` shows it.
 pub(super) fn code_name(code: Code) -> &'static str {
     match code {
@@ -161,6 +136,8 @@ mod tests {
     use highwater_proto::batch::BatchError;
 
     use super::*;
+    use crate::cluster::peer::PeerError;
+    use crate::rpc::peers::failures::peer_error;
     use crate::service::error::from_peer;
 
     fn every_error() -> Vec<BrokerError> {

@@ -8,10 +8,9 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::{caller_of, connection_of};
 use crate::access::{Resource, Right};
-use crate::cluster::topic_config;
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::{CallError, DescribeFor, is_internal, summary};
+use crate::service::{CallError, DescribeFor, is_internal, summary, topic_config};
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.TopicService/Create", door, create);

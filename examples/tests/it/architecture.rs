@@ -181,7 +181,7 @@ fn too_long(file: &File) -> Option<String> {
     })
 }
 
-/// Inside the broker: `rpc -> groups -> cluster -> replica -> storage`, and who may name tonic, axum and the raft crate.
+/// Inside the broker: `doors -> service -> groups -> cluster -> replica -> storage`, and who may name tonic, axum and the raft crate.
 fn broker_layers(file: &File) -> Vec<String> {
     let Some(path) = file.path.strip_prefix("broker/src/") else { return Vec::new() };
     let replica = path.starts_with("replica/");
@@ -198,8 +198,11 @@ fn broker_layers(file: &File) -> Vec<String> {
         forbid(names("tonic") && !path.starts_with("rpc/"), "only rpc/ names tonic");
         let is_http = path == "http.rs" || path.starts_with("web/");
         forbid(names("axum") && !is_http, "only http.rs and web/ name axum");
-        let is_door = path.starts_with("kafka/") || path.starts_with("web/");
+        let is_grpc = path.starts_with("rpc/") && !path.starts_with("rpc/peers/");
+        let is_door = is_grpc || is_http || path.starts_with("kafka/");
         forbid(is_door && (within("cluster") || within("replica")), "doors name service only");
+        let names_door = ["rpc", "kafka", "web", "http"].into_iter().any(within);
+        forbid(path.starts_with("service/") && names_door, "service names no door");
         let by_hand = is_http && has_word(code(line), "PreEscaped");
         forbid(by_hand, "markup is written by templates, which escape what users wrote");
         let raft = names("raft") || names("protobuf");
@@ -373,6 +376,10 @@ mod each_rule_finds_its_offender {
             ("broker/src/groups/engine/mod.rs", "use crate::env::Clock;"),
             ("broker/src/rpc/mod.rs", "use raft::RawNode;"),
             ("broker/src/rpc/mod.rs", "let router = axum::Router::new();"),
+            ("broker/src/rpc/subscribe.rs", "use crate::replica::PartitionHandle;"),
+            ("broker/src/rpc/topics.rs", "use crate::cluster::Node;"),
+            ("broker/src/service/fetch.rs", "use crate::kafka::errors;"),
+            ("broker/src/service/fetch.rs", "use tonic::Status;"),
             ("broker/src/web/api.rs", "use crate::cluster::Node;"),
             ("broker/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
@@ -382,7 +389,7 @@ mod each_rule_finds_its_offender {
         let fine = [
             ("broker/src/replica/core.rs", "use raft::RawNode;"),
             ("broker/src/cluster/metadata.rs", "use raft::prelude::Entry;"),
-            ("broker/src/rpc/mod.rs", "use crate::cluster::NodeId;"),
+            ("broker/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
             ("broker/src/cluster/node.rs", "use highwater_proto::internal::raft::Message;"),
             ("broker/src/cluster/node.rs", "// tonic::Status would be wrong here"),
         ];

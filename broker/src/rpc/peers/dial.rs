@@ -119,6 +119,7 @@ mod tests {
 
     use super::*;
     use crate::config::Config;
+    use crate::rpc::peers::failures::was_not_sent;
 
     fn load(authority: &certs::Authority, issued: &certs::Issued) -> Arc<NodeTls> {
         let mut config = Config::default();
@@ -138,7 +139,7 @@ mod tests {
         let channel = dialer.channel(&address, Box::new(|_| Vec::new())).unwrap();
         let error = channel.oneshot(http::Request::default()).await.unwrap_err();
         let status = tonic::Status::from_error(error.into());
-        assert!(crate::rpc::status::was_not_sent(&status), "{status:?}");
+        assert!(was_not_sent(&status), "{status:?}");
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@
 //! be. Never: clients.
 
 mod dial;
+pub(super) mod failures;
 mod node_methods;
 mod nodes;
 mod peer_calls;

@@ -18,13 +18,14 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::dial::Dialer;
+use super::failures::{peer_error, was_not_sent};
 use super::peer_streams::GrpcPeerStreams;
 use super::{node_methods, sender};
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::any_message::{AnyMessage, Untyped};
-use crate::rpc::status::{peer_error, status as status_of, was_not_sent};
+use crate::rpc::status::status as status_of;
 
 /// Longest wait for an answer, beside what the request itself may wait.
 const CALL_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,31 @@
+//! What the status of a failed call to another node means.
+//!
+//! Owns: telling a refusal from a node that was not reached. Never: trying again.
+
+use tonic::Status;
+use tonic_types::StatusExt;
+
+use crate::cluster::peer::PeerError;
+use crate::maps::IntoMap;
+use crate::rpc::status::DOMAIN;
+
+/// A status without our details was made by the transport.
+pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
+    match status.get_details_error_info() {
+        Some(info) if info.domain == DOMAIN => PeerError::Refused {
+            address: address.to_owned(),
+            reason: info.reason,
+            message: status.message().to_owned(),
+            metadata: info.metadata.into_map(),
+        },
+        _ => {
+            PeerError::Unreachable { address: address.to_owned(), why: status.message().to_owned() }
+        }
+    }
+}
+
+/// Whether a call certainly did not arrive: there was no connection to send it on.
+pub(super) fn was_not_sent(status: &Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |it| it.source());
+    causes.any(|cause| cause.is::<tonic::ConnectError>())
+}

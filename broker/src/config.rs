@@ -5,7 +5,6 @@
 
 mod addresses;
 mod keys;
-mod log_filter;
 mod proofs;
 mod sources;
 #[cfg(test)]
@@ -27,7 +26,6 @@ use crate::maps::IntoMap;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
-pub use log_filter::log_filter;
 pub use sources::{Command, ConfigCommand, Flags, Invocation};
 pub(crate) use web::WEB_LISTENER;
 pub use web::WebSection;

@@ -7,11 +7,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use highwater_broker::config::{Command, Config, ConfigCommand, Invocation, LogFormat, log_filter};
+use highwater_broker::config::{Command, Config, ConfigCommand, Invocation, LogFormat};
 use highwater_broker::{Broker, StartError, certificate_warnings, open_files, service_manager};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::EnvFilter;
 
 /// Each batch that arrives is a large block of memory for a moment. The C library's allocator returns such blocks to the system,
 /// which clears them for the next batch: a fifth of a loaded broker's processor time (docs/adr/0015-bodies-without-copies.md).
@@ -200,23 +199,22 @@ impl Signals {
 
 /// Log lines go to standard error. `RUST_LOG` wins over `log.level`.
 fn start_logging(config: &Config) {
-    let directives = std::env::var("RUST_LOG").ok();
-    let filter = directives.and_then(|directives| log_filter(&directives).ok());
-    // Whatever could not be read as a level was refused with the configuration.
-    let filter = filter.or_else(|| log_filter(&config.log.level).ok()).unwrap_or_default();
+    let level = || EnvFilter::new(&config.log.level);
+    let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {
+        Ok(directives) => EnvFilter::try_new(directives).unwrap_or_else(|_| level()),
+        Err(_) => level(),
+    };
     let is_terminal = std::io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt::layer()
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
         .with_writer(std::io::stderr)
         // It would say with `eprintln!` that a line could not be written, which panics where the log is a file on a full disk.
         .log_internal_errors(false)
         .with_ansi(is_terminal);
-    let registry = tracing_subscriber::registry();
     match (config.log.format, is_terminal) {
         (LogFormat::Json, _) | (LogFormat::Auto, false) => {
-            registry.with(lines.json().flatten_event(true)).with(filter).init();
+            builder.json().flatten_event(true).init();
         }
-        (LogFormat::Pretty, _) | (LogFormat::Auto, true) => {
-            registry.with(lines).with(filter).init();
-        }
+        (LogFormat::Pretty, _) | (LogFormat::Auto, true) => builder.init(),
     }
 }

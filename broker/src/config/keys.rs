@@ -12,7 +12,7 @@ use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
     NamedListener, NodeSection, OidcSection, RaftSection, StorageSection, TlsSection,
-    TopicsSection, TracesSection, WebSection, log_filter, web,
+    TopicsSection, TracesSection, WebSection, web,
 };
 use crate::metrics::SERIES_MAX;
 use crate::quantity::Quantity;
@@ -370,7 +370,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "log.level",
         values: "error, warn, info, debug, trace, or directives as RUST_LOG takes them",
         set: |config, text| {
-            log_filter(text).map_err(|wrong| format!("is not a level or a filter: '{wrong}'"))?;
+            tracing_subscriber::EnvFilter::try_new(text)
+                .map_err(|error| format!("is not a level or a filter: {error}"))?;
             config.log.level = text.to_owned();
             Ok(())
         },

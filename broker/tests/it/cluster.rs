@@ -16,6 +16,7 @@ mod full_disk;
 mod group_faults;
 mod groups;
 mod hostile_bytes;
+mod logging;
 mod membership;
 mod moves;
 mod nearest;

@@ -1,0 +1,24 @@
+//! What the binary writes to its log.
+
+use highwater_testing::free_address;
+
+use super::processes::Process;
+
+async fn logged_with(directives: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let mut process = Process::prepare(dir.path().join("data"), &free_address(), &[]);
+    process.variables.push(("RUST_LOG", directives.into()));
+    process.run();
+    process.ready().await;
+    process.terminate();
+    process.ended().await;
+    process.logged()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directive_for_a_span_or_a_field_leaves_other_lines_alone() {
+    let logged = logged_with("info,[Connection]=off").await;
+    assert!(logged.contains("stopped"), "{logged}");
+    let logged = logged_with("off,[{file_system}]=info").await;
+    assert!(logged.contains("opening the logs") && !logged.contains("stopped"), "{logged}");
+}

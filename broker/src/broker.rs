@@ -143,6 +143,7 @@ impl Broker {
             http_socket,
             Arc::clone(&recovered),
             Arc::clone(&metrics),
+            tasks.clone(),
             closing_seen.clone(),
         ));
         let dialer = Dialer::new(tls.nodes.clone(), tasks.clone());

@@ -1,4 +1,4 @@
-//! Health and metrics over HTTP/1.1, for probes and Prometheus.
+//! Health and metrics over HTTP/1.1 and HTTP/2, for probes and Prometheus.
 //!
 //! Owns: four paths. Never: anything that changes something.
 
@@ -11,10 +11,12 @@ use axum::response::IntoResponse;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use crate::env::Tasks;
 use crate::metrics::{Metrics, PLAIN_TYPE, ScrapeFigures, plain};
-use crate::net::from_probes;
+use crate::net::{Socket, from_probes, serve_each, turned_on};
+use crate::rpc::{HTTP2_PREFACE, serve_http2};
 use crate::service::Service;
-use crate::web::{get, serve_http1};
+use crate::web::{HEAD_MAX, get, serve_http1};
 
 /// Content type of OpenMetrics text.
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -39,6 +41,7 @@ pub(crate) async fn serve(
     socket: TcpListener,
     recovered: Recovered,
     metrics: Arc<Metrics>,
+    tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) {
     let router = Router::new()
@@ -47,7 +50,26 @@ pub(crate) async fn serve(
         .route("/healthz", get(readyz))
         .route("/metrics", get(show_metrics))
         .with_state(Shown { recovered, metrics });
-    serve_http1(from_probes(socket), router, closing).await;
+    let serve = |((), socket)| serve_one(socket, router.clone(), tasks.clone(), closing.clone());
+    serve_each(from_probes(socket), closing.clone(), serve).await;
+}
+
+/// A proxy that speaks HTTP/2 to the broker's other ports may do so here too, without asking first.
+async fn serve_one(
+    socket: Socket,
+    router: Router,
+    tasks: Tasks,
+    mut closing: watch::Receiver<bool>,
+) {
+    let is_http2 = tokio::select! {
+        is_http2 = socket.begins_with(HTTP2_PREFACE) => is_http2,
+        () = tokio::time::sleep(HEAD_MAX) => return,
+        () = turned_on(&mut closing) => return,
+    };
+    match is_http2 {
+        true => serve_http2(socket, router, tasks, closing).await,
+        false => serve_http1(socket, None, router, closing).await,
+    }
 }
 
 /// 200 while the node serves, 503 otherwise; with `?verbose` one line for each check.

@@ -91,6 +91,15 @@ pub(crate) struct Socket {
     _counted: Option<Counted>,
 }
 
+impl Socket {
+    /// Waits for the first bytes of a connection in plain text, and says whether these are among them. They stay there to be read.
+    pub(crate) async fn begins_with<const N: usize>(&self, start: &[u8; N]) -> bool {
+        let PlainOrTls::Plain(stream) = &self.wire else { return false };
+        let mut first = [0; N];
+        stream.peek(&mut first).await.is_ok_and(|count| first[..count] == *start)
+    }
+}
+
 /// What a connection still has to say, and until when: a silent one must not keep its place for ever.
 #[derive(Debug)]
 struct Greeting {

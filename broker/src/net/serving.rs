@@ -4,7 +4,7 @@
 
 use std::pin::pin;
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -29,7 +29,8 @@ pub(crate) async fn serve_each<I, F>(
             socket = sockets.next() => socket,
         };
         let Some(socket) = socket else { break };
-        connections.spawn(serve(socket));
+        // Boxed, the connections of all doors are one type of task.
+        connections.spawn(serve(socket).boxed());
     }
     // Whoever comes now is refused at once, instead of waiting for nothing.
     drop(sockets);

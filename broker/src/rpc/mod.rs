@@ -35,7 +35,9 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
+pub(crate) use opening::HTTP2_PREFACE;
 pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams};
+pub(crate) use serve::serve_http2;
 
 use crate::access::Principal;
 use crate::env;
@@ -97,6 +99,13 @@ struct Http2Limits {
 }
 
 impl Http2Limits {
+    /// For health and metrics, whose requests have no body.
+    const PAGES: Self = Self {
+        streams_max: 200,
+        stream_window_bytes: WINDOW_BYTES_MIN,
+        connection_window_bytes: WINDOW_BYTES_MIN,
+    };
+
     /// For so much memory; without a word of it, as if there were plenty.
     fn new(streams_max: u32, memory_bytes: Option<u64>) -> Self {
         let part = memory_bytes.map_or(u64::MAX, |bytes| bytes / WINDOW_PART);

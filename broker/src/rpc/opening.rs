@@ -4,11 +4,14 @@
 
 use crate::net::Opening;
 
+/// What every client of HTTP/2 says first (RFC 9113, 3.4).
+pub(crate) const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
 /// HTTP/2, as gRPC needs it.
 pub(super) const HTTP2: Opening = Opening {
     protocol: b"h2",
-    // A preface of 24 bytes, and a frame of settings (RFC 9113, 3.4).
-    greeting_bytes: 24 + 9,
+    // A frame of settings follows the preface.
+    greeting_bytes: HTTP2_PREFACE.len() + 9,
     farewell,
 };
 

@@ -15,8 +15,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
+use tonic::service::Routes;
 
-use super::calls::Served;
+use super::calls::{Calls, Served};
 use super::listener_context::deadline;
 use super::{
     FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
@@ -33,16 +34,7 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) {
-    let mut http2 = Builder::new(tasks.clone());
-    http2
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(limits.stream_window_bytes)
-        .initial_connection_window_size(limits.connection_window_bytes)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .max_concurrent_streams(limits.streams_max)
-        .keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+    let http2 = settings(limits, tasks);
     let until = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
         let served = Arc::clone(&served);
@@ -53,6 +45,31 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
         serve_one(&http2, socket, informed, until.clone())
     };
     serve_each(sockets, closing, serve).await;
+}
+
+/// Serves one connection with pages instead of gRPC methods, by the same code.
+pub(crate) fn serve_http2(
+    socket: Socket,
+    pages: impl Into<Routes>,
+    tasks: Tasks,
+    closing: watch::Receiver<bool>,
+) -> impl Future<Output = ()> {
+    let http2 = settings(Http2Limits::PAGES, tasks);
+    serve_one(&http2, socket, Calls::new(0).served(pages.into()), closing)
+}
+
+fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
+    let mut http2 = Builder::new(tasks);
+    http2
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(limits.stream_window_bytes)
+        .initial_connection_window_size(limits.connection_window_bytes)
+        .max_frame_size(FRAME_BYTES_MAX)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .max_concurrent_streams(limits.streams_max)
+        .keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+    http2
 }
 
 fn serve_one(

@@ -25,12 +25,12 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::WEB_LISTENER;
-use crate::net::{ByteBudget, Certificates, ConnectionLimits, from_clients};
+use crate::net::{ByteBudget, Certificates, ConnectionLimits, from_clients, serve_each};
 use crate::service::Service;
 use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
-pub(crate) use serve::serve_http1;
+pub(crate) use serve::{HEAD_MAX, serve_http1};
 
 /// Streams of events on this node: each holds its place in a topic.
 const STREAMS_MAX: usize = 1_000;
@@ -71,8 +71,12 @@ pub(crate) async fn serve(
         service,
     });
     let sockets = from_clients(socket, limits, tls, serve::HTTP1);
+    let router = router(Arc::clone(&web));
+    let serve = |(connection, socket)| {
+        serve_http1(socket, Some(connection), router.clone(), closing.clone())
+    };
     tokio::select! {
-        () = serve_http1(sockets, router(Arc::clone(&web)), closing) => {}
+        () = serve_each(sockets, closing.clone(), serve) => {}
         () = web.rates.keep(&web.service.metrics) => {}
     }
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -17,9 +16,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tower::ServiceExt;
-use tower::util::Oneshot;
 
-use crate::net::{Accepted, Opening, Socket, run_http, serve_each};
+use crate::net::{Connection, Opening, Socket, run_http};
 
 /// How connections begin.
 pub(super) const HTTP1: Opening = Opening {
@@ -34,44 +32,29 @@ pub(super) const HTTP1: Opening = Opening {
 };
 
 /// How long the head of a request may take. A connection that waits for the next one is closed after the same time.
-const HEAD_MAX: Duration = Duration::from_secs(30);
+pub(crate) const HEAD_MAX: Duration = Duration::from_secs(30);
 /// Longest head of a request, and what is read ahead of a body.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a visitor may take to read anything. An answer holds on to the log.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
 
-/// What answers the requests of one connection.
-type Answers = Box<dyn Fn(hyper::Request<Incoming>) -> Oneshot<Router, Request> + Send + Sync>;
-
-/// Serves connections as they come in, until closing: then each ends with the request that it is at.
-pub(crate) async fn serve_http1<I: Clone + Send + Sync + 'static>(
-    sockets: Accepted<I>,
+/// Serves a connection until closing: then it ends with the request that it is at. Requests find `connection` in their extensions.
+pub(crate) fn serve_http1(
+    socket: Socket,
+    connection: Option<Connection>,
     router: Router,
     closing: watch::Receiver<bool>,
-) {
+) -> impl Future<Output = ()> {
+    let answer = move |mut request: hyper::Request<Incoming>| {
+        if let Some(connection) = &connection {
+            request.extensions_mut().insert(connection.clone());
+        }
+        router.clone().oneshot(request.map(Body::new))
+    };
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_MAX).max_buf_size(HEAD_BYTES_MAX);
-    let until = closing.clone();
-    let serve = |(info, socket): (I, Socket)| {
-        let router = router.clone();
-        let answers = Box::new(move |mut request: hyper::Request<Incoming>| {
-            request.extensions_mut().insert(info.clone());
-            router.clone().oneshot(request.map(Body::new))
-        });
-        serve_one(&http, socket, answers, until.clone())
-    };
-    serve_each(sockets, closing, serve).await;
-}
-
-/// Apart from the above, so that HTTP/1.1 is compiled once for all who serve it.
-fn serve_one(
-    http: &Builder,
-    socket: Socket,
-    answers: Answers,
-    until: watch::Receiver<bool>,
-) -> impl Future<Output = ()> + use<> {
     let socket = TokioIo::new(Impatient::new(socket));
-    run_http(http.serve_connection(socket, service_fn(answers)), until)
+    run_http(http.serve_connection(socket, service_fn(answer)), closing)
 }
 
 /// A connection that ends when the other side reads nothing for too long.

@@ -2,6 +2,7 @@
 
 use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_proto::v1;
+use http_body_util::BodyExt;
 use tonic::Code;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
@@ -11,6 +12,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
+use tower::ServiceExt;
 
 use crate::access;
 use crate::harness::*;
@@ -104,6 +106,18 @@ async fn health_turns_to_serving_and_back_when_the_broker_stops() {
         drop(watching);
     };
     tokio::join!(next, soon("stopping", broker.broker.stop()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_is_also_told_over_http2_in_plain_text() {
+    let broker = TestBroker::start().await;
+    let channel = Clients::of(broker.broker.http_addr()).channel();
+    for (path, code, text) in [("/readyz", 200, "ready\n"), ("/nothing", 404, "")] {
+        let request = http::Request::get(path).body(tonic::body::Body::empty()).unwrap();
+        let answer = soon(path, channel.clone().oneshot(request)).await.unwrap();
+        assert_eq!((answer.version(), answer.status().as_u16()), (http::Version::HTTP_2, code));
+        assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), text);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -125,7 +125,7 @@ pub enum BrokerError {
         members: usize,
     },
     /// The caller is no member of the group any more.
-    #[error("no member of the group any more: {why}")]
+    #[error("removed from the consumer group: {why}")]
     MemberFenced {
         /// The same for programs: SILENT, STUCK or REPLACED.
         cause: &'static str,

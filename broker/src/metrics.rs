@@ -713,7 +713,7 @@ fn scrape_registry(figures: &ScrapeFigures) -> Registry {
     registry.register("nodes", "Nodes of the cluster", single(gauge_value(figures.nodes)));
     registry.register(
         "nodes_alive",
-        "Nodes heard from within the election timeout, this one included",
+        "Nodes that sent a heartbeat within the election timeout, this one included",
         single(gauge_value(figures.nodes_alive)),
     );
     registry.register(

@@ -159,7 +159,7 @@ impl Node {
             asked => Err(BrokerError::InvalidArgument {
                 field: "replication_factor".into(),
                 why: format!(
-                    "{asked} replicas need as many nodes; the cluster has {staying} that stay"
+                    "{asked} replicas need at least {asked} nodes; this cluster has {staying} active"
                 ),
             }),
         }

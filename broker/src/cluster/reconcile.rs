@@ -92,7 +92,7 @@ impl Node {
         match serving.await {
             Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
             Err(_) => {
-                tracing::error!("reconciling replicas failed; this is a defect");
+                tracing::error!("reconciling replicas failed; please report this bug");
                 last.metadata = None;
             }
         }

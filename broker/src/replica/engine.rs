@@ -638,7 +638,7 @@ fn start_thread(
     body: impl FnOnce() + Send + 'static,
 ) -> Result<JoinHandle<()>, StorageError> {
     let fatal = Arc::clone(&config.fatal);
-    let message = format!("the thread {name} panicked; this is a defect");
+    let message = format!("the thread {name} panicked; please report this bug");
     let started = env::spawn_thread(&name, move || {
         if catch_unwind(AssertUnwindSafe(body)).is_err() {
             // What this thread held in memory cannot be trusted any more, and half a node helps nobody.

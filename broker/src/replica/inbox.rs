@@ -133,7 +133,7 @@ impl Inbox {
         // What a panic leaves behind cannot be trusted, and half a node helps nobody.
         let outcome = catch_unwind(AssertUnwindSafe(|| worker.burst(stay, ticks)));
         let left = outcome.unwrap_or_else(|_| {
-            (worker.fatal)("what drives replicas panicked; this is a defect".to_owned());
+            (worker.fatal)("the replica worker panicked; please report this bug".to_owned());
             BurstResult::Ended
         });
         if matches!(left, BurstResult::Ended) {

@@ -213,7 +213,7 @@ impl Syncer {
         let Err(error) = self.sync(journal, points) else { return true };
         // The error page says why this is not retried: RELIABILITY, "fsyncgate".
         (self.fatal)(format!(
-            "a sync failed ({error}); nothing more is acknowledged. Replace or repair the disk, then start again"
+            "fsync failed: {error}. The node stops, so that it acknowledges nothing that may be lost. Replace or repair the disk, then start again"
         ));
         false
     }

@@ -255,10 +255,7 @@ fn response(door: &ListenerContext, message: ToMember) -> Result<Response, Optio
         ToMember::Heartbeat { sequence } => Response::Heartbeat(v1::GroupHeartbeat { sequence }),
         ToMember::Gone(Gone::Left) => return Err(None),
         ToMember::Gone(Gone::Silent) => {
-            return Err(Some(fenced(
-                "SILENT",
-                "nothing was heard from it within its session timeout",
-            )));
+            return Err(Some(fenced("SILENT", "it sent no heartbeat within its session timeout")));
         }
         ToMember::Gone(Gone::Stuck) => {
             return Err(Some(fenced("STUCK", "it held partitions without progress for too long")));

@@ -79,7 +79,7 @@ impl Service {
         if let Some(both) = unset.iter().find(|key| set.contains_key(*key)) {
             return Err(BrokerError::InvalidArgument {
                 field: format!("config '{both}'"),
-                why: "is to be set and unset at once".to_owned(),
+                why: "cannot be set and unset in the same request".to_owned(),
             });
         }
         topic_config::check_change(&topic.config, set, unset)?;

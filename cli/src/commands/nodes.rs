@@ -79,7 +79,7 @@ pub(crate) async fn rebalance(session: &Session, execute: bool, out: Out) -> Res
     let plan = session.within("planning", admin.rebalance(execute)).await?;
     let shape = PlanShape::from(plan);
     output::show(session.format(out), &shape, |plan| match plan.moves.is_empty() {
-        true => "the cluster is even\n".to_owned(),
+        true => "already balanced, nothing to move\n".to_owned(),
         false => plan_table(plan),
     })?;
     if execute {

@@ -142,7 +142,7 @@ fn a_cluster_of_one_is_healthy_ready_and_has_one_member() {
 fn an_even_cluster_needs_no_plan_and_its_last_node_stays() {
     let cluster = Cluster::start();
     cluster.done(&["topic", "create", "orders", "-p", "2"]);
-    assert_eq!(cluster.done(&["cluster", "rebalance"]), "the cluster is even\n");
+    assert_eq!(cluster.done(&["cluster", "rebalance"]), "already balanced, nothing to move\n");
     let plan = cluster.json(&["cluster", "rebalance", "--execute", "-o", "json"]);
     assert_eq!(plan["started"], 0);
     let unasked = cluster.cli(&["cluster", "remove-node", "1"]);

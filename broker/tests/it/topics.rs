@@ -106,7 +106,7 @@ async fn configuration_is_changed_key_by_key() {
         (update(&[("segment.bytes", "7")], &[]), "1048576"),
         (update(&[("cleanup.policy", "compact")], &[]), "create another topic"),
         (update(&[], &["nonsense"]), "nonsense"),
-        (update(&[("segment.ms", "5000")], &["segment.ms"]), "at once"),
+        (update(&[("segment.ms", "5000")], &["segment.ms"]), "in the same request"),
     ] {
         let status = clients.topics().update(wrong).await.unwrap_err();
         assert_eq!(reason(&status), "INVALID_ARGUMENT");

@@ -226,8 +226,11 @@ impl Nodes {
         found.expect("it was found")
     }
 
-    /// Moves the leadership of a topic's partition to a node.
+    /// Moves the leadership of a topic's partition to a node, which then answers clients.
     pub(crate) async fn transfer(&self, topic: &str, partition: u32, to: usize) {
+        // A node that has just started may lead a partition before it has the cluster's metadata, and says NOT_READY until then.
+        until("the node having the metadata", || async { self.broker(to).node().is_caught_up() })
+            .await;
         let group = self.groups(topic)[partition as usize];
         until("the leadership moving", || async {
             let request = v1::TransferLeadershipRequest {

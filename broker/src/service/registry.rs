@@ -15,13 +15,7 @@ use crate::error::BrokerError;
 impl Service {
     /// The registry as this node knows it, once it knows what there was when it started: "nobody" would be a wrong answer before.
     pub(crate) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
-        let view = self.node.member_view()?;
-        match self.node.is_caught_up() {
-            true => Ok(Arc::clone(&view.registry)),
-            false => Err(BrokerError::NotReady {
-                why: "the node is still catching up with the cluster's metadata".to_owned(),
-            }),
-        }
+        Ok(Arc::clone(&self.node.member_view()?.registry))
     }
 
     pub(crate) fn list_instances(

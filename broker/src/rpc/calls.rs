@@ -58,7 +58,7 @@ impl Calls {
         F: Future<Output = Result<Response<A>, Status>> + Send + 'static,
     {
         let service = service.clone();
-        let method = Unary(Arc::new(move |request| {
+        let method = move |request: Request<Bytes>| {
             let (metadata, extensions, message) = request.into_parts();
             let message = match Q::decode(message) {
                 Ok(message) => message,
@@ -68,7 +68,11 @@ impl Calls {
             let answer = method(service.clone(), request);
             let encodable = |answer: Response<A>| answer.map(AnyMessage::new);
             answer.map(move |answer| answer.map(encodable)).boxed()
-        }));
+        };
+        self.add_unary(path, Unary(Arc::new(method)));
+    }
+
+    fn add_unary(&mut self, path: &'static str, method: Unary) {
         let bytes_max = self.bytes_max;
         self.add(path, Box::new(move |request| answer(method.clone(), request, bytes_max).boxed()));
     }

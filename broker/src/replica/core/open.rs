@@ -166,7 +166,7 @@ impl Core {
 
     /// Opens a replica for the first time. `preferred`: it should lead first.
     pub(crate) fn open_new(config: CoreConfig, preferred: bool) -> Result<Self, OpenError> {
-        let mut core = Self::open(config, None)?.ok_or_else(|| {
+        let mut core = Self::open(config, Saved::from(None))?.ok_or_else(|| {
             OpenError::Image("the replica that was just created is not there".into())
         })?;
         core.birth_ticks = if preferred { BIRTH_TICKS } else { 0 };

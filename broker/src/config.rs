@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use highwater_proto::batch::BATCH_BYTES_MAX;
 use highwater_proto::typed::{self, excerpt};
+use litemap::LiteMap;
 
 use crate::cluster::{NodeConfig, NodeId};
 use crate::groups::GroupOptions;
@@ -391,7 +392,7 @@ pub struct Config {
     pub traces: TracesSection,
     /// Log lines.
     pub log: LogSection,
-    origins: BTreeMap<String, Origin>,
+    origins: LiteMap<String, Origin>,
 }
 
 /// One line of `broker config print`.

@@ -2,13 +2,14 @@
 //!
 //! Owns: what follows from a set of tuples. Deny wins, and no tuple means no. Never: who somebody is.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use highwater_proto::internal::RightImage;
 use highwater_proto::v1;
+use litemap::LiteMap;
 
 use super::{Resource, Right};
+use crate::sorting::sort_by_key;
 
 /// What somebody does, in Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -132,7 +133,7 @@ impl Right {
 /// Rights by who has them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rights {
-    by_principal: BTreeMap<String, Vec<RightImage>>,
+    by_principal: LiteMap<String, Vec<RightImage>>,
 }
 
 impl Rights {
@@ -272,14 +273,12 @@ pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
 pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     let mut left: Vec<&RightImage> = tuples.iter().collect();
     let mut words = Vec::new();
-    let places: BTreeSet<(u32, &str, bool)> =
+    let mut places: Vec<(u32, &str, bool)> =
         tuples.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
     // The cluster's own right holds the others that came with it.
-    let in_order = places
-        .iter()
-        .filter(|it| it.0 == CLUSTER)
-        .chain(places.iter().filter(|it| it.0 != CLUSTER));
-    for (kind, name, is_prefix) in in_order {
+    sort_by_key(&mut places, |place| (place.0 != CLUSTER, *place));
+    places.dedup();
+    for (kind, name, is_prefix) in &places {
         let kinds = [
             (TOPIC, v1::ResourceKind::Topic),
             (GROUP, v1::ResourceKind::Group),

@@ -2,10 +2,9 @@
 //!
 //! Owns: what a change does. Deterministic: nothing but the state and the change decides. Never: secrets, only what is kept of them.
 
-use std::collections::BTreeMap;
-
 use highwater_proto::internal::{AccessImage, ChangeAccess, UserImage};
 use highwater_proto::v1::{AuthState, Quota};
+use litemap::LiteMap;
 
 use super::rights::Rights;
 use crate::maps::IntoMap;
@@ -14,9 +13,9 @@ use crate::maps::IntoMap;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Access {
     state: Option<AuthState>,
-    pub(crate) users: BTreeMap<String, UserImage>,
+    pub(crate) users: LiteMap<String, UserImage>,
     pub(crate) rights: Rights,
-    pub(crate) quotas: BTreeMap<String, Quota>,
+    pub(crate) quotas: LiteMap<String, Quota>,
 }
 
 /// Whose quota counts for users that have none of their own.
@@ -86,8 +85,8 @@ impl Access {
         let mut rights = Rights::default();
         let state = Some(image.state()).filter(|state| *state != AuthState::Unspecified);
         image.rights.into_iter().for_each(|right| rights.add(right));
-        let users = image.users.into_iter().map(|user| (user.name.clone(), user)).into_map();
-        let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).into_map();
+        let users = image.users.into_iter().map(|user| (user.name.clone(), user)).into_lite_map();
+        let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).into_lite_map();
         Self { state, users, rights, quotas }
     }
 }

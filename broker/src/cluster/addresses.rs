@@ -7,9 +7,10 @@
 //!
 //! Owns: what was told, and which address counts. Never: asks anybody (`search` does).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use highwater_proto::internal::{FoundingMember, NodeImage};
+use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -71,7 +72,7 @@ impl AddressBook {
         member: &FoundingMember,
         boot_counter: u64,
     ) -> Option<(NodeId, String)> {
-        let known = self.nodes(metadata).into_values();
+        let known = self.nodes(metadata).into_iter().map(|(_, node)| node);
         let mut known = known.filter(|node| node.incarnation == member.incarnation);
         let node = known.next().filter(|node| [0, node.id].contains(&member.node_id))?;
         let started = if boot_counter == 0 { node.boot_counter } else { boot_counter };
@@ -97,7 +98,7 @@ impl AddressBook {
     }
 
     /// The nodes of the cluster: as these metadata have them, or newer.
-    pub(super) fn nodes(&self, metadata: &Metadata) -> BTreeMap<NodeId, NodeImage> {
+    pub(super) fn nodes(&self, metadata: &Metadata) -> LiteMap<NodeId, NodeImage> {
         let mut nodes = metadata.nodes.clone();
         for (id, Told { index, image }) in &*self.told.lock() {
             match nodes.get_mut(id) {
@@ -146,7 +147,7 @@ mod tests {
     }
 
     fn addresses(book: &AddressBook, metadata: &Metadata) -> Vec<(NodeId, String)> {
-        book.nodes(metadata).into_values().map(|node| (node.id, node.internal_address)).collect()
+        book.nodes(metadata).into_iter().map(|(_, node)| (node.id, node.internal_address)).collect()
     }
 
     fn listed(nodes: &[(NodeId, &str)]) -> Vec<(NodeId, String)> {

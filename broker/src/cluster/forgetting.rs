@@ -3,15 +3,16 @@
 //! Owns: when that is safe. A node that still has data of a topic needs the id to know that it may go, and who created the topic may ask for
 //! it again for a while. Never: deletes data; that an id is missing is no reason to.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{ForgetTopics, GetFoundingStateRequest};
+use litemap::LiteMap;
 
 use super::commands::command;
 use super::metadata::Metadata;
 use super::node::Node;
+use crate::maps::IntoMap;
 use crate::together::join_all;
 
 /// How long an id is kept at least. Nobody asks for a topic again after so long.
@@ -23,7 +24,7 @@ const TOGETHER_MAX: usize = 10_000;
 
 /// Deleted topics, by id, since this node noticed.
 #[derive(Default)]
-struct Deletions(BTreeMap<String, Noticed>);
+struct Deletions(LiteMap<String, Noticed>);
 
 #[derive(Clone, Copy)]
 struct Noticed {
@@ -36,14 +37,9 @@ struct Noticed {
 impl Deletions {
     /// Takes in what is deleted by now. Answers what has been for long enough, with an index by which it was.
     fn look(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
-        let deleted = &metadata.deleted_topic_ids;
-        self.0.retain(|id, _| deleted.contains(id));
-        let index = metadata.applied_index;
-        for id in deleted.iter() {
-            if !self.0.contains_key(id) {
-                self.0.insert(id.clone(), Noticed { at: now, index });
-            }
-        }
+        let just_now = Noticed { at: now, index: metadata.applied_index };
+        let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
+        self.0 = metadata.deleted_topic_ids.iter().map(noticed).into_lite_map();
         let is_old = |noticed: &Noticed| now.saturating_sub(noticed.at) >= KEPT_MIN;
         let old = self.0.iter().filter(|(_, noticed)| is_old(noticed));
         old.take(TOGETHER_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()
@@ -161,7 +157,7 @@ mod tests {
         let broker = Broker::start_with(Config::in_process(dir.path()), options).await.unwrap();
         broker.wait_ready().await;
         let node = broker.node();
-        let topic = node.create_topic("orders", 2, 1, BTreeMap::new()).await.unwrap();
+        let topic = node.create_topic("orders", 2, 1, Default::default()).await.unwrap();
         let delete = DeleteTopic { name: topic.name.clone(), id: topic.id.clone() };
         node.propose_metadata(command(Command::DeleteTopic(delete))).await.unwrap();
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1);

@@ -108,7 +108,7 @@ impl Node {
             metadata_replica_id: joined.metadata_replica_id,
             feature_level: metadata.feature_level,
             metadata_index: metadata.applied_index,
-            nodes: nodes.into_values().collect(),
+            nodes: nodes.into_iter().map(|(_, node)| node).collect(),
         })
     }
 

@@ -3,7 +3,7 @@
 //! Owns: the renewals, which only the metadata group's leader knows and only in memory. A node that becomes the leader knows of none: it gives every
 //! lease its whole duration from then on.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use highwater_proto::internal::EndedLease;
@@ -22,7 +22,7 @@ pub(super) struct Leases {
     now: Duration,
     clock: Duration,
     /// By the index that names the lease.
-    ends: BTreeMap<u64, Duration>,
+    ends: HashMap<u64, Duration>,
 }
 
 impl Leases {
@@ -56,7 +56,7 @@ impl Leases {
         registry: &Registry,
     ) -> Vec<EndedLease> {
         self.turn(epoch, clock);
-        let (mut ends, mut over) = (BTreeMap::new(), Vec::new());
+        let (mut ends, mut over) = (HashMap::new(), Vec::new());
         for lease in registry.leases() {
             let known = self.ends.get(&lease.granted_index).copied();
             let end = known.unwrap_or_else(|| self.now + duration_of(lease));

@@ -164,7 +164,7 @@ impl Node {
         let cluster_id = self.inner.membership.cluster_id();
         let founding = self.inner.membership.founder.promises.held();
         if let Some(founding) = founding.filter(|founding| founding.cluster_id == cluster_id) {
-            let founders = Metadata::founded(&founding).nodes.into_values();
+            let founders = Metadata::founded(&founding).nodes.into_iter().map(|(_, node)| node);
             self.inner.addresses.tell(founders.collect(), 0);
         }
         let (nodes, index) = self.inner.membership.joined.nodes();

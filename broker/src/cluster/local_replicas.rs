@@ -3,11 +3,12 @@
 //! Owns: which are out of service and why, which a repair is working on, and when one was last replaced. Never: decides which replicas
 //! belong here (`reconcile` does), or how one is repaired (`repair`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -29,11 +30,11 @@ pub(super) struct LocalReplicas {
     pub(super) reopened: Notify,
     clock: Arc<dyn Clock>,
     /// Those that are on disk and cannot be used, and why.
-    out: Ordered<Mutex<BTreeMap<GroupId, OutOfService>>>,
+    out: Ordered<Mutex<LiteMap<GroupId, OutOfService>>>,
     /// Groups whose directories a repair is working in.
     repairing: Mutex<BTreeSet<GroupId>>,
     /// When replicas were last replaced because they could not be repaired, by the monotonic clock.
-    replaced: Mutex<BTreeMap<GroupId, Duration>>,
+    replaced: Mutex<LiteMap<GroupId, Duration>>,
     /// See [`LocalReplicas::clean_index`].
     clean_index: AtomicU64,
 }
@@ -57,7 +58,7 @@ impl LocalReplicas {
     }
 
     /// All that are out of service.
-    pub(super) fn all_out(&self) -> BTreeMap<GroupId, OutOfService> {
+    pub(super) fn all_out(&self) -> LiteMap<GroupId, OutOfService> {
         self.out.lock().clone()
     }
 

@@ -16,6 +16,7 @@ use highwater_proto::internal::{
     self, Founding, MetadataCommand, MetadataImage, MetadataOutcome, NodeImage, PartitionImage,
     ReplicaImage, TopicImage,
 };
+use litemap::LiteMap;
 use prost::Message;
 use tokio::sync::watch;
 
@@ -36,7 +37,7 @@ const VOTERS_MAX: usize = 5;
 pub(crate) struct Metadata {
     pub(crate) cluster_id: String,
     pub(crate) feature_level: u32,
-    pub(crate) nodes: BTreeMap<NodeId, NodeImage>,
+    pub(crate) nodes: LiteMap<NodeId, NodeImage>,
     /// Nodes that have left.
     pub(crate) removed_nodes: BTreeSet<NodeId>,
     /// Where they were reached; not known of all.
@@ -110,8 +111,10 @@ impl Metadata {
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
             Some(Command::ForgetTopics(forget)) => {
-                let forgotten: BTreeSet<&String> = forget.topic_ids.iter().collect();
-                Arc::make_mut(&mut self.deleted_topic_ids).retain(|id| !forgotten.contains(id));
+                let deleted = Arc::make_mut(&mut self.deleted_topic_ids);
+                for id in &forget.topic_ids {
+                    deleted.remove(id);
+                }
                 MetadataOutcome::default()
             }
             None => refused("INVALID_ARGUMENT", "a command that this version does not know"),
@@ -406,7 +409,7 @@ impl Metadata {
         Self {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
-            nodes: image.nodes.into_iter().map(|node| (node.id, node)).into_map(),
+            nodes: image.nodes.into_iter().map(|node| (node.id, node)).into_lite_map(),
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
             topics: Arc::new(topics),

@@ -298,7 +298,7 @@ impl Node {
             self.meet(request.member.as_ref(), request.boot_counter);
         }
         let metadata = self.metadata();
-        let nodes = self.inner.addresses.nodes(&metadata).into_values();
+        let nodes = self.inner.addresses.nodes(&metadata).into_iter().map(|(_, node)| node);
         internal::GetFoundingStateResponse {
             cluster_id,
             seeds: founder.seeds.clone(),

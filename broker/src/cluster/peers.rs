@@ -2,11 +2,12 @@
 //!
 //! Owns: when, of which of their starts, and what they say that they understand. Never: where they are (`addresses` knows), or sends anything.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::NodeImage;
+use litemap::LiteMap;
 use parking_lot::Mutex;
 
 use super::NodeId;
@@ -16,7 +17,7 @@ use crate::env::Clock;
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
     /// When each was last heard from, by the monotonic clock.
-    heard: Mutex<BTreeMap<NodeId, Duration>>,
+    heard: Mutex<LiteMap<NodeId, Duration>>,
     /// Each one's data directory, and the highest boot counter of it that was seen since this process started.
     starts: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level that each said it understands when it last said hello.

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use litemap::LiteMap;
+
 use super::NodeId;
 use super::view::TopicView;
 use crate::maps::IntoMap;
@@ -33,12 +35,12 @@ struct Load {
 
 /// The loads of nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Loads(BTreeMap<NodeId, Load>);
+pub(crate) struct Loads(LiteMap<NodeId, Load>);
 
 impl Loads {
     /// What these topics put on the nodes, once the moves that are on their way are done.
     pub(crate) fn new<'a>(nodes: &Nodes, topics: impl Iterator<Item = &'a TopicView>) -> Self {
-        let mut loads = Self(nodes.racks.keys().map(|id| (*id, Load::default())).into_map());
+        let mut loads = Self(nodes.racks.keys().map(|id| (*id, Load::default())).into_lite_map());
         for partition in topics.flat_map(|topic| &topic.partitions) {
             for (place, node) in partition.destined().enumerate() {
                 loads.count(node, place == 0);

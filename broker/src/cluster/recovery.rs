@@ -285,7 +285,7 @@ impl Node {
     /// Every other node gets a new replica of the metadata group: the old ones know members that are no more.
     async fn replace_other_metadata_replicas(&self) -> Result<(), BrokerError> {
         let nodes = self.metadata().nodes.clone();
-        for node in nodes.into_values().filter(|node| node.id != self.id()) {
+        for (_, node) in nodes.into_iter().filter(|(id, _)| *id != self.id()) {
             let replace = ReplaceMetadataReplica {
                 node_id: node.id,
                 incarnation: node.incarnation,

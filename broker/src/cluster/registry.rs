@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use highwater_proto::internal::{EndedLease, LeaseImage};
 use highwater_proto::v1::ServiceInstance;
+use litemap::LiteMap;
 use prost::Message;
 
 use super::names;
@@ -48,7 +49,7 @@ pub type Service = ServiceInstances;
 /// What is announced. A service that does not change is shared between one state and the next.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
-    services: BTreeMap<String, Arc<ServiceInstances>>,
+    services: LiteMap<String, Arc<ServiceInstances>>,
     /// Instances of all services, and their encoded bytes: derived.
     instances: usize,
     bytes: usize,

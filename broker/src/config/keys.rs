@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater_proto::typed;
+use litemap::LiteMap;
 
 use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
@@ -459,7 +460,7 @@ pub(super) fn defaults() -> Config {
         metrics: MetricsSection { series_max: SERIES_MAX },
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
-        origins: BTreeMap::new(),
+        origins: LiteMap::new(),
     }
 }
 

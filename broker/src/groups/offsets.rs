@@ -3,9 +3,12 @@
 //! Owns: the rule that progress only grows unless it is reset, and where a group begins in partitions that are younger than it. Never: who may
 //! commit; the group's engine knows that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use litemap::LiteMap;
 
 use super::engine::{Place, Topic};
+use crate::maps::IntoMap;
 
 /// Progress in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +95,7 @@ impl Offsets {
             // Remembered in one place, if there was anything.
             None => 0..u32::from(!stale.is_empty()),
         };
-        let mut changes = BTreeMap::new();
+        let mut changes = LiteMap::new_vec();
         for place in stale {
             self.by_place.remove(&place);
             changes.insert(place, None);
@@ -104,12 +107,13 @@ impl Offsets {
                 changes.insert(place, Some(progress));
             }
         }
-        changes.into_iter().collect()
+        changes.into_tuple_vec()
     }
 
     /// Topics in which there is progress or was some, with their ids.
-    pub(super) fn topics(&self) -> BTreeSet<(&str, &str)> {
-        self.by_place.iter().map(|(place, it)| (&*place.0, &*it.topic_id)).collect()
+    pub(super) fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.by_place.iter().map(|(place, it)| ((&*place.0, &*it.topic_id), ()));
+        all.into_lite_map().into_iter().map(|(topic, ())| topic)
     }
 
     pub(super) fn get(&self, place: &Place) -> Option<&Progress> {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the encoding and its version. Never: where the records lie, or what follows from them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use highwater_proto::internal::{
     CoordinatorKey, GroupKey, GroupValue, MemberValue, OffsetKey, OffsetValue, OwnedTopic, SeenKey,
     SeenValue, TopicValue,
 };
+use litemap::LiteMap;
 use prost::Message;
 
 use super::engine::{Group, JoinSpec, Owned, Place, Topic};
@@ -96,7 +97,7 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
     let topics = group.topics_read();
     let numbers: HashMap<&str, u32> = topics.iter().copied().zip(0..).collect();
     let number = |topic: &str| numbers.get(topic).copied().unwrap_or(u32::MAX);
-    let mut owned: HashMap<&str, BTreeMap<u32, OwnedTopic>> = HashMap::new();
+    let mut owned: HashMap<&str, LiteMap<u32, OwnedTopic>> = HashMap::new();
     for ((topic, partition), owner) in &group.owners {
         let topic = number(topic);
         let topics = owned.entry(&owner.member_id).or_default();
@@ -122,7 +123,12 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
         topics: member.spec.topics.iter().map(|topic| number(topic)).collect(),
         session_timeout_ms: millis(member.spec.session_timeout),
         progress_timeout_ms: millis(member.spec.progress_timeout),
-        owned: owned.remove(id.as_str()).unwrap_or_default().into_values().collect(),
+        owned: owned
+            .remove(id.as_str())
+            .unwrap_or_default()
+            .into_iter()
+            .map(|(_, topic)| topic)
+            .collect(),
     });
     let empty_for_ms = u64::try_from(empty_for.as_millis()).unwrap_or(u64::MAX);
     GroupValue { epoch: group.epoch, members: members.collect(), empty_for_ms, topics }
@@ -157,7 +163,7 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
         let TopicValue { name, id, partitions } = topic.clone();
         (name, Topic { id, partitions })
     });
-    Group::restore(now, value.epoch, exist.into_map(), members)
+    Group::restore(now, value.epoch, exist.into_lite_map(), members)
 }
 
 /// What a record says. One that cannot be read, or is of a later version, says nothing.

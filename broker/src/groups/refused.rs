@@ -2,9 +2,9 @@
 //!
 //! Owns: who that was lately, for whoever looks whether the cluster is well. Never: the limits.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use parking_lot::Mutex;
 
 /// Who is refused comes again long before this is over.
@@ -16,7 +16,7 @@ const GROUPS_MAX: usize = 10;
 #[derive(Debug, Default)]
 pub(super) struct RefusedGroups {
     /// By name: when, and why.
-    last: Mutex<BTreeMap<String, (Duration, String)>>,
+    last: Mutex<LiteMap<String, (Duration, String)>>,
 }
 
 impl RefusedGroups {

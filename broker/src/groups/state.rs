@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use tokio::sync::mpsc;
 
 use super::classic::consumer::{self, CONSUMER};
@@ -147,9 +148,9 @@ impl GroupState {
         outcome: &mut Outcome,
     ) {
         let read = self.group.topics_read().into_iter();
-        let mut known: BTreeMap<String, (bool, Option<Topic>)> = read
+        let mut known: LiteMap<String, (bool, Option<Topic>)> = read
             .map(|topic| (topic.to_owned(), (true, self.group.topics().get(topic).cloned())))
-            .into_map();
+            .into_lite_map();
         for (topic, id) in self.offsets.topics() {
             // A coordinator that has just begun takes it that the one before it had seen all partitions.
             let all = || Topic { id: id.to_owned(), partitions: u32::MAX };

@@ -2,8 +2,9 @@
 //!
 //! Owns: its fields. Never: the rules; [`groups`](crate::groups) has them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
@@ -114,7 +115,7 @@ fn write(answer: &Answer, out: &mut Writer) {
     out.i32(answer.pause_ms);
     let Some(has) = &answer.has else { return out.i8(-1) };
     out.i8(1);
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    let mut topics: LiteMap<&str, Vec<i32>> = LiteMap::new();
     for (id, partition) in has {
         topics.entry(id).or_default().push(i32::try_from(*partition).unwrap_or(i32::MAX));
     }

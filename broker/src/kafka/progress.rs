@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use litemap::LiteMap;
+
 use super::names::Named;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
@@ -206,7 +208,7 @@ impl Kafka {
         };
         let mut known: BTreeMap<Place, Progress> = known.into_map();
         let Some(topics) = topics else {
-            let mut all: BTreeMap<String, Vec<(i32, Option<Progress>)>> = BTreeMap::new();
+            let mut all: LiteMap<String, Vec<(i32, Option<Progress>)>> = LiteMap::new();
             for ((topic, partition), progress) in known {
                 let index = i32::try_from(partition).unwrap_or(-1);
                 all.entry(topic).or_default().push((index, Some(progress)));

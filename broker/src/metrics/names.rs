@@ -3,11 +3,11 @@
 //! Owns: that there are never more of them than allowed, and that a name stays a name on the page. Never: takes a lock where batches pass:
 //! whoever counts keeps the counters that it was given.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use litemap::LiteMap;
 use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -85,7 +85,7 @@ pub struct GroupLag {
 /// The topics that are counted.
 #[derive(Debug)]
 pub(super) struct TopicSeries {
-    by_name: Mutex<BTreeMap<String, Arc<TopicTraffic>>>,
+    by_name: Mutex<LiteMap<String, Arc<TopicTraffic>>>,
     /// Of topics that came when there were enough. They stay here, and the others where they are: a counter that changed its place would look
     /// like traffic.
     rest: Arc<TopicTraffic>,

@@ -3,8 +3,9 @@
 //! Owns: counts of what arrived from each node, and a worker's view of how long ago that was. Never: a clock; a worker asks once a
 //! tick, so that time in which it could not look is not held against anybody.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use parking_lot::Mutex;
 
 use crate::locks::{Ordered, Rank};
@@ -21,7 +22,7 @@ struct Heard {
 
 /// What arrived from each node.
 #[derive(Debug)]
-pub(super) struct PeerHeartbeats(Ordered<Mutex<BTreeMap<u64, Heard>>>);
+pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, Heard>>>);
 
 impl Default for PeerHeartbeats {
     fn default() -> Self {
@@ -68,7 +69,7 @@ pub(super) enum Change {
 /// A worker's view of the other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    pulses: BTreeMap<u64, Pulse>,
+    pulses: LiteMap<u64, Pulse>,
     live: BTreeSet<u64>,
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use highwater_proto::internal::{GroupMessage, PeerBatch};
 use highwater_storage::{DiskReserve, HardState};
+use litemap::LiteMap;
 use raft::eraftpb::Message;
 use tokio::sync::{mpsc, oneshot};
 
@@ -489,8 +490,8 @@ impl Worker {
     fn flush(&mut self, stay: MaySync) -> BurstResult {
         let mut request = SyncRequest::default();
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
-        let mut batches: BTreeMap<u64, PeerBatch> = BTreeMap::new();
-        let mut bytes: BTreeMap<u64, usize> = BTreeMap::new();
+        let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
+        let mut bytes: LiteMap<u64, usize> = LiteMap::new();
         let mut answers = Vec::new();
         let mut messages = self.held.take_due(self.now);
         let mut appended_bytes = 0;

@@ -4,7 +4,6 @@
 //! passes it on to nobody else. Owns: that way, its limits and its end. Never: hands a question out a second time unless the asker says that this
 //! does no harm.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{self, Stream, StreamExt};
 use highwater_proto::{internal, v1};
+use litemap::LiteMap;
 use prost::Message;
 use v1::ask_all_response::Message as Heard;
 
@@ -186,7 +186,7 @@ impl Service {
 
     /// The other nodes through which instances of a service answer, in another order each time.
     fn nodes_that_answer(&self, service: &str) -> Result<Vec<NodeId>, BrokerError> {
-        let mut nodes: Vec<NodeId> = self.elsewhere(service)?.into_values().collect();
+        let mut nodes: Vec<NodeId> = self.elsewhere(service)?.values().copied().collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| self.node.is_alive(*node));
@@ -198,11 +198,11 @@ impl Service {
     }
 
     /// The instances that answer through other nodes.
-    fn elsewhere(&self, service: &str) -> Result<BTreeMap<String, NodeId>, BrokerError> {
+    fn elsewhere(&self, service: &str) -> Result<LiteMap<String, NodeId>, BrokerError> {
         let registry = match self.registry() {
             Ok(registry) => registry,
             // Who answers here can be asked before the node knows all others.
-            Err(_) if !self.responders.ids(service).is_empty() => return Ok(BTreeMap::new()),
+            Err(_) if !self.responders.ids(service).is_empty() => return Ok(LiteMap::new()),
             Err(error) => return Err(error),
         };
         let node_of = |instance: &v1::ServiceInstance| -> Option<NodeId> {
@@ -212,7 +212,7 @@ impl Service {
         let answering = instances
             .values()
             .filter_map(|lease| Some((lease.instance.id.clone(), node_of(&lease.instance)?)));
-        Ok(answering.into_map())
+        Ok(answering.into_lite_map())
     }
 
     /// Asks all instances that are there now. The answers come as they are given, and then the end.

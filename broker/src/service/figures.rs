@@ -2,7 +2,9 @@
 //!
 //! Owns: putting it together, anew each time. Never: how it is written.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+
+use litemap::LiteMap;
 
 use super::Service;
 use super::describe::DescribeFor;
@@ -58,8 +60,8 @@ impl Service {
             names.insert(METADATA_GROUP, Named { topic: METADATA_TOPIC, partition: 0, replicas });
         }
         let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
-        let in_service: BTreeMap<GroupId, PartitionHandle> =
-            metadata.into_iter().chain(self.node.replicas()).into_map();
+        let in_service: LiteMap<GroupId, PartitionHandle> =
+            metadata.into_iter().chain(self.node.replicas()).into_lite_map();
         let led = self.own_states(in_service.keys().copied(), DescribeFor::Health).await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();

@@ -100,15 +100,19 @@ fn unescaped(name: &str, value: &str) -> Result<String, Refusal> {
 fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
     let wrong =
         |error: serde_json::Error| Refusal::invalid("body", format!("is no event: {error}"));
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(wrong)?;
-    members.retain(|_, value| value.get() != "null");
-    let (data, encoded) = (members.remove("data"), members.remove("data_base64"));
-    let mut attributes = BTreeMap::new();
-    for (name, value) in members {
-        let value = attribute(value.get()).ok_or_else(|| {
-            Refusal::invalid(&name, "an attribute is text, a whole number, true or false")
-        })?;
-        attributes.insert(name, value);
+    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(wrong)?;
+    let (mut data, mut encoded, mut attributes) = (None, None, BTreeMap::new());
+    for (name, value) in members.into_iter().filter(|(_, value)| value.get() != "null") {
+        match name.as_str() {
+            "data" => data = Some(value),
+            "data_base64" => encoded = Some(value),
+            _ => {
+                let value = attribute(value.get()).ok_or_else(|| {
+                    Refusal::invalid(&name, "an attribute is text, a whole number, true or false")
+                })?;
+                attributes.insert(name, value);
+            }
+        }
     }
     let mut content_type = attributes.remove("datacontenttype");
     let is_json = content_type.as_ref().is_none_or(|it| it.contains("json"));

@@ -3,9 +3,8 @@
 //! Owns: reading that for people who ask about a group, and writing it for members of ours. Never: decides by it. Whoever writes it may be newer:
 //! what cannot be read is nothing, and is passed on as it came.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use litemap::LiteMap;
 
 use super::super::engine::Place;
 
@@ -47,7 +46,7 @@ pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>
 
 /// An assignment of these partitions.
 pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a Place>) -> Bytes {
-    let mut by_topic: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+    let mut by_topic: LiteMap<&str, Vec<u32>> = LiteMap::new();
     for (topic, partition) in places {
         by_topic.entry(topic).or_default().push(*partition);
     }

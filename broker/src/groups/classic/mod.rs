@@ -9,10 +9,11 @@ pub(crate) mod consumer;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
+use litemap::LiteMap;
 
 /// How a member asks to be taken in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -128,7 +129,7 @@ pub(crate) struct Classic<W> {
     protocol_type: String,
     protocol: String,
     leader_id: String,
-    members: BTreeMap<String, Member<W>>,
+    members: LiteMap<String, Member<W>>,
     /// Ids that were given out and not come back with yet, and until when they may.
     awaited: HashMap<String, Duration>,
     /// When the phase ends for those who have not done their part.
@@ -146,7 +147,7 @@ impl<W> Default for Classic<W> {
             protocol_type: String::new(),
             protocol: String::new(),
             leader_id: String::new(),
-            members: BTreeMap::new(),
+            members: LiteMap::new(),
             awaited: HashMap::new(),
             phase_ends: Duration::ZERO,
             gathers_until: None,
@@ -395,7 +396,7 @@ impl<W> Classic<W> {
         if self.phase == Phase::Preparing {
             return;
         }
-        for member in self.members.values_mut() {
+        for (_, member) in &mut self.members {
             if let Some(waiting) = member.syncing.take() {
                 self.replies.push((waiting, Reply::Refused(Refusal::RebalanceInProgress)));
             }
@@ -439,7 +440,7 @@ impl<W> Classic<W> {
         self.phase = Phase::Completing;
         self.protocol = self.voted();
         let mut patience = Duration::ZERO;
-        for member in self.members.values_mut() {
+        for (_, member) in &mut self.members {
             member.assignment = Bytes::new();
             member.has_synced = false;
             member.session_ends = now + member.request.session_timeout;
@@ -460,7 +461,7 @@ impl<W> Classic<W> {
             member.request.protocols.iter().any(|(known, _)| known == name)
         };
         let is_common = |name: &str| self.members.values().all(|member| knows(member, name));
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut votes: LiteMap<&str, usize> = LiteMap::new();
         for member in self.members.values() {
             let mut names = member.request.protocols.iter().map(|(name, _)| name.as_str());
             if let Some(name) = names.find(|name| is_common(name)) {
@@ -549,7 +550,7 @@ impl<W> Classic<W> {
     }
 
     fn answer_syncs(&mut self, now: Duration) {
-        for member in self.members.values_mut() {
+        for (_, member) in &mut self.members {
             let Some(waiting) = member.syncing.take() else { continue };
             member.session_ends = now + member.request.session_timeout;
             let synced = Synced {

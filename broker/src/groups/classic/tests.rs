@@ -1,5 +1,7 @@
 //! The classic protocol's rules, told without clock or network.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);

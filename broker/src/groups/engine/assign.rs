@@ -9,17 +9,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use litemap::LiteMap;
+
 use super::Place;
 use crate::maps::IntoMap;
 
 /// Who is to own each place that anybody reads. `owned` says who owns it now: a member that reads its topic.
 pub(super) fn target<'a>(
     places: &BTreeSet<Place>,
-    members: &BTreeMap<&'a str, &'a BTreeSet<String>>,
+    members: &LiteMap<&'a str, &'a BTreeSet<String>>,
     owned: impl Fn(&Place) -> Option<&'a str>,
 ) -> BTreeMap<Place, String> {
-    let mut held: BTreeMap<&str, BTreeSet<&Place>> =
-        members.keys().map(|id| (*id, BTreeSet::new())).into_map();
+    let mut held: LiteMap<&str, BTreeSet<&Place>> =
+        members.keys().map(|id| (*id, BTreeSet::new())).into_lite_map();
     let mut free = Vec::new();
     for place in places {
         match owned(place).and_then(|id| held.get_mut(id)) {
@@ -50,7 +52,7 @@ pub(super) fn target<'a>(
 
 /// The move that helps most: from him who has most to him who has least, among those between whom something can move.
 fn next_move<'a, 'p>(
-    held: &BTreeMap<&'a str, BTreeSet<&'p Place>>,
+    held: &LiteMap<&'a str, BTreeSet<&'p Place>>,
     reads: &impl Fn(&str, &Place) -> bool,
 ) -> Option<(&'a str, &'p Place, &'a str)> {
     let mut by_count: Vec<(&&str, &BTreeSet<&Place>)> = held.iter().collect();
@@ -61,7 +63,7 @@ fn next_move<'a, 'p>(
                 break;
             }
             // The last one, so that a member keeps a run of low numbers: easier to read, nothing more.
-            if let Some(place) = held[**from].iter().rev().find(|place| reads(to, place)) {
+            if let Some(place) = has.iter().rev().find(|place| reads(to, place)) {
                 return Some((from, place, to));
             }
         }

@@ -16,6 +16,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use litemap::LiteMap;
+
 use crate::maps::IntoMap;
 
 /// A partition of a topic.
@@ -107,10 +109,10 @@ pub(crate) struct Effects {
 pub(crate) struct Group {
     /// Grows whenever a partition gets another owner.
     pub(crate) epoch: u64,
-    pub(crate) members: BTreeMap<String, Member>,
+    pub(crate) members: LiteMap<String, Member>,
     pub(crate) owners: BTreeMap<Place, Ownership>,
     /// Topics that members read and that exist, by name.
-    topics: BTreeMap<String, Topic>,
+    topics: LiteMap<String, Topic>,
     /// Whether it was said which exist. Until then a group that was restored keeps what it has.
     knows_topics: bool,
     /// Partitions of those that there was no room for.
@@ -280,11 +282,11 @@ impl Group {
         topic_of: impl Fn(&str) -> Option<Topic>,
         places_max: usize,
     ) {
-        let mut topics: BTreeMap<String, Topic> = self
+        let mut topics: LiteMap<String, Topic> = self
             .topics_read()
             .into_iter()
             .filter_map(|name| topic_of(name).map(|topic| (name.to_owned(), topic)))
-            .into_map();
+            .into_lite_map();
         let known = |name: &str, topic: &Topic| {
             let known = self.topics.get(name).filter(|known| known.id == topic.id);
             known.map_or(0, |known| known.partitions)
@@ -320,7 +322,7 @@ impl Group {
     }
 
     /// Topics that members read and that exist, by name.
-    pub(crate) fn topics(&self) -> &BTreeMap<String, Topic> {
+    pub(crate) fn topics(&self) -> &LiteMap<String, Topic> {
         &self.topics
     }
 
@@ -361,8 +363,11 @@ impl Group {
             stays
         });
         self.effects.must_store |= self.owners.len() != before;
-        let members: BTreeMap<&str, &BTreeSet<String>> =
-            self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).into_map();
+        let members: LiteMap<&str, &BTreeSet<String>> = self
+            .members
+            .iter()
+            .map(|(id, member)| (id.as_str(), &member.spec.topics))
+            .into_lite_map();
         let owned = |place: &Place| self.owners.get(place).map(|owner| owner.member_id.as_str());
         for (place, to) in assign::target(&places, &members, owned) {
             match self.owners.get_mut(&place) {
@@ -399,7 +404,7 @@ impl Group {
     pub(crate) fn restore(
         now: Duration,
         epoch: u64,
-        topics: BTreeMap<String, Topic>,
+        topics: LiteMap<String, Topic>,
         members: impl IntoIterator<Item = (JoinSpec, Vec<Owned>)>,
     ) -> Self {
         let mut group = Self { epoch, topics, ..Self::default() };

@@ -4,13 +4,13 @@
 //! those headers, which tell the workers of other groups that it is not meant for them. How far all of them have been put back is kept as the
 //! progress of a group, so that none goes back twice. Owns: reading these headers. Never: writes them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_proto::v1;
+use litemap::LiteMap;
 use maud::{Markup, html};
 
 use super::text::{count, escaped};
@@ -154,7 +154,7 @@ pub(super) async fn put_all_back(
     let (mut returned, mut kept) = (0, 0);
     let is_over = loop {
         let page = web.service.page(&cursor, Way::Onwards, bounds, &|_| true).await?;
-        let mut by_topic: BTreeMap<String, Vec<v1::FetchedRecord>> = BTreeMap::new();
+        let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
         for (_, record) in page.records {
             match Origin::of(&record) {
                 // Back into the topic that is read here, it would come again and again.

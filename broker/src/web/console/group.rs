@@ -2,12 +2,13 @@
 //!
 //! Owns: that page, and its words for what a partition waits for. Never: moves a group that has members; the coordinator refuses it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_proto::v1;
+use litemap::LiteMap;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
@@ -77,7 +78,7 @@ pub(super) async fn show(
 }
 
 fn verdict(report: &GroupReport) -> Markup {
-    let mut waits: BTreeMap<&str, i64> = BTreeMap::new();
+    let mut waits: LiteMap<&str, i64> = LiteMap::new();
     for it in report.partitions.iter().filter(|it| it.lag > 0 && it.flow != Flow::Reading) {
         *waits.entry(explained(it.flow)).or_default() += 1;
     }

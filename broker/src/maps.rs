@@ -2,8 +2,8 @@
 //!
 //! Owns: that a map is put together without sorting. Never: maps.
 //!
-//! A `BTreeMap` is compiled anew for each pair of key and value type, at 3,000 to 10,000 lines. A [`LiteMap`] is a sorted list, and costs a
-//! tenth of that. Inserting into it moves all later entries, so it suits few entries, or entries that arrive in order. A map whose size a
+//! A `BTreeMap` is compiled anew for each pair of key and value type, at 3,000 to 10,000 lines. A [`LiteMap`] is a sorted list, and costs far
+//! less. Inserting into it moves all later entries, so it suits few entries, or entries that arrive in order. A map whose size a
 //! request decides stays a `BTreeMap`.
 
 use std::collections::BTreeMap;

@@ -35,6 +35,7 @@ pub mod replica;
 mod rpc;
 mod service;
 pub mod service_manager;
+mod shared_map;
 mod sorting;
 mod together;
 mod traces;

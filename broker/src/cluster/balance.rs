@@ -45,7 +45,7 @@ impl Node {
         self.member_view()?;
         let metadata = self.metadata();
         let nodes = self.placeable(&metadata);
-        let loads = Loads::new(&nodes, metadata.topics.values().map(|topic| &**topic));
+        let loads = Loads::new(&nodes, &metadata.topics);
         let mut partitions = Vec::new();
         for topic in metadata.topics.values() {
             for (number, partition) in (0u32..).zip(&topic.partitions) {
@@ -113,7 +113,7 @@ impl Node {
 /// Groups that another node should lead, with that node. Those that move, or would go to a node that leaves, stay where they are.
 fn led_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
     let stays = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
-    let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+    let partitions = metadata.topics.partitions();
     let settled = partitions.filter(|partition| partition.target.is_empty());
     let preferred = settled.filter_map(|it| Some((it.group, it.replicas.first()?.1)));
     preferred.filter(|(_, node)| *node != own && stays(*node)).collect()
@@ -122,7 +122,6 @@ fn led_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::sync::Arc;
 
     use highwater_proto::internal::NodeImage;
 
@@ -149,7 +148,7 @@ mod tests {
         let node = |id| NodeImage { id, is_draining: id == 3, ..NodeImage::default() };
         let metadata = Metadata {
             nodes: (1..=3).map(|id| (id, node(id))).collect(),
-            topics: Arc::new([("a".to_owned(), Arc::new(topic))].into()),
+            topics: [topic].into_iter().collect(),
             ..Metadata::default()
         };
         assert_eq!(led_elsewhere(&metadata, 1), [(2, 2)]);

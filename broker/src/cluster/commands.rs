@@ -122,10 +122,9 @@ impl Node {
     ) -> Result<Arc<TopicView>, BrokerError> {
         let partitions = partitions.max(1);
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
-        let view = self.member_view()?;
         let metadata = self.metadata();
         let nodes = self.placeable(&metadata);
-        let loads = Loads::new(&nodes, view.topics.values().map(|topic| &**topic));
+        let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::place(&nodes, loads, partitions, replication_factor);
         let create = internal::CreateTopic {
             name: name.to_owned(),
@@ -184,7 +183,7 @@ impl Node {
         let nodes = self.placeable(&metadata);
         let has_replicas = topic.partitions.iter().map(|partition| partition.destined().count());
         let replicas = has_replicas.max().unwrap_or(1).clamp(1, nodes.racks.len());
-        let loads = Loads::new(&nodes, view.topics.values().map(|topic| &**topic));
+        let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::place(&nodes, loads, more, replicas);
         let add = internal::AddPartitions {
             name: name.to_owned(),
@@ -208,7 +207,7 @@ impl Node {
 
     fn check_partitions_limit(&self, more: u32) -> Result<(), BrokerError> {
         let limit = self.inner.config.partitions_max;
-        let total = self.metadata().partitions() as u64 + u64::from(more);
+        let total = self.metadata().topics.partition_count() as u64 + u64::from(more);
         if total > u64::from(limit) {
             let what = "number of partitions (limits.partitions)";
             return Err(BrokerError::Overloaded { what, limit: limit.to_string() });

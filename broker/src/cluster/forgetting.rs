@@ -39,7 +39,7 @@ impl Deletions {
     fn look(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
         let just_now = Noticed { at: now, index: metadata.applied_index };
         let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
-        self.0 = metadata.deleted_topic_ids.iter().map(noticed).into_lite_map();
+        self.0 = metadata.deleted_topic_ids.keys().map(noticed).into_lite_map();
         let is_old = |noticed: &Noticed| now.saturating_sub(noticed.at) >= KEPT_MIN;
         let old = self.0.iter().filter(|(_, noticed)| is_old(noticed));
         old.take(TOGETHER_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()
@@ -115,7 +115,7 @@ mod tests {
     use crate::{Broker, BrokerOptions};
 
     fn metadata(applied_index: u64, deleted: &[&str]) -> Metadata {
-        let deleted_topic_ids = Arc::new(deleted.iter().map(ToString::to_string).collect());
+        let deleted_topic_ids = deleted.iter().map(|id| (id.to_string(), ())).collect();
         Metadata { applied_index, deleted_topic_ids, ..Metadata::default() }
     }
 
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1, "it is not an hour old");
         *clock.ahead.lock() += KEPT_MIN;
         let forgotten = async {
-            while !node.metadata().deleted_topic_ids.is_empty() {
+            while node.metadata().deleted_topic_ids.len() > 0 {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };

@@ -153,7 +153,7 @@ impl LocalReplicas {
         let out = self.out.lock();
         let is_open = self.engine.serves();
         let mut counts = (0, 0);
-        for partition in metadata.topics.values().flat_map(|topic| &topic.partitions) {
+        for partition in metadata.topics.partitions() {
             if partition.replicas.iter().any(|(_, node)| *node == own) {
                 let is_known = is_open(partition.group) || out.contains_key(&partition.group);
                 counts = (counts.0 + usize::from(is_known), counts.1 + 1);

@@ -27,33 +27,18 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 /// So many partitions are named that need a node; of the rest their number.
 const NEEDS_SHOWN_MAX: usize = 10;
 
-/// Which replica a node is to hold of each group, so that an older one on the same node does not count any more: it makes room for the
-/// newer one, whatever it holds.
-struct Assigned<'a> {
-    metadata: &'a Metadata,
-    places: BTreeMap<GroupId, &'a PartitionView>,
-}
-
-impl<'a> Assigned<'a> {
-    fn of(metadata: &'a Metadata, groups: impl Iterator<Item = GroupId>) -> Self {
-        let wanted: BTreeSet<GroupId> = groups.collect();
-        let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
-        let places = partitions.filter(|place| wanted.contains(&place.group));
-        Self { metadata, places: places.map(|place| (place.group, place)).into_map() }
+/// Whether a replica is lost, or about to be. An older one on a node does not count any more once the node is to hold a newer one: it makes
+/// room for that, whatever it holds.
+fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
+    let Some(known) = metadata.nodes.get(&node) else { return true };
+    if known.awaits_directory {
+        return true;
     }
-
-    /// Whether a replica is lost, or about to be.
-    fn is_given_up(&self, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
-        let Some(known) = self.metadata.nodes.get(&node) else { return true };
-        if known.awaits_directory {
-            return true;
-        }
-        match group {
-            METADATA_GROUP => known.metadata_replica_id > replica,
-            _ => {
-                let place = self.places.get(&group);
-                place.and_then(|place| place.assigned_to(node)).is_some_and(|newer| newer > replica)
-            }
+    match group {
+        METADATA_GROUP => known.metadata_replica_id > replica,
+        _ => {
+            let place = metadata.topics.partition(group);
+            place.and_then(|place| place.assigned_to(node)).is_some_and(|newer| newer > replica)
         }
     }
 }
@@ -72,9 +57,8 @@ impl Node {
         });
         let led: Vec<_> = join_all(led).await.into_iter().flatten().collect();
         let metadata = self.metadata();
-        let assigned = Assigned::of(&metadata, led.iter().map(PartitionHandle::group));
         GetMembersResponse {
-            groups: led.iter().map(|leader| self.members_told(leader, &assigned)).collect(),
+            groups: led.iter().map(|leader| self.members_told(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
             problems: self.own_problems(),
         }
@@ -111,7 +95,7 @@ impl Node {
     }
 
     /// What this leader knows of its group's members.
-    fn members_told(&self, leader: &PartitionHandle, assigned: &Assigned<'_>) -> GroupMembers {
+    fn members_told(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
         let holds_all = holders_of_all(leader);
         let member = |(&replica, &node): (&u64, &u64)| GroupMember {
@@ -121,7 +105,7 @@ impl Node {
             is_outgoing: members.outgoing.contains(&replica),
             is_complete: holds_all(replica)
                 && self.is_alive(node)
-                && !assigned.is_given_up(group, replica, node),
+                && !is_given_up(metadata, group, replica, node),
         };
         GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
     }
@@ -134,13 +118,12 @@ impl Node {
         complete: bool,
     ) -> Vec<BTreeSet<NodeId>> {
         let metadata = self.metadata();
-        let assigned = Assigned::of(&metadata, leaders.iter().map(PartitionHandle::group));
         let standing = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
             let holds_all = holders_of_all(leader);
             let stands = |id: &u64, node: &u64| {
                 members.voters.contains(id)
-                    && !assigned.is_given_up(group, *id, *node)
+                    && !is_given_up(&metadata, group, *id, *node)
                     && (!complete || holds_all(*id))
             };
             let standing = members.nodes.iter().filter(|(id, node)| stands(id, node));
@@ -158,10 +141,9 @@ impl Node {
     ) -> Result<(), String> {
         let metadata = self.metadata();
         let told = self.ask_with_metadata(group, metadata.applied_index).await?;
-        let assigned = Assigned::of(&metadata, std::iter::once(group));
         let is_gone = |member: &GroupMember| {
             nodes.contains(&member.node_id)
-                || assigned.is_given_up(group, member.replica_id, member.node_id)
+                || is_given_up(&metadata, group, member.replica_id, member.node_id)
         };
         shortage(&told, is_gone).map_or(Ok(()), Err)
     }
@@ -178,10 +160,9 @@ impl Node {
         }
         self.refresh_view();
         let metadata = self.metadata();
-        let assigned = Assigned::of(&metadata, std::iter::empty());
         let target = metadata.metadata_target().voters;
         let is_level = |(replica, node): &(&ReplicaId, &NodeId)| {
-            !assigned.is_given_up(METADATA_GROUP, **replica, **node)
+            !is_given_up(&metadata, METADATA_GROUP, **replica, **node)
                 && told.members.iter().any(|member| {
                     member.replica_id == **replica && member.is_voter && member.is_complete
                 })
@@ -207,10 +188,8 @@ impl Node {
     /// Nodes whose replicas of a partition are lost, or make room for newer ones.
     pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
         let metadata = self.metadata();
-        let places = [(partition.group, partition)].into_map();
-        let assigned = Assigned { metadata: &metadata, places };
         let lost = partition.replicas.iter();
-        let lost = lost.filter(|(id, node)| assigned.is_given_up(partition.group, *id, *node));
+        let lost = lost.filter(|(id, node)| is_given_up(&metadata, partition.group, *id, *node));
         lost.map(|(_, node)| *node).collect()
     }
 
@@ -226,12 +205,11 @@ impl Node {
             }
         }
         let told = self.ask_all_for_members(names.keys().copied().collect()).await;
-        let assigned = Assigned::of(&metadata, names.keys().copied());
         let why = |(group, name): (&GroupId, &String)| {
             let Some(told) = told.get(group) else { return Some(format!("{name} has no leader")) };
             let is_gone = |member: &GroupMember| {
                 member.node_id == node
-                    || assigned.is_given_up(*group, member.replica_id, member.node_id)
+                    || is_given_up(&metadata, *group, member.replica_id, member.node_id)
             };
             shortage(told, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
         };
@@ -307,7 +285,7 @@ impl Node {
         let led = answer.groups.into_iter().find_map(|group| group.partition);
         let in_sync = led.ok_or("the group has no leader")?.in_sync;
         let metadata = self.metadata();
-        let replicas = match metadata.partition(group) {
+        let replicas = match metadata.topics.partition(group) {
             Some(partition) => partition.replicas.clone(),
             None => metadata.metadata_target().voters.into_iter().collect(),
         };

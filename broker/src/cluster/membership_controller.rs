@@ -216,8 +216,8 @@ impl Node {
 
     fn draining_line(&self, metadata: &Metadata, node: NodeId) -> String {
         let nodes = self.placeable(metadata);
-        let mut loads = Loads::new(&nodes, std::iter::empty());
-        let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+        let mut loads = Loads::new(&nodes, &metadata.topics);
+        let partitions = metadata.topics.partitions();
         let left: Vec<_> = partitions.filter(|p| p.assigned_to(node).is_some()).collect();
         let stuck = left.iter().filter(|partition| {
             let holders: Vec<NodeId> = partition.destined().collect();

@@ -21,18 +21,20 @@ use prost::Message;
 use tokio::sync::watch;
 
 use super::registry::Registry;
+use super::topics::Topics;
 use super::view::{ClusterView, NodeView, PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
 use crate::maps::IntoMap;
 use crate::replica::StateMachine;
+use crate::shared_map::SharedMap;
 
 pub(crate) use nodes::{MetadataTarget, OLD_COPY, removed_message, too_old_message, was_removed};
 
 /// Voters of the metadata group; further nodes follow as learners.
 const VOTERS_MAX: usize = 5;
 
-/// The applied state. Cheap to clone: what there may be much of is shared, and copied only by the commands that change it.
+/// The applied state. Cheap to clone: what there may be much of is shared, and a command copies only the part that it changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
     pub(crate) cluster_id: String,
@@ -42,11 +44,9 @@ pub(crate) struct Metadata {
     pub(crate) removed_nodes: BTreeSet<NodeId>,
     /// Where they were reached; not known of all.
     pub(crate) removed_addresses: BTreeMap<NodeId, String>,
-    pub(crate) topics: Arc<BTreeMap<String, Arc<TopicView>>>,
-    /// Groups with a target: derived from `topics`.
-    pub(crate) moving: BTreeSet<GroupId>,
+    pub(crate) topics: Topics,
     /// Kept until the data is gone everywhere and nobody can ask for such a topic again (`forgetting`).
-    pub(crate) deleted_topic_ids: Arc<BTreeSet<String>>,
+    pub(crate) deleted_topic_ids: SharedMap<String, ()>,
     pub(crate) next_group_id: GroupId,
     pub(crate) next_replica_id: ReplicaId,
     pub(crate) next_producer_id: i64,
@@ -83,10 +83,6 @@ impl Metadata {
         (voters, learners)
     }
 
-    pub(crate) fn partitions(&self) -> usize {
-        self.topics.values().map(|topic| topic.partitions.len()).sum()
-    }
-
     fn apply(&mut self, index: u64, command: &MetadataCommand) -> MetadataOutcome {
         match &command.command {
             Some(Command::CreateTopic(create)) => self.create_topic(create),
@@ -111,9 +107,8 @@ impl Metadata {
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
             Some(Command::ForgetTopics(forget)) => {
-                let deleted = Arc::make_mut(&mut self.deleted_topic_ids);
                 for id in &forget.topic_ids {
-                    deleted.remove(id);
+                    self.deleted_topic_ids.remove(id);
                 }
                 MetadataOutcome::default()
             }
@@ -122,7 +117,7 @@ impl Metadata {
     }
 
     fn create_topic(&mut self, create: &internal::CreateTopic) -> MetadataOutcome {
-        if self.deleted_topic_ids.contains(&create.id) {
+        if self.deleted_topic_ids.contains_key(&create.id) {
             // It was created, its first outcome was lost, and somebody has deleted it since. It must not come back under an id whose data
             // every node may delete: one that replays the log after a start would delete the new topic's.
             return MetadataOutcome::default();
@@ -144,7 +139,7 @@ impl Metadata {
             partitions,
             config: create.config.clone(),
         };
-        self.topics_mut().insert(create.name.clone(), Arc::new(topic));
+        self.topics.insert(topic);
         MetadataOutcome::default()
     }
 
@@ -187,9 +182,7 @@ impl Metadata {
         }
         match self.new_partitions(&add.placements) {
             Ok(partitions) => {
-                if let Some(topic) = self.topics_mut().get_mut(&add.name) {
-                    Arc::make_mut(topic).partitions.extend(partitions);
-                }
+                self.topics.add_partitions(&add.name, partitions);
                 MetadataOutcome::default()
             }
             Err(refusal) => refusal,
@@ -197,26 +190,22 @@ impl Metadata {
     }
 
     fn update_topic(&mut self, update: &internal::UpdateTopic) -> MetadataOutcome {
-        let Some(topic) = self.topics_mut().get_mut(&update.name) else {
+        let Some(config) = self.topics.config_mut(&update.name) else {
             return unknown_topic(&update.name);
         };
-        let topic = Arc::make_mut(topic);
         for key in &update.unset {
-            topic.config.remove(key);
+            config.remove(key);
         }
-        topic.config.extend(update.set.clone());
+        config.extend(update.set.clone());
         MetadataOutcome::default()
     }
 
     fn delete_topic(&mut self, delete: &internal::DeleteTopic) -> MetadataOutcome {
         let is_it = self.topics.get(&delete.name).is_some_and(|topic| topic.id == delete.id);
         if is_it {
-            let gone = self.topics_mut().remove(&delete.name);
-            for partition in gone.iter().flat_map(|topic| &topic.partitions) {
-                self.moving.remove(&partition.group);
-            }
-            Arc::make_mut(&mut self.deleted_topic_ids).insert(delete.id.clone());
-        } else if !self.deleted_topic_ids.contains(&delete.id) {
+            self.topics.remove(&delete.name);
+            self.deleted_topic_ids.insert(delete.id.clone(), ());
+        } else if !self.deleted_topic_ids.contains_key(&delete.id) {
             return unknown_topic(&delete.name);
         }
         MetadataOutcome::default()
@@ -235,7 +224,7 @@ impl Metadata {
             return refused("INVALID_ARGUMENT", &format!("node {node} is not in the cluster"));
         }
         let mut next_replica_id = self.next_replica_id;
-        let Some(partition) = self.partition_mut(reassign.group_id) else {
+        let Some(mut partition) = self.topics.partition(reassign.group_id).cloned() else {
             return unknown_group(reassign.group_id);
         };
         if reassign.reassignments.checked_add(1) == Some(partition.reassignments)
@@ -269,18 +258,17 @@ impl Metadata {
         if partition.joined_from == 0 {
             partition.joined_from = first_new;
         }
-        let group = partition.group;
         let given_up = std::mem::replace(&mut partition.target, target);
         partition.leaving.extend(given_up);
-        let PartitionView { replicas, target, leaving, .. } = partition;
+        let PartitionView { replicas, target, leaving, .. } = &mut partition;
         leaving.retain(|(id, _)| !replicas.iter().chain(&*target).any(|(other, _)| other == id));
         self.next_replica_id = next_replica_id;
-        self.moving.insert(group);
+        self.topics.replace_partition(partition);
         MetadataOutcome::default()
     }
 
     fn finish_reassignment(&mut self, finish: &internal::FinishReassignment) -> MetadataOutcome {
-        let Some(partition) = self.partition_mut(finish.group_id) else {
+        let Some(mut partition) = self.topics.partition(finish.group_id).cloned() else {
             return unknown_group(finish.group_id);
         };
         if partition.reassignments != finish.reassignments {
@@ -296,7 +284,7 @@ impl Metadata {
         let is_kept = |id: &ReplicaId| partition.replicas.iter().any(|(kept, _)| kept == id);
         let gone = before.into_iter().chain(leaving).map(|(id, _)| id).filter(|id| !is_kept(id));
         partition.removed.extend(gone);
-        self.moving.remove(&finish.group_id);
+        self.topics.replace_partition(partition);
         MetadataOutcome::default()
     }
 
@@ -321,22 +309,6 @@ impl Metadata {
             Ok(()) => MetadataOutcome::default(),
             Err(user) => refused("USER_EXISTS", &format!("user '{user}' exists already")),
         }
-    }
-
-    fn topics_mut(&mut self) -> &mut BTreeMap<String, Arc<TopicView>> {
-        Arc::make_mut(&mut self.topics)
-    }
-
-    fn partition_mut(&mut self, group: GroupId) -> Option<&mut PartitionView> {
-        let holds = |topic: &&mut Arc<TopicView>| topic.partitions.iter().any(|p| p.group == group);
-        let topic = Arc::make_mut(self.topics_mut().values_mut().find(holds)?);
-        topic.partitions.iter_mut().find(|partition| partition.group == group)
-    }
-
-    /// A partition by its group.
-    pub(crate) fn partition(&self, group: GroupId) -> Option<&PartitionView> {
-        let mut all = self.topics.values().flat_map(|topic| &topic.partitions);
-        all.find(|partition| partition.group == group)
     }
 
     /// What is known now, with the leaders, as the `version`th view.
@@ -364,7 +336,7 @@ impl Metadata {
             metadata_index: self.applied_index,
             nodes: self.nodes.values().map(|image| (image.id, node(image))).into_map(),
             removed_nodes: self.removed_nodes.iter().copied().collect(),
-            topics: BTreeMap::clone(&self.topics),
+            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).into_map(),
             registry: Arc::clone(&self.registry),
             access: Arc::clone(&self.access),
             leaders,
@@ -383,7 +355,7 @@ impl Metadata {
             feature_level: self.feature_level,
             nodes: self.nodes.values().cloned().collect(),
             topics: self.topics.values().map(topic).collect(),
-            deleted_topic_ids: self.deleted_topic_ids.iter().cloned().collect(),
+            deleted_topic_ids: self.deleted_topic_ids.keys().cloned().collect(),
             next_group_id: self.next_group_id,
             next_replica_id: self.next_replica_id,
             next_producer_id: self.next_producer_id,
@@ -398,23 +370,16 @@ impl Metadata {
     fn from_image(image: MetadataImage) -> Self {
         let topic = |topic: TopicImage| {
             let partitions = topic.partitions.iter().map(partition_view).collect();
-            let view =
-                TopicView { name: topic.name, id: topic.id, partitions, config: topic.config };
-            (view.name.clone(), Arc::new(view))
+            TopicView { name: topic.name, id: topic.id, partitions, config: topic.config }
         };
-        let topics: BTreeMap<String, Arc<TopicView>> =
-            image.topics.into_iter().map(topic).into_map();
-        let partitions = topics.values().flat_map(|topic| &topic.partitions);
-        let moving = partitions.filter(|p| !p.target.is_empty()).map(|p| p.group).collect();
         Self {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
             nodes: image.nodes.into_iter().map(|node| (node.id, node)).into_lite_map(),
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
-            topics: Arc::new(topics),
-            moving,
-            deleted_topic_ids: Arc::new(image.deleted_topic_ids.into_iter().collect()),
+            topics: image.topics.into_iter().map(topic).collect(),
+            deleted_topic_ids: image.deleted_topic_ids.into_iter().map(|id| (id, ())).collect(),
             next_group_id: image.next_group_id,
             next_replica_id: image.next_replica_id,
             next_producer_id: image.next_producer_id,
@@ -583,10 +548,10 @@ mod tests {
         let second = machine.state.topics["a"].partitions[0].clone();
         assert!(second.group > first.group);
         assert!(second.replicas[0].0 > first.replicas[2].0);
-        assert!(machine.state.deleted_topic_ids.contains("id-1"));
+        assert!(machine.state.deleted_topic_ids.contains_key("id-1"));
         // The same delete, tried again because its first outcome was lost, leaves the new topic alone.
         assert_eq!(apply(&mut machine, 9, delete).reason, "");
-        assert!(machine.state.topics.contains_key("a"));
+        assert!(machine.state.topics.get("a").is_some());
     }
 
     #[test]
@@ -597,7 +562,7 @@ mod tests {
             Command::DeleteTopic(internal::DeleteTopic { name: "a".into(), id: "id-1".into() });
         assert_eq!(apply(&mut machine, 7, delete).reason, "");
         assert_eq!(apply(&mut machine, 8, create("a", "id-1", &[1, 2, 3])).reason, "");
-        assert!(machine.state.topics.is_empty());
+        assert_eq!(machine.state.topics.len(), 0);
     }
 
     #[test]

@@ -39,6 +39,7 @@ mod saved_message;
 mod search;
 mod strangers;
 pub mod topic_config;
+mod topics;
 mod view;
 
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};

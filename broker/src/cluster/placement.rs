@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use litemap::LiteMap;
 
 use super::NodeId;
-use super::view::TopicView;
+use super::topics::Topics;
 use crate::maps::IntoMap;
 
 mod even;
@@ -39,14 +39,12 @@ pub(crate) struct Loads(LiteMap<NodeId, Load>);
 
 impl Loads {
     /// What these topics put on the nodes, once the moves that are on their way are done.
-    pub(crate) fn new<'a>(nodes: &Nodes, topics: impl Iterator<Item = &'a TopicView>) -> Self {
-        let mut loads = Self(nodes.racks.keys().map(|id| (*id, Load::default())).into_lite_map());
-        for partition in topics.flat_map(|topic| &topic.partitions) {
-            for (place, node) in partition.destined().enumerate() {
-                loads.count(node, place == 0);
-            }
-        }
-        loads
+    pub(crate) fn new(nodes: &Nodes, topics: &Topics) -> Self {
+        let load = |id: &NodeId| {
+            let share = topics.share_of(*id);
+            (*id, Load { leaders: share.preferred, replicas: share.destined })
+        };
+        Self(nodes.racks.keys().map(load).into_lite_map())
     }
 
     fn count(&mut self, node: NodeId, leads: bool) {

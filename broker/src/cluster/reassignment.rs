@@ -52,9 +52,8 @@ impl Node {
     /// Groups with a target that this node leads.
     fn reassigned_here(&self) -> Vec<GroupId> {
         let metadata = self.metadata();
-        let moving = metadata.moving.iter().copied();
         let leads = |group: &GroupId| self.engine().get(*group).is_some_and(|r| r.is_leader());
-        moving.filter(leads).collect()
+        metadata.topics.moving().filter(leads).collect()
     }
 
     async fn move_while_leading(&self, group: GroupId, slots: &Semaphore) -> GroupId {
@@ -75,7 +74,8 @@ impl Node {
     /// meanwhile.
     async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
         let metadata = self.metadata();
-        let Some(partition) = metadata.partition(group).filter(|p| !p.target.is_empty()) else {
+        let Some(partition) = metadata.topics.partition(group).filter(|p| !p.target.is_empty())
+        else {
             return Ok(false);
         };
         let Some(replica) = self.engine().get(group).filter(|r| r.is_leader()) else {

@@ -56,15 +56,20 @@ impl Node {
         let node = self.clone();
         let (state, before) = (Arc::clone(&metadata), last.metadata.replace(Arc::clone(&metadata)));
         let has_deleted = last.is_unfinished
-            || before.as_ref().is_none_or(|it| it.deleted_topic_ids != metadata.deleted_topic_ids);
+            || before.as_ref().is_none_or(|it| {
+                !metadata
+                    .deleted_topic_ids
+                    .difference(&it.deleted_topic_ids, |(), ()| true)
+                    .is_empty()
+            });
         let taken_out = self.engine().taken_out();
         let was_complete = last.complete_at.take() == Some(taken_out);
         // Opening files blocks: not on the runtime's threads.
         let serving = self.inner.deps.tasks.run_blocking(move || {
             let mut missing = Vec::new();
             let mut looked_at = Vec::new();
-            for (name, topic) in &*state.topics {
-                let earlier = before.as_ref().and_then(|before| before.topics.get(name));
+            for topic in state.topics.values() {
+                let earlier = before.as_ref().and_then(|before| before.topics.get(&topic.name));
                 let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
                 if is_same && was_complete {
                     continue;
@@ -117,7 +122,7 @@ impl Node {
     async fn clear_superseded(&self, metadata: &Metadata) -> bool {
         let mut is_clear = true;
         // Only partitions that were ever reassigned can have such.
-        let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+        let partitions = metadata.topics.partitions();
         for partition in partitions.filter(|partition| partition.joined_from != 0) {
             let group = partition.group;
             let Some(assigned) = partition.assigned_to(self.id()) else { continue };
@@ -250,12 +255,7 @@ impl Node {
             return self.open_metadata();
         }
         let metadata = self.metadata();
-        let places = metadata.topics.values().flat_map(|topic| {
-            let partitions = (0u32..).zip(&topic.partitions);
-            partitions.map(move |(number, partition)| (topic, number, partition))
-        });
-        let place = places.into_iter().find(|(_, _, partition)| partition.group == group);
-        let Some((topic, number, partition)) = place else {
+        let Some((topic, number, partition)) = metadata.topics.place(group) else {
             return self.engine().open(group, PartitionSettings::default(), None).map(drop);
         };
         let Some(replica) = partition.assigned_to(self.id()) else { return Ok(()) };
@@ -294,17 +294,12 @@ impl Node {
         if !has_deleted {
             return self.removed_here(metadata);
         }
-        let assigned: std::collections::BTreeSet<GroupId> = metadata
-            .topics
-            .values()
-            .flat_map(|topic| &topic.partitions)
-            .map(|partition| partition.group)
-            .collect();
         let on_disk = self.engine().groups_on_disk();
         *is_unfinished |= on_disk.is_err();
         let on_disk = on_disk.unwrap_or_default();
-        let strangers =
-            on_disk.into_iter().filter(|g| *g != METADATA_GROUP && !assigned.contains(g));
+        let strangers = on_disk
+            .into_iter()
+            .filter(|g| *g != METADATA_GROUP && metadata.topics.partition(*g).is_none());
         strangers
             .filter(|group| match self.engine().topic_of(*group) {
                 // Without one it is no complete replica: its creation was cut short, and it never acknowledged anything.
@@ -320,7 +315,7 @@ impl Node {
 
     /// Groups whose replica here was taken from the members by a committed change.
     fn removed_here(&self, metadata: &Metadata) -> Vec<GroupId> {
-        let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+        let partitions = metadata.topics.partitions();
         let touched = partitions.filter(|partition| !partition.removed.is_empty());
         let is_removed = |partition: &&PartitionView| {
             let here = self.engine().replica_of(partition.group).ok().flatten();
@@ -340,7 +335,7 @@ fn may_go(
 ) -> bool {
     match partition {
         Some(partition) => replica.is_some_and(|replica| partition.removed.contains(&replica)),
-        None => topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains(id)),
+        None => topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains_key(id)),
     }
 }
 
@@ -364,7 +359,7 @@ mod tests {
 
     #[test]
     fn only_what_was_recorded_as_deleted_or_removed_may_go() {
-        let deleted_topic_ids = Arc::new(["gone".to_owned()].into());
+        let deleted_topic_ids = [("gone".to_owned(), ())].into_iter().collect();
         let metadata = Metadata { deleted_topic_ids, ..Metadata::default() };
         let may_go = |partition, topic, replica| may_go(&metadata, partition, topic, replica);
         assert!(may_go(None, Some("gone"), None));

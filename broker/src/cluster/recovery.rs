@@ -207,7 +207,7 @@ impl Node {
         };
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await?;
         let metadata = self.metadata();
-        let assigned = metadata.partition(group).and_then(|place| place.assigned_to(from));
+        let assigned = metadata.topics.partition(group).and_then(|place| place.assigned_to(from));
         assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic is gone".into() })
     }
 

@@ -89,7 +89,7 @@ impl Node {
             return newer.is_some_and(|new| self.engine().is_superseded(group, new.replica));
         }
         let metadata = self.metadata();
-        let Some(partition) = metadata.partition(group) else { return false };
+        let Some(partition) = metadata.topics.partition(group) else { return false };
         let assigned = partition.assigned_to(self.id());
         let newer = assigned.filter(|assigned| !partition.is_founding(*assigned));
         newer.is_some_and(|newer| self.engine().is_superseded(group, newer))

@@ -19,11 +19,7 @@ impl Node {
             );
         }
         let metadata = self.metadata();
-        let found = metadata.topics.values().find_map(|topic| {
-            let number = topic.partitions.iter().position(|partition| partition.group == group)?;
-            Some((topic.name.clone(), number, topic.partitions[number].clone()))
-        });
-        let Some((topic, number, partition)) = found else {
+        let Some((topic, number, partition)) = metadata.topics.place(group) else {
             return Err("its partition is not known here".to_owned());
         };
         if !partition.target.is_empty() {
@@ -32,8 +28,8 @@ impl Node {
         // No change could be agreed on otherwise, and what is left here might be the last copy.
         self.check_without(group, &[self.id()]).await?;
         self.inner.replicas.check_pause(group)?;
-        let number = u32::try_from(number).unwrap_or(u32::MAX);
-        let asked = self.reassign_partition(&topic, number, Vec::new(), vec![self.id()]).await;
+        let topic = &topic.name;
+        let asked = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
         asked.map_err(|error| error.to_string())?;
         self.inner.replicas.note_replaced(group);
         tracing::warn!(group, topic, number, "a replica that cannot be repaired is replaced");

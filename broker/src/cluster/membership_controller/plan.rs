@@ -79,9 +79,9 @@ fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
         return Vec::new();
     }
     let metadata = facts.metadata;
-    let mut loads = Loads::new(&facts.placeable, metadata.topics.values().map(|topic| &**topic));
-    let room = DRAINING_MAX.saturating_sub(metadata.moving.len());
-    let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+    let mut loads = Loads::new(&facts.placeable, &metadata.topics);
+    let room = DRAINING_MAX.saturating_sub(metadata.topics.moving().count());
+    let partitions = metadata.topics.partitions();
     let to_move = partitions.filter(|p| p.destined().any(|node| leaving.contains(&node)));
     let moved = to_move.take(room).filter_map(|partition| {
         let holders: Vec<NodeId> = partition.destined().collect();
@@ -95,8 +95,6 @@ fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use highwater_proto::internal::NodeImage;
 
     use super::*;
@@ -120,7 +118,7 @@ mod tests {
         Metadata {
             feature_level: 2,
             nodes: (1..=nodes).map(|id| (id, node(id))).collect(),
-            topics: Arc::new([(topic.name.clone(), Arc::new(topic))].into()),
+            topics: [topic].into_iter().collect(),
             ..Metadata::default()
         }
     }
@@ -184,7 +182,10 @@ mod tests {
         let placed = vec![[3].as_slice(); DRAINING_MAX + 10];
         let mut metadata = metadata(3, &[3], &placed);
         assert_eq!(plan(facts(&metadata)).len(), DRAINING_MAX);
-        metadata.moving = (1..=60).collect();
+        for group in 1..=60 {
+            let partition = metadata.topics.partition(group).unwrap().clone();
+            metadata.topics.replace_partition(PartitionView { target: vec![(1, 1)], ..partition });
+        }
         assert_eq!(plan(facts(&metadata)).len(), DRAINING_MAX - 60);
     }
 }

@@ -47,8 +47,7 @@ impl Metadata {
 
     /// Whether any partition has, or is to have, a replica on a node.
     pub(crate) fn holds_anything(&self, node: NodeId) -> bool {
-        let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
-        partitions.any(|partition| partition.assigned_to(node).is_some())
+        self.topics.partitions().any(|partition| partition.assigned_to(node).is_some())
     }
 
     /// Nodes that new replicas may go to.
@@ -207,7 +206,7 @@ impl Metadata {
 
     /// Everything that a node held is gone: new replicas take the places of the old ones.
     fn replace_replicas_of(&mut self, node: NodeId) {
-        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        let partitions = self.topics.partitions();
         let affected: Vec<_> = partitions
             .filter_map(|partition| {
                 let nodes: Vec<NodeId> = partition.destined().collect();

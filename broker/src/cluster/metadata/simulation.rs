@@ -182,7 +182,7 @@ impl Users {
                 Some(Command::RaiseFeatureLevel(RaiseFeatureLevel { to, node_ids }))
             }
             95..98 => {
-                let deleted = state.deleted_topic_ids.iter();
+                let deleted = state.deleted_topic_ids.keys();
                 let topic_ids = deleted.filter(|id| !self.may_ask_again(id)).cloned().collect();
                 Some(Command::ForgetTopics(ForgetTopics { topic_ids }))
             }
@@ -202,7 +202,7 @@ impl Users {
     /// Deletes a topic, and then has it forgotten, while whoever created it may ask again.
     fn undo_new_topic(&self) -> Option<Command> {
         let is_new = |id: &str| self.may_ask_again(id);
-        if let Some(id) = self.state.deleted_topic_ids.iter().find(|id| is_new(id)) {
+        if let Some(id) = self.state.deleted_topic_ids.keys().find(|id| is_new(id)) {
             return Some(Command::ForgetTopics(ForgetTopics { topic_ids: vec![id.clone()] }));
         }
         let topic = self.state.topics.values().find(|topic| is_new(&topic.id))?;
@@ -251,7 +251,7 @@ impl Users {
 
     /// No id is given twice, and nothing that is gone is there.
     fn check_ids(&mut self, state: &Metadata) {
-        self.deleted.extend(state.deleted_topic_ids.iter().cloned());
+        self.deleted.extend(state.deleted_topic_ids.keys().cloned());
         let mut replicas: Vec<(ReplicaId, (GroupId, NodeId))> = state
             .nodes
             .values()
@@ -306,8 +306,13 @@ impl Subject for Users {
         let state = Metadata::from_image(image);
         // What is derived from an image decides as well what comes of the next command.
         self.state.apply(index, &command);
-        let derived = |state: &Metadata| (state.moving.clone(), state.registry.len());
-        assert_eq!(derived(&self.state), derived(&state), "an image restores something else");
+        assert_eq!(
+            self.state.registry.len(),
+            state.registry.len(),
+            "an image restores something else"
+        );
+        self.state.topics.assert_in_step();
+        state.topics.assert_in_step();
         self.check_ids(&state);
         if outcome.reason.is_empty() {
             check_again(&state, index, &command);

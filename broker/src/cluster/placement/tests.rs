@@ -2,7 +2,7 @@
 
 use super::even::Planned;
 use super::*;
-use crate::cluster::PartitionView;
+use crate::cluster::{PartitionView, TopicView};
 
 fn nodes(ids: std::ops::RangeInclusive<NodeId>) -> Nodes {
     Nodes { racks: ids.clone().map(|id| (id, String::new())).collect(), alive: ids.collect() }
@@ -15,7 +15,7 @@ fn racks(racks: &[&str]) -> Nodes {
 }
 
 fn empty(nodes: &Nodes) -> Loads {
-    Loads::new(nodes, std::iter::empty())
+    Loads::new(nodes, &Topics::default())
 }
 
 fn topic(placed: &[&[NodeId]]) -> TopicView {
@@ -72,7 +72,7 @@ fn a_dead_node_is_used_only_when_the_live_ones_are_too_few() {
 fn a_second_topic_evens_out_the_first() {
     let three = nodes(1..=3);
     let first = topic(&[&[1, 2]]);
-    let placed = place(&three, Loads::new(&three, std::iter::once(&first)), 1, 1);
+    let placed = place(&three, Loads::new(&three, &Topics::from_iter([first])), 1, 1);
     assert_eq!(placed, [[3]]);
 }
 
@@ -98,7 +98,7 @@ fn another_takes_the_place_of_a_node_that_leaves_in_another_rack_than_those_that
 }
 
 fn plan(nodes: &Nodes, placed: &[&[NodeId]]) -> (Vec<Planned<usize>>, Vec<Vec<NodeId>>) {
-    let loads = Loads::new(nodes, std::iter::once(&topic(placed)));
+    let loads = Loads::new(nodes, &Topics::from_iter([topic(placed)]));
     let partitions = placed.iter().map(|nodes| nodes.to_vec()).enumerate().collect();
     let planned = even_out(nodes, loads, partitions);
     let mut after: Vec<Vec<NodeId>> = placed.iter().map(|nodes| nodes.to_vec()).collect();

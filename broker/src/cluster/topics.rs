@@ -1,0 +1,205 @@
+//! The topics of a cluster, with what is asked about all of them together.
+//!
+//! Owns: keeping the index of groups and the counts in step with the topics, so that neither a change nor a question goes through all of
+//! them. Never: whether a change is allowed (`metadata` decides).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use litemap::LiteMap;
+
+use super::view::{PartitionView, TopicView};
+use super::{GroupId, NodeId};
+use crate::shared_map::SharedMap;
+
+/// Topics by name. A copy shares all of them, and a change copies only the topic that it is about.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topics {
+    by_name: SharedMap<Arc<str>, Arc<TopicView>>,
+    /// The topic and the partition number of each group.
+    places: SharedMap<GroupId, (Arc<str>, u32)>,
+    tally: Tally,
+}
+
+/// How many partitions have to do with a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    /// Those with a replica on it now.
+    pub(crate) replicas: usize,
+    /// Those with a replica on it once their moves are done.
+    pub(crate) destined: usize,
+    /// Those of them whose preferred leader it is.
+    pub(crate) preferred: usize,
+}
+
+/// What follows from the replicas of all partitions.
+#[derive(Clone, Debug, Default)]
+struct Tally {
+    shares: LiteMap<NodeId, Share>,
+    /// Groups with a target.
+    moving: SharedMap<GroupId, ()>,
+}
+
+impl Tally {
+    fn add(&mut self, partition: &PartitionView) {
+        self.count(partition, |count| *count += 1);
+        if !partition.target.is_empty() {
+            self.moving.insert(partition.group, ());
+        }
+    }
+
+    fn subtract(&mut self, partition: &PartitionView) {
+        self.count(partition, |count| *count -= 1);
+        self.moving.remove(&partition.group);
+    }
+
+    fn count(&mut self, partition: &PartitionView, step: fn(&mut usize)) {
+        for (_, node) in &partition.replicas {
+            step(&mut self.share_mut(*node).replicas);
+        }
+        for (rank, node) in partition.destined().enumerate() {
+            let share = self.share_mut(node);
+            step(&mut share.destined);
+            if rank == 0 {
+                step(&mut share.preferred);
+            }
+        }
+    }
+
+    fn share_mut(&mut self, node: NodeId) -> &mut Share {
+        self.shares.entry(node).or_default()
+    }
+}
+
+impl Topics {
+    pub(crate) fn len(&self) -> usize {
+        self.by_name.len()
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&Arc<TopicView>> {
+        self.by_name.get(name)
+    }
+
+    /// All of them, by name.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Arc<TopicView>> {
+        self.by_name.iter().map(|(_, topic)| topic)
+    }
+
+    /// The partitions of all topics.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionView> {
+        self.values().flat_map(|topic| &topic.partitions)
+    }
+
+    pub(crate) fn partition_count(&self) -> usize {
+        self.places.len()
+    }
+
+    /// A partition by its group.
+    pub(super) fn partition(&self, group: GroupId) -> Option<&PartitionView> {
+        self.place(group).map(|(_, _, partition)| partition)
+    }
+
+    /// The same with its topic and its number.
+    pub(super) fn place(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
+        let (name, number) = self.places.get(&group)?;
+        let topic = self.get(name)?;
+        Some((topic, *number, topic.partitions.get(*number as usize)?))
+    }
+
+    /// The groups of partitions that are being reassigned.
+    pub(super) fn moving(&self) -> impl Iterator<Item = GroupId> {
+        self.tally.moving.keys().copied()
+    }
+
+    pub(crate) fn share_of(&self, node: NodeId) -> Share {
+        self.tally.shares.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Adds a topic, in the place of one of the same name.
+    pub(super) fn insert(&mut self, mut topic: TopicView) {
+        self.remove(&topic.name);
+        let name: Arc<str> = topic.name.as_str().into();
+        let partitions = std::mem::take(&mut topic.partitions);
+        self.by_name.insert(Arc::clone(&name), Arc::new(topic));
+        self.add_partitions(&name, partitions);
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        let Some(topic) = self.by_name.remove(name) else { return };
+        for partition in &topic.partitions {
+            self.places.remove(&partition.group);
+            self.tally.subtract(partition);
+        }
+    }
+
+    /// Gives a topic more partitions, if there is such a topic.
+    pub(super) fn add_partitions(&mut self, name: &str, partitions: Vec<PartitionView>) {
+        let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
+        let name: Arc<str> = name.into();
+        let first = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        for (partition, number) in partitions.iter().zip(first..) {
+            self.places.insert(partition.group, (Arc::clone(&name), number));
+            self.tally.add(partition);
+        }
+        topic.partitions.reserve_exact(partitions.len());
+        topic.partitions.extend(partitions);
+    }
+
+    /// Puts a partition in the place of the one of its group, if there is one.
+    pub(super) fn replace_partition(&mut self, partition: PartitionView) {
+        let Some((name, number)) = self.places.get(&partition.group) else { return };
+        let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
+        let place = &mut topic.partitions[*number as usize];
+        self.tally.subtract(place);
+        self.tally.add(&partition);
+        *place = partition;
+    }
+
+    pub(super) fn config_mut(&mut self, name: &str) -> Option<&mut BTreeMap<String, String>> {
+        self.by_name.get_mut(name).map(|topic| &mut Arc::make_mut(topic).config)
+    }
+}
+
+impl FromIterator<TopicView> for Topics {
+    fn from_iter<I: IntoIterator<Item = TopicView>>(all: I) -> Self {
+        let mut topics = Self::default();
+        all.into_iter().for_each(|topic| topics.insert(topic));
+        topics
+    }
+}
+
+#[cfg(test)]
+impl std::ops::Index<&str> for Topics {
+    type Output = TopicView;
+
+    fn index(&self, name: &str) -> &TopicView {
+        self.get(name).expect("there is such a topic")
+    }
+}
+
+#[cfg(test)]
+impl Topics {
+    /// Panics unless index and counts are what one finds by going through all partitions.
+    pub(super) fn assert_in_step(&self) {
+        assert_eq!(self.partition_count(), self.partitions().count());
+        for topic in self.values() {
+            for (number, partition) in (0..).zip(&topic.partitions) {
+                let found = self.place(partition.group).map(|(it, number, _)| (&it.id, number));
+                assert_eq!(found, Some((&topic.id, number)));
+            }
+        }
+        let moving = self.partitions().filter(|it| !it.target.is_empty()).map(|it| it.group);
+        assert!(self.moving().eq(moving.collect::<std::collections::BTreeSet<_>>()));
+        let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+        for partition in self.partitions() {
+            let nodes = partition.replicas.iter().map(|(_, node)| *node);
+            nodes.for_each(|node| shares.entry(node).or_default().replicas += 1);
+            partition.destined().for_each(|node| shares.entry(node).or_default().destined += 1);
+            let first = partition.destined().take(1);
+            first.for_each(|node| shares.entry(node).or_default().preferred += 1);
+        }
+        for node in shares.keys().chain(self.tally.shares.keys()) {
+            assert_eq!(self.share_of(*node), shares.get(node).copied().unwrap_or_default());
+        }
+    }
+}

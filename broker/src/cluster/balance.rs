@@ -42,7 +42,7 @@ impl Node {
     /// What would make replicas and preferred leaders even; with `execute` it is put on its way. Answers the plan and how many of
     /// its moves were started. Partitions that move already are left alone.
     pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         let metadata = self.metadata();
         let nodes = self.placeable(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);

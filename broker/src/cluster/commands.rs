@@ -66,7 +66,7 @@ impl Node {
         if leader == self.id() {
             return self.propose_metadata_here(command.clone()).await;
         }
-        let view = self.view();
+        let view = self.shared_view();
         let Some(node) = view.nodes.get(&leader) else {
             return Err(BrokerError::NotLeader { leader: None });
         };
@@ -144,7 +144,7 @@ impl Node {
         replication_factor: u32,
     ) -> Result<usize, BrokerError> {
         check_topic_name(name)?;
-        if self.member_view()?.topics.contains_key(name) {
+        if self.shared_member_view()?.topics.contains_key(name) {
             return Err(BrokerError::TopicExists { topic: name.to_owned() });
         }
         self.check_limits(partitions)?;
@@ -171,7 +171,7 @@ impl Node {
         name: &str,
         partitions: u32,
     ) -> Result<Arc<TopicView>, BrokerError> {
-        let view = self.member_view()?;
+        let view = self.shared_member_view()?;
         let Some(topic) = view.topics.get(name) else { return Err(self.unknown_topic(name)) };
         let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         let more = check_partitions(topic, partitions)?;
@@ -216,7 +216,7 @@ impl Node {
     }
 
     async fn wait_for_leaders(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
-        let mut view = self.watch_view();
+        let mut view = self.watch_shared_view();
         let led = view.wait_for(|view| {
             view.topics.get(name).is_some_and(|topic| {
                 topic.partitions.iter().all(|p| view.leaders.contains_key(&p.group))
@@ -224,7 +224,7 @@ impl Node {
         });
         // The topic exists even if its leaders take longer; clients try again.
         let _ = tokio::time::timeout(LEADERS_TIMEOUT, led).await;
-        let topic = self.view().topics.get(name).cloned();
+        let topic = self.shared_view().topics.get(name).cloned();
         topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
     }
 

@@ -26,7 +26,7 @@ impl Node {
         &self,
         instance: v1::ServiceInstance,
     ) -> Result<v1::ServiceInstance, BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         let instance = checked(instance)?;
         let grant = GrantLease { instance: Some(instance.clone()) };
         self.propose_metadata(command(Command::GrantLease(grant))).await?;
@@ -39,7 +39,7 @@ impl Node {
         service: String,
         id: String,
     ) -> Result<(), BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         check_key(&service, &id)?;
         let ended = EndedLease { service, id, granted_index: 0 };
         let end = EndLeases { leases: vec![ended] };

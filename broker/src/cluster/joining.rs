@@ -84,7 +84,7 @@ impl Node {
         &self,
         request: JoinClusterRequest,
     ) -> Result<JoinClusterResponse, BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         let node = request.node.unwrap_or_default();
         let incarnation = node.incarnation.clone();
         let asked = match request.replaces_metadata_replica_id {

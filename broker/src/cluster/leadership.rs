@@ -11,11 +11,15 @@ use tokio::sync::Notify;
 
 use super::{GroupId, NodeId};
 use crate::locks::{Ordered, Rank};
+use crate::shared_map::SharedMap;
+
+/// The leader and the term of groups.
+pub(crate) type Leaders = SharedMap<GroupId, (NodeId, u64)>;
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Leader and term. Copied whole into each view of the cluster: only those that have one.
-    leaders: BTreeMap<GroupId, (NodeId, u64)>,
+    /// Only groups that have one.
+    leaders: Leaders,
     /// The latest terms of groups that have none in them yet.
     leaderless: BTreeMap<GroupId, u64>,
     /// Won by this node since the last call of [`Leadership::take_won`].
@@ -84,7 +88,7 @@ impl Leadership {
     }
 
     /// Groups with a known leader.
-    pub(crate) fn leaders(&self) -> BTreeMap<GroupId, (NodeId, u64)> {
+    pub(crate) fn leaders(&self) -> Leaders {
         self.known.lock().leaders.clone()
     }
 
@@ -109,7 +113,7 @@ mod tests {
         let leadership = Leadership::new(1);
         leadership.learn(7, 2, 5);
         leadership.learn(7, 3, 4);
-        assert_eq!(leadership.leaders()[&7], (2, 5));
+        assert_eq!(leadership.leaders().get(&7), Some(&(2, 5)));
         leadership.learn(7, 0, 6);
         assert!(!leadership.leaders().contains_key(&7));
         leadership.learn(7, 1, 6);

@@ -33,7 +33,7 @@ use super::options::{NodeConfig, NodeDeps, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::saved_message::SavedMessage;
-use super::view::ClusterView;
+use super::shared_view::SharedView;
 use super::{METADATA_GROUP, NodeId, commands};
 use crate::error::BrokerError;
 use crate::replica::{
@@ -487,7 +487,7 @@ impl Node {
     /// Lets partitions use what all nodes understand. Ends a node that does not understand what may be in the metadata group's log from here
     /// on: it would apply it wrongly.
     fn check_own_level(&self) {
-        let (own, cluster) = (self.inner.deps.feature_level, self.view().feature_level);
+        let (own, cluster) = (self.inner.deps.feature_level, self.shared_view().feature_level);
         // Before there is a cluster, or where its nodes do not say, the first release counts.
         self.engine().set_feature_level(cluster.max(1));
         if cluster > own {
@@ -504,15 +504,16 @@ impl Node {
             // Read under the view's lock: of two refreshes at once the later one sees no less than the earlier.
             let metadata = self.metadata();
             let leaders = self.inner.leadership.leaders();
-            let new = self.with_addresses(metadata).view(leaders, view.version + 1);
-            let addresses = |view: &ClusterView| -> Vec<(NodeId, String)> {
+            let new = view.next(&self.with_addresses(metadata), leaders);
+            let addresses = |view: &SharedView| -> Vec<(NodeId, String)> {
                 view.nodes.values().map(|n| (n.id, n.internal_address.clone())).collect()
             };
             peers_changed = addresses(view) != addresses(&new);
             *view = Arc::new(new);
         });
+        self.refresh_copied_view();
         if peers_changed {
-            let view = self.view();
+            let view = self.shared_view();
             let peers = view.nodes.values().filter(|node| node.id != self.id());
             let peers = peers.map(|node| (node.id, node.internal_address.clone())).collect();
             self.inner.deps.streams.set_peers(peers);
@@ -531,7 +532,7 @@ impl Node {
     }
 
     fn to_all_peers(&self, batch: &PeerBatch) {
-        for node in self.view().nodes.keys().filter(|node| **node != self.id()) {
+        for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
             self.inner.deps.streams.send(*node, batch.clone());
         }
     }
@@ -609,7 +610,7 @@ impl Node {
         loop {
             let mut left = 0;
             for (_, replica) in self.engine().all() {
-                let elsewhere = replica.has_peers() && self.view().nodes.len() > 1;
+                let elsewhere = replica.has_peers() && self.shared_view().nodes.len() > 1;
                 if replica.is_leader() && elsewhere {
                     left += 1;
                     // An error means that nobody is fit to lead; that may change while there is time.

@@ -78,7 +78,7 @@ impl Node {
 
     /// What is wrong with each node itself, as those that are alive say.
     pub async fn nodes_problems(&self) -> Vec<(NodeId, String)> {
-        let view = self.view();
+        let view = self.shared_view();
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let asked = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let request = GetMembersRequest::default();
@@ -224,7 +224,7 @@ impl Node {
 
     /// The members of these groups, from every node that leads some of them.
     async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> HashMap<GroupId, GroupMembers> {
-        let view = self.view();
+        let view = self.shared_view();
         let request = GetMembersRequest { group_ids: groups, wants_proof: false };
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let asked = others
@@ -255,7 +255,7 @@ impl Node {
     async fn ask_for_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
         let request = GetMembersRequest { group_ids: vec![group], wants_proof: true };
-        let view = self.view();
+        let view = self.shared_view();
         let leader = match group {
             METADATA_GROUP => self.metadata_leader(),
             _ => view.leaders.get(&group).map_or(0, |(node, _)| *node),

@@ -130,7 +130,7 @@ impl Node {
 
     /// Keeps a draining node; lets another come back once with an empty data directory, if it is not alive with the one it has.
     pub async fn add_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         let known = self.metadata().nodes.get(&node_id).cloned();
         if let Some(known) = known.filter(|known| !known.is_draining)
             && self.lives_with_its_data(&known).await
@@ -167,7 +167,7 @@ impl Node {
 
     /// Lets a node leave. Answers once that is decided; carrying it out takes longer.
     pub async fn remove_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
-        self.member_view()?;
+        self.shared_member_view()?;
         check_room(&self.metadata(), node_id)?;
         let drain = DrainNode { node_id };
         self.propose_metadata(command(Command::DrainNode(drain))).await.map(drop)

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use super::registry::Registry;
 use super::topics::Topics;
-use super::view::{ClusterView, NodeView, PartitionView, TopicView};
+use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
 use crate::maps::IntoMap;
@@ -311,38 +311,6 @@ impl Metadata {
         }
     }
 
-    /// What is known now, with the leaders, as the `version`th view.
-    pub(crate) fn view(
-        &self,
-        leaders: BTreeMap<GroupId, (NodeId, u64)>,
-        version: u64,
-    ) -> ClusterView {
-        let node = |node: &NodeImage| NodeView {
-            id: node.id,
-            internal_address: node.internal_address.clone(),
-            listeners: node
-                .listeners
-                .iter()
-                .map(|listener| (listener.name.clone(), listener.address.clone()))
-                .into_map(),
-            version: node.version.clone(),
-            rack: node.rack.clone(),
-            is_draining: node.is_draining,
-        };
-        ClusterView {
-            cluster_id: self.cluster_id.clone(),
-            feature_level: self.feature_level,
-            version,
-            metadata_index: self.applied_index,
-            nodes: self.nodes.values().map(|image| (image.id, node(image))).into_map(),
-            removed_nodes: self.removed_nodes.iter().copied().collect(),
-            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).into_map(),
-            registry: Arc::clone(&self.registry),
-            access: Arc::clone(&self.access),
-            leaders,
-        }
-    }
-
     pub(crate) fn to_image(&self) -> MetadataImage {
         let topic = |topic: &Arc<TopicView>| TopicImage {
             name: topic.name.clone(),
@@ -551,7 +519,7 @@ mod tests {
         assert!(machine.state.deleted_topic_ids.contains_key("id-1"));
         // The same delete, tried again because its first outcome was lost, leaves the new topic alone.
         assert_eq!(apply(&mut machine, 9, delete).reason, "");
-        assert!(machine.state.topics.get("a").is_some());
+        assert!(machine.state.topics.contains_key("a"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::leases::Leases;
 use super::metadata::Metadata;
+use super::shared_view::SharedView;
 use super::view::ClusterView;
 
 /// See the module.
@@ -17,7 +18,9 @@ pub(super) struct MetadataClient {
     /// Written by the state machine.
     pub(super) applied: watch::Sender<Arc<Metadata>>,
     /// The same with leaders and newer addresses, for the layers above.
-    pub(super) view: watch::Sender<Arc<ClusterView>>,
+    pub(super) view: watch::Sender<Arc<SharedView>>,
+    /// A copy of it for programs that embed the broker; current only while one of them watches.
+    pub(super) copied_view: watch::Sender<Arc<ClusterView>>,
     /// Renewals of services' leases, heard while this node leads the metadata group.
     pub(super) leases: Mutex<Leases>,
     /// Producer ids left of this node's lease: next and end.

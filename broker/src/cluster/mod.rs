@@ -6,6 +6,7 @@
 mod addresses;
 mod balance;
 mod commands;
+mod copied_view;
 mod events;
 mod forgetting;
 mod founding;
@@ -37,6 +38,7 @@ mod repair;
 mod replacing;
 mod saved_message;
 mod search;
+mod shared_view;
 mod strangers;
 pub mod topic_config;
 mod topics;
@@ -53,4 +55,5 @@ pub use options::{NodeConfig, NodeDeps, StartError};
 pub(crate) use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};
+pub(crate) use shared_view::SharedView;
 pub use view::{ClusterView, NodeView, PartitionView, ReadyState, TopicView};

@@ -22,7 +22,8 @@ use super::metadata::Metadata;
 use super::metadata_client::MetadataClient;
 use super::options::{NodeConfig, NodeDeps};
 use super::peers::Peers;
-use super::view::{ClusterView, ReadyState, TopicView};
+use super::shared_view::SharedView;
+use super::view::{ReadyState, TopicView};
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::{Engine, PartitionHandle};
@@ -78,21 +79,21 @@ impl Node {
 
     /// The cluster's feature level; what this node understands while it knows of none.
     pub fn feature_level(&self) -> u32 {
-        match self.view().feature_level {
+        match self.shared_view().feature_level {
             0 => self.inner.deps.feature_level,
             level => level,
         }
     }
 
     /// The cluster as this node knows it.
-    pub fn view(&self) -> Arc<ClusterView> {
+    pub(crate) fn shared_view(&self) -> Arc<SharedView> {
         self.inner.metadata.view.borrow().clone()
     }
 
     /// The same, for answers about the cluster: once the node belongs to one, and knows what there was when it started. Until then
     /// `NotReady` with what it waits for; the view may be as old as the node's last stop.
-    pub fn member_view(&self) -> Result<Arc<ClusterView>, BrokerError> {
-        let view = self.view();
+    pub(crate) fn shared_member_view(&self) -> Result<Arc<SharedView>, BrokerError> {
+        let view = self.shared_view();
         if view.cluster_id.is_empty() {
             return Err(BrokerError::NotReady { why: self.inner.membership.waiting() });
         }
@@ -135,8 +136,8 @@ impl Node {
         self.surely(BrokerError::UnknownTopic { topic: topic.to_owned() })
     }
 
-    /// Changes whenever [`Node::view`] does.
-    pub fn watch_view(&self) -> watch::Receiver<Arc<ClusterView>> {
+    /// Changes whenever [`Node::shared_view`] does.
+    pub(crate) fn watch_shared_view(&self) -> watch::Receiver<Arc<SharedView>> {
         self.inner.metadata.view.subscribe()
     }
 
@@ -190,12 +191,12 @@ impl Node {
     /// The topic of this name. `topic_id` is what the caller knows it by, or empty. A node that is still catching up knows by the id alone
     /// that it means the same topic: the name may belong to another by now, or the topic have more partitions.
     pub fn topic(&self, topic: &str, topic_id: &str) -> Result<Arc<TopicView>, BrokerError> {
-        let view = self.view();
+        let view = self.shared_view();
         let known = view.topics.get(topic).filter(|known| known.id == topic_id);
         if let Some(known) = known {
             return Ok(Arc::clone(known));
         }
-        let found = self.member_view()?.topics.get(topic).cloned();
+        let found = self.shared_member_view()?.topics.get(topic).cloned();
         found.ok_or_else(|| self.unknown_topic(topic))
     }
 
@@ -251,7 +252,11 @@ impl Node {
 
     /// The other node that leads a group, as far as this one knows.
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
-        self.view().leaders.get(&group).map(|(leader, _)| *leader).filter(|id| *id != self.id())
+        self.shared_view()
+            .leaders
+            .get(&group)
+            .map(|(leader, _)| *leader)
+            .filter(|id| *id != self.id())
     }
 
     /// The replica of a group on this node, leading or not.

@@ -52,7 +52,7 @@ impl Node {
     ) -> Result<StagedCompaction, String> {
         while let Some(wanted) = receiver.wanted() {
             let address =
-                self.view().nodes.get(&from_node).map(|node| node.internal_address.clone());
+                self.shared_view().nodes.get(&from_node).map(|node| node.internal_address.clone());
             let address = address.ok_or_else(|| format!("node {from_node} is not known"))?;
             let request = ReadCompactedRequest {
                 group_id,

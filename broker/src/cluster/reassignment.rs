@@ -137,7 +137,7 @@ impl Node {
         nodes: Vec<NodeId>,
         replace: Vec<NodeId>,
     ) -> Result<(), BrokerError> {
-        let view = self.member_view()?;
+        let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else {
             return Err(self.unknown_topic(topic));
         };
@@ -205,7 +205,7 @@ impl Node {
         nodes: &[NodeId],
         replace: &[NodeId],
     ) -> Result<(), BrokerError> {
-        let view = self.view();
+        let view = self.shared_view();
         let refuse =
             |why: String| Err(BrokerError::InvalidArgument { field: "node_ids".into(), why });
         let is_dead = |node: &NodeId| view.nodes.contains_key(node) && !self.is_alive(*node);

@@ -60,7 +60,7 @@ impl Node {
             None => 0,
         };
         let highest = found.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
-        let known = self.view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
+        let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
         let leader_epoch = highest.max(known) + EPOCHS_SKIPPED;
         let request = RecoverGroupRequest { group_id: lost.group, replica_id, leader_epoch };
         if from == self.id() {
@@ -83,7 +83,7 @@ impl Node {
             let holders = self.other_nodes().into_keys().chain([self.id()]).collect();
             return Ok(Lost { group: METADATA_GROUP, holders, partition: None });
         }
-        let view = self.member_view()?;
+        let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else { return Err(self.unknown_topic(topic)) };
         let place = usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
         let place = place.ok_or_else(|| BrokerError::UnknownPartition {

@@ -80,9 +80,19 @@ impl Topics {
         self.by_name.get(name)
     }
 
+    pub(crate) fn contains_key(&self, name: &str) -> bool {
+        self.by_name.contains_key(name)
+    }
+
     /// All of them, by name.
     pub(crate) fn values(&self) -> impl Iterator<Item = &Arc<TopicView>> {
         self.by_name.iter().map(|(_, topic)| topic)
+    }
+
+    /// The groups that are here and not in another copy.
+    pub(super) fn groups_not_in(&self, other: &Self) -> Vec<GroupId> {
+        let only_here = self.places.difference(&other.places, |_, _| true);
+        only_here.into_iter().map(|(group, _)| *group).collect()
     }
 
     /// The partitions of all topics.

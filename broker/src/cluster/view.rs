@@ -1,13 +1,12 @@
 //! The cluster as a node shows it to the layers above: immutable values, replaced as a whole.
 //!
-//! Owns: the types. Never: where the values come from (`metadata` puts them together).
+//! Owns: the types. Never: where the values come from (`metadata` and `shared_view` put them together).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::registry::Registry;
 use super::{GroupId, NodeId, ReplicaId};
-use crate::access::Access;
 
 /// The cluster as this node knows it; immutable, replaced as a whole.
 #[derive(Clone, Debug, Default)]
@@ -28,8 +27,6 @@ pub struct ClusterView {
     pub topics: BTreeMap<String, Arc<TopicView>>,
     /// Services and their instances.
     pub registry: Arc<Registry>,
-    /// Users and what they may do.
-    pub(crate) access: Arc<Access>,
     /// Leader and epoch of each group, as far as known (own groups and what leaders told).
     pub leaders: BTreeMap<GroupId, (NodeId, u64)>,
 }

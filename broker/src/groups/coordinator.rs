@@ -99,7 +99,7 @@ impl Groups {
         &self,
         topics: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, BrokerError> {
-        let view = self.inner.surroundings.node.member_view()?;
+        let view = self.inner.surroundings.node.shared_member_view()?;
         Ok(topics.iter().filter(|it| view.topics.contains_key(*it)).cloned().collect())
     }
 
@@ -128,7 +128,7 @@ impl Groups {
             let why = format!("{} given; 1 to {MEMBER_TOPICS_MAX} are allowed", spec.topics.len());
             return Err(BrokerError::InvalidArgument { field: "topics".into(), why });
         }
-        let view = self.inner.surroundings.node.member_view()?;
+        let view = self.inner.surroundings.node.shared_member_view()?;
         if let Some(topic) = spec.topics.iter().find(|topic| !view.topics.contains_key(*topic)) {
             return Err(self.inner.surroundings.node.unknown_topic(topic));
         }
@@ -214,7 +214,7 @@ impl Groups {
 
     /// The ways to all coordinators that belong on this node.
     fn shards_here(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
-        let view = self.inner.surroundings.node.member_view()?;
+        let view = self.inner.surroundings.node.shared_member_view()?;
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
         let all = (0..u32::try_from(partitions).unwrap_or(u32::MAX)).map(|it| self.shard(it));
         let is_elsewhere =
@@ -322,7 +322,7 @@ impl Groups {
     /// The way to a group's coordinator. The offsets topic is created with the first question about any group.
     async fn coordinator(&self, group: &str) -> Result<mpsc::Sender<Command>, BrokerError> {
         let node = &self.inner.surroundings.node;
-        let view = node.member_view()?;
+        let view = node.shared_member_view()?;
         if !node.is_caught_up() {
             // What it does not know yet might look deleted.
             return Err(node.unknown_topic(OFFSETS_TOPIC));
@@ -338,7 +338,7 @@ impl Groups {
     /// Creates the offsets topic; answers with the number of its partitions.
     async fn create_topic(&self) -> Result<usize, BrokerError> {
         let Surroundings { node, options, .. } = &self.inner.surroundings;
-        let nodes = u32::try_from(node.view().nodes.len()).unwrap_or(u32::MAX);
+        let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
         let replicas = options.offsets_replication_factor.min(nodes);
         // Small segments: what is not compacted yet is all that a new coordinator reads beside one record for each key.
         let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
@@ -349,7 +349,7 @@ impl Groups {
             Ok(topic) => Ok(topic.partitions.len()),
             // Somebody else was faster.
             Err(BrokerError::TopicExists { .. }) => {
-                let topic = node.view().topics.get(OFFSETS_TOPIC).cloned();
+                let topic = node.shared_view().topics.get(OFFSETS_TOPIC).cloned();
                 topic.map(|topic| topic.partitions.len()).ok_or_else(|| BrokerError::NotReady {
                     why: "the topic of the consumer groups is being created".into(),
                 })

@@ -1,6 +1,6 @@
 //! Names that have to do with events which services have given up.
 
-use crate::cluster::ClusterView;
+use crate::cluster::SharedView;
 
 const GIVEN_UP: &str = ".dead-letter";
 const RETURNS: &str = ".returned";
@@ -16,7 +16,7 @@ pub(crate) fn returns_of(topic: &str) -> String {
 }
 
 /// Whether a group's progress stays for as long as the topic that it is about: forgotten, events would go back a second time.
-pub(super) fn outlives(group: &str, view: &ClusterView) -> bool {
+pub(super) fn outlives(group: &str, view: &SharedView) -> bool {
     let topic = group.strip_suffix(RETURNS).filter(|topic| holds_dead_letters(topic));
     topic.is_some_and(|topic| view.topics.contains_key(topic))
 }

@@ -23,7 +23,7 @@ use super::options::{
 use super::records::{self, Read, Written};
 use super::refused::RefusedGroups;
 use super::state::{GroupState, Message, Outcome, topic_of};
-use crate::cluster::{ClusterView, Node};
+use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::metrics::{GroupGauges, Metrics};
@@ -67,7 +67,7 @@ pub(super) struct Shard {
     outcome: Outcome,
     sayings: Vec<Saying>,
     /// The cluster as it is taken to be in this turn: everything in a turn goes by the same topics.
-    view: Arc<ClusterView>,
+    view: Arc<SharedView>,
     /// The latest metadata whose topics were taken in, and the latest of which the log says that they were.
     taken_in: u64,
     seen: u64,
@@ -197,7 +197,7 @@ impl Shard {
     /// deleted, and so would what groups own and have done in it.
     async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
         let node = &self.surroundings.node;
-        while !node.is_caught_up() || node.view().metadata_index < self.seen {
+        while !node.is_caught_up() || node.shared_view().metadata_index < self.seen {
             if !self.leads() || *node.watch_stopping().borrow() {
                 return Err(BrokerError::NotCoordinator { leader: None });
             }
@@ -277,7 +277,7 @@ impl Shard {
     /// What the cluster's topics bring. Before anything else in a turn: nobody is told of progress in a topic that is not there any
     /// more.
     fn take_in_topics(&mut self) {
-        let seen = std::mem::replace(&mut self.view, self.surroundings.node.view());
+        let seen = std::mem::replace(&mut self.view, self.surroundings.node.shared_view());
         let (now, now_ms) = (self.now(), self.surroundings.clock.wall_ms());
         let is_new = self.view.metadata_index != self.taken_in;
         self.taken_in = self.view.metadata_index;

@@ -18,7 +18,7 @@ use super::commands::{
 use super::engine::{Gone, Group, JoinSpec, Owned, Place, Topic};
 use super::offsets::{Offsets, Progress};
 use super::records::{self, Written};
-use crate::cluster::ClusterView;
+use crate::cluster::SharedView;
 use crate::maps::IntoMap;
 
 /// The stream of a member, if it has one.
@@ -123,7 +123,7 @@ impl GroupState {
     }
 
     /// Takes in which topics there are, as far as what follows can be stored.
-    pub(super) fn set_topics(&mut self, name: &str, view: &ClusterView) {
+    pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
         let before = self.group.left_out();
         let places_max = records::places_max(&self.group).unwrap_or(0);
         self.group.set_topics(|topic| topic_of(view, topic), places_max);
@@ -142,8 +142,8 @@ impl GroupState {
     pub(super) fn follow_topics(
         &mut self,
         name: &str,
-        seen: &ClusterView,
-        view: &ClusterView,
+        seen: &SharedView,
+        view: &SharedView,
         now_ms: i64,
         outcome: &mut Outcome,
     ) {
@@ -382,7 +382,7 @@ impl GroupState {
 }
 
 /// A topic as groups know it.
-pub(super) fn topic_of(view: &ClusterView, name: &str) -> Option<Topic> {
+pub(super) fn topic_of(view: &SharedView, name: &str) -> Option<Topic> {
     let topic = view.topics.get(name)?;
     let partitions = u32::try_from(topic.partitions.len()).ok()?;
     Some(Topic { id: topic.id.clone(), partitions })

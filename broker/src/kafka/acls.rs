@@ -85,7 +85,7 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let filter = read_filter(body)?;
         let code = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Cluster);
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let found = view.access.rights.iter().filter(|it| code == errors::NONE && filter.means(it));
         out.i32(0);
         out.i16(code);
@@ -154,7 +154,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), Malformed> {
         let filters = body.list(read_filter)?;
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let found: Vec<Vec<RightImage>> = filters
             .iter()
             .map(|filter| {

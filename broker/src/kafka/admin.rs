@@ -16,7 +16,7 @@ const OPERATIONS_UNASKED: i32 = i32::MIN;
 
 impl Kafka {
     pub(super) fn describe_cluster(&self, version: i16, out: &mut Writer) {
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         out.i32(0);
         out.i16(errors::NONE);
         out.nullable_string(None);
@@ -95,7 +95,7 @@ impl Kafka {
         })?;
         let _timeout = body.i32()?;
         let wanted = wanted.unwrap_or_else(|| {
-            let view = self.service.node.view();
+            let view = self.service.node.shared_view();
             let all = view.topics.values().map(|topic| {
                 let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
                 (topic.name.clone(), (0..count).collect())
@@ -144,7 +144,7 @@ impl Kafka {
             let topic = topic.to_owned();
             return refused(&BrokerError::UnknownPartition { topic, partition, partitions }.into());
         };
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let leader = view.leaders.get(&place.group).map(|(leader, _)| *leader);
         if leader == Some(preferred) || (is_unclean && leader.is_some()) {
             return (errors::ELECTION_NOT_NEEDED, None);

@@ -146,7 +146,7 @@ impl Kafka {
             // What holds for all brokers that say nothing else: nothing is set there.
             BROKER if name.is_empty() => Ok(Vec::new()),
             BROKER => {
-                let view = self.service.node.view();
+                let view = self.service.node.shared_view();
                 let is_known = name.parse().is_ok_and(|node| view.nodes.contains_key(&node));
                 if !is_known {
                     return Err((errors::INVALID_REQUEST, format!("there is no broker '{name}'")));

@@ -126,7 +126,7 @@ impl Kafka {
             return None;
         }
         let node = self.service.nearest_to(&place.topic, place.partition, rack)?;
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         self.address_of(view.nodes.get(&node)?).and(wire_id(node))
     }
 

@@ -93,7 +93,7 @@ impl Kafka {
                 return refused(key, code, error.to_string());
             }
         };
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let address = view.nodes.get(&found).and_then(|node| self.address_of(node));
         match (wire_id(found), address) {
             (Some(node), Some((host, port))) => {

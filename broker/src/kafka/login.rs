@@ -92,7 +92,7 @@ impl Login {
             (Some(Mechanism::Plain), _) => plain(kafka, message),
             (Some(Mechanism::Token), _) => token(kafka, message),
             (Some(Mechanism::Scram(hash)), None) => {
-                let view = kafka.service.node.view();
+                let view = kafka.service.node.shared_view();
                 let begun = Scram::begin(hash, message, |user| view.access.users.get(user));
                 let (scram, answer) = begun.map_err(|_| WRONG.to_owned())?;
                 self.scram = Some(scram);

@@ -14,7 +14,7 @@ use super::{Kafka, errors, wire_id};
 use crate::access::rights::Operation;
 use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::{ClusterView, NodeId, PartitionView, TopicView, is_internal};
+use crate::service::{NodeId, PartitionView, SharedView, TopicView, is_internal};
 
 /// "Nobody has asked who may do what."
 const OPERATIONS_UNASKED: i32 = i32::MIN;
@@ -45,11 +45,10 @@ impl Kafka {
         let view = self.known_view().await?;
         let asked: Vec<Asked> = match names {
             None => {
-                let all = view.topics.iter();
-                let seen = all
-                    .filter(|(name, _)| self.service.may_see(&self.caller, Resource::Topic(name)));
-                seen.map(|(name, it)| (Some(name.clone()), Uuid::nil(), Ok(Arc::clone(it))))
-                    .collect()
+                let all = view.topics.values();
+                let seen =
+                    all.filter(|it| self.service.may_see(&self.caller, Resource::Topic(&it.name)));
+                seen.map(|it| (Some(it.name.clone()), Uuid::nil(), Ok(Arc::clone(it)))).collect()
             }
             Some(names) => {
                 let mut asked = Vec::with_capacity(names.len());
@@ -65,7 +64,7 @@ impl Kafka {
             }
         };
         // What was created just now has leaders that the view from before does not know.
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         self.write_nodes(version, &view, out);
         let served = self.served_nodes(&view);
         out.list(asked, |out, (name, id, topic)| {
@@ -98,10 +97,10 @@ impl Kafka {
     }
 
     /// The cluster, once this node knows what there was when it started: what it does not know yet would look deleted.
-    async fn known_view(&self) -> Result<Arc<ClusterView>, Malformed> {
+    async fn known_view(&self) -> Result<Arc<SharedView>, Malformed> {
         let give_up_at = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
-            match self.service.node.member_view() {
+            match self.service.node.shared_member_view() {
                 Ok(view) => return Ok(view),
                 Err(_) if self.service.clock.monotonic() < give_up_at => {
                     tokio::time::sleep(CATCH_UP_PAUSE).await;
@@ -136,7 +135,7 @@ impl Kafka {
     fn write_partitions(
         &self,
         version: i16,
-        view: &ClusterView,
+        view: &SharedView,
         served: &BTreeSet<NodeId>,
         partitions: &[PartitionView],
         out: &mut Writer,
@@ -170,13 +169,13 @@ impl Kafka {
     }
 
     /// The nodes that clients of this listener can reach now.
-    fn served_nodes(&self, view: &ClusterView) -> BTreeSet<NodeId> {
+    fn served_nodes(&self, view: &SharedView) -> BTreeSet<NodeId> {
         let alive = view.nodes.values().filter(|node| self.service.node.is_alive(node.id));
         alive.filter(|node| self.address_of(node).is_some()).map(|node| node.id).collect()
     }
 
     /// The nodes that clients of this listener can reach, and what goes with them. Any of them takes what Kafka's controller takes.
-    fn write_nodes(&self, version: i16, view: &ClusterView, out: &mut Writer) {
+    fn write_nodes(&self, version: i16, view: &SharedView, out: &mut Writer) {
         if version >= 3 {
             out.i32(0);
         }
@@ -189,7 +188,7 @@ impl Kafka {
         }
     }
 
-    pub(super) fn write_brokers(&self, view: &ClusterView, with_racks: bool, out: &mut Writer) {
+    pub(super) fn write_brokers(&self, view: &SharedView, with_racks: bool, out: &mut Writer) {
         let alive = view.nodes.values().filter(|node| self.service.node.is_alive(node.id));
         let nodes: Vec<_> = alive
             .filter_map(|node| Some((wire_id(node.id)?, self.address_of(node)?, &node.rack)))

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::service::ClusterView;
+use crate::service::SharedView;
 
 /// Names that were looked for by id. The id decides: a name only says where to look first.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl Named {
 }
 
 impl KnownNames {
-    fn of(&self, view: &ClusterView, id: Uuid) -> Option<String> {
+    fn of(&self, view: &SharedView, id: Uuid) -> Option<String> {
         let text = id.to_string();
         let has_it = |name: &String| view.topics.get(name).is_some_and(|topic| topic.id == text);
         if let Some(name) = self.0.read().get(&id).filter(|name| has_it(name)) {
@@ -62,7 +62,7 @@ impl KnownNames {
 impl Kafka {
     /// The name of the topic with this id.
     pub(super) fn name_of(&self, id: Uuid) -> Option<String> {
-        self.names.of(&self.service.node.view(), id)
+        self.names.of(&self.service.node.shared_view(), id)
     }
 
     /// Reads what a request calls a topic.
@@ -76,7 +76,7 @@ impl Kafka {
 
     /// What an answer calls a topic of which only the name is known.
     pub(super) fn renamed(&self, by_id: bool, name: String) -> Named {
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let id = view.topics.get(&name).and_then(|topic| Uuid::parse_str(&topic.id).ok());
         Named { name, id: by_id.then(|| id.unwrap_or_default()) }
     }

@@ -88,7 +88,7 @@ impl Kafka {
         &self,
         placed: impl IntoIterator<Item = &'a Vec<i32>>,
     ) -> Result<u32, (i16, String)> {
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let refused = |why: &str| Err((errors::INVALID_REPLICA_ASSIGNMENT, why.to_owned()));
         let mut replicas = None;
         for nodes in placed {

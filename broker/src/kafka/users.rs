@@ -187,7 +187,7 @@ impl Kafka {
             body.tags().map(|()| name)
         })?;
         let code = self.code_unless(Operation::DESCRIBE, Right::Admin, Resource::Cluster);
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let users = &view.access.users;
         let has_password = |name: &str| users.get(name).filter(|it| !it.scram.is_empty());
         let names: Vec<String> = match wanted.filter(|wanted| !wanted.is_empty()) {

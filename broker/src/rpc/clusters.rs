@@ -13,7 +13,7 @@ use super::listener_context::{ListenerContext, deadline};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::service::topic_config::TopicConfig;
-use crate::service::{ClusterView, NodeView, TopicView, loads};
+use crate::service::{SharedView, TopicView};
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/GetCluster", door, get_cluster);
@@ -33,14 +33,13 @@ async fn get_cluster(
     door: ListenerContext,
     _: Request<v1::GetClusterRequest>,
 ) -> Result<Response<v1::GetClusterResponse>, Status> {
-    let view = door.node.view();
-    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    let view = door.node.shared_view();
     Ok(Response::new(v1::GetClusterResponse {
         broker: Some(door.broker_info()),
         metadata_leader: door.node.metadata_leader(),
         nodes: door.nodes(&view),
         topics: count(view.topics.len()),
-        partitions: count(view.topics.values().map(|topic| topic.partitions.len()).sum()),
+        partitions: count(view.topics.partition_count()),
         removed_nodes: view.removed_nodes.clone(),
     }))
 }
@@ -68,7 +67,7 @@ async fn get_metadata(
     request: Request<v1::GetMetadataRequest>,
 ) -> Result<Response<v1::GetMetadataResponse>, Status> {
     // Old partitions, or the id that a topic had, would end clients for good.
-    let view = door.node.member_view().map_err(|error| door.status(&error.into()))?;
+    let view = door.node.shared_member_view().map_err(|error| door.status(&error.into()))?;
     let caller = caller_of(&request)?;
     let topics = &request.get_ref().topics;
     for topic in topics {
@@ -98,7 +97,7 @@ async fn watch_metadata(
     // Changes that come faster than the client reads are told as one.
     // Those of a node that is still catching up are old news.
     let node = door.node.clone();
-    let known = WatchStream::new(door.node.watch_view())
+    let known = WatchStream::new(door.node.watch_shared_view())
         .filter(move |_| std::future::ready(node.is_caught_up()));
     let changes = known.map(move |view| {
         let _open = &guard;
@@ -165,24 +164,19 @@ async fn rebalance(
         from_node_ids: planned.from,
         to_node_ids: planned.to,
     });
-    Ok(Response::new(v1::RebalanceResponse {
-        moves: moves.collect(),
-        started: u32::try_from(started).unwrap_or(u32::MAX),
-    }))
+    Ok(Response::new(v1::RebalanceResponse { moves: moves.collect(), started: count(started) }))
 }
 
 impl ListenerContext {
     /// All nodes, by id, with the addresses of this listener.
-    fn nodes(&self, view: &ClusterView) -> Vec<v1::Node> {
-        let loads = loads(view);
-        let load = |node: &NodeView| loads.get(&node.id).copied().unwrap_or_default();
+    fn nodes(&self, view: &SharedView) -> Vec<v1::Node> {
         let nodes = view.nodes.values().map(|node| v1::Node {
             id: node.id,
             address: self.node_address(node),
             internal_address: node.internal_address.clone(),
             alive: self.node.is_alive(node.id),
-            leaders: load(node).leaders,
-            replicas: load(node).replicas,
+            leaders: count(view.led_by(node.id)),
+            replicas: count(view.topics.share_of(node.id).replicas),
             version: node.version.clone(),
             state: match node.is_draining {
                 true => v1::NodeState::Draining.into(),
@@ -196,7 +190,7 @@ impl ListenerContext {
     /// What a client needs to route; all topics if it names none.
     fn metadata(
         &self,
-        view: &ClusterView,
+        view: &SharedView,
         topics: &[String],
         caller: &Principal,
     ) -> v1::GetMetadataResponse {
@@ -215,7 +209,11 @@ impl ListenerContext {
     }
 }
 
-fn topic_metadata(view: &ClusterView, topic: &TopicView) -> v1::TopicMetadata {
+fn count(n: usize) -> u32 {
+    u32::try_from(n).unwrap_or(u32::MAX)
+}
+
+fn topic_metadata(view: &SharedView, topic: &TopicView) -> v1::TopicMetadata {
     let partitions = topic.partitions.iter().zip(0_u32..).map(|(place, partition)| {
         let (leader, leader_epoch) = view.leaders.get(&place.group).copied().unwrap_or_default();
         v1::PartitionMetadata { partition, leader, leader_epoch }

@@ -53,7 +53,7 @@ impl ListenerContext {
 
     /// The same by id, if the node is known.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         view.nodes.get(&node).map(|node| self.node_address(node)).filter(|text| !text.is_empty())
     }
 
@@ -97,7 +97,7 @@ impl ListenerContext {
 
     /// What this node says of itself.
     pub(super) fn broker_info(&self) -> v1::BrokerInfo {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         v1::BrokerInfo {
             cluster_id: view.cluster_id.clone(),
             node_id: self.node.id(),

@@ -65,7 +65,7 @@ async fn list(
     let caller = caller_of(&request)?;
     let with_internal = request.get_ref().include_internal;
     // "No topics" would be a wrong answer from a node that does not know yet.
-    let view = door.node.member_view().map_err(|error| door.status(&error.into()))?;
+    let view = door.node.shared_member_view().map_err(|error| door.status(&error.into()))?;
     let topics = view
         .topics
         .values()

@@ -112,7 +112,7 @@ impl Service {
     }
 
     async fn create_audit_topic(&self) -> Result<(), BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         if view.topics.contains_key(AUDIT_TOPIC) {
             return Ok(());
         }

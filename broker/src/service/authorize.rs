@@ -35,7 +35,7 @@ impl Service {
         principal: &Principal,
         topic: &str,
     ) -> Result<(), BrokerError> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let is_same = |under: &Arc<Access>| Arc::ptr_eq(under, &view.access);
         if allowed.topic == topic && allowed.under.as_ref().is_some_and(is_same) {
             return Ok(());
@@ -49,7 +49,7 @@ impl Service {
     }
 
     fn access(&self) -> Arc<Access> {
-        Arc::clone(&self.node.view().access)
+        Arc::clone(&self.node.shared_view().access)
     }
 
     /// Who calls by what it shows: the value of an `Authorization` header, if there is one, as HTTP and gRPC have it.
@@ -216,7 +216,7 @@ impl Service {
         resource: Resource<'_>,
         right: Right,
     ) -> Result<(), BrokerError> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let access = &view.access;
         if access.state() == AuthState::Open {
             return Ok(());

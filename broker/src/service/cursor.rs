@@ -219,7 +219,7 @@ impl Tail {
 
     /// New partitions belong to who reads the whole topic, from their beginning.
     fn look_for_partitions(&mut self) {
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let Some(topic) = view.topics.get(&self.cursor.topic).filter(|_| self.cursor.is_whole)
         else {
             return;

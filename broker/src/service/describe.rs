@@ -11,7 +11,7 @@ use highwater_proto::{internal, v1};
 
 use super::{Service, wire_offset};
 use crate::cluster::topic_config::complete;
-use crate::cluster::{ClusterView, GroupId, METADATA_GROUP, NodeId, PartitionView, TopicView};
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
 use crate::replica::{PartitionHandle, PartitionStatus};
 use crate::together::join_all;
 
@@ -42,7 +42,7 @@ impl Service {
     /// A topic with the state of its partitions.
     pub(crate) async fn describe_topic(&self, topic: &TopicView, what: DescribeFor) -> v1::Topic {
         let places: Vec<&PartitionView> = topic.partitions.iter().collect();
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let mut states = self.group_states(&view, &places, what).await;
         let partitions = topic
             .partitions
@@ -64,7 +64,8 @@ impl Service {
 
     /// Every partition of every topic, with its topic's name.
     pub(crate) async fn all_partitions(&self) -> Vec<(String, v1::Partition)> {
-        let topics: Vec<Arc<TopicView>> = self.node.view().topics.values().cloned().collect();
+        let topics: Vec<Arc<TopicView>> =
+            self.node.shared_view().topics.values().cloned().collect();
         self.partitions_of(&topics, DescribeFor::Health).await
     }
 
@@ -74,7 +75,7 @@ impl Service {
         topics: &[Arc<TopicView>],
         what: DescribeFor,
     ) -> Vec<(String, v1::Partition)> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let places: Vec<&PartitionView> =
             topics.iter().flat_map(|topic| topic.partitions.iter()).collect();
         let mut states = self.group_states(&view, &places, what).await;
@@ -92,7 +93,7 @@ impl Service {
     /// are missing.
     pub(super) async fn bounds_of(
         &self,
-        view: &ClusterView,
+        view: &SharedView,
         places: &[&PartitionView],
     ) -> HashMap<GroupId, (i64, i64)> {
         let states = self.group_states(view, places, DescribeFor::Health).await;
@@ -104,7 +105,7 @@ impl Service {
     /// leader does not answer, are missing unless such a replica is known.
     async fn group_states(
         &self,
-        view: &ClusterView,
+        view: &SharedView,
         places: &[&PartitionView],
         what: DescribeFor,
     ) -> HashMap<GroupId, GroupState> {
@@ -152,7 +153,7 @@ impl Service {
 
     /// What the nodes that are alive say of damaged replicas of the metadata group that they hold.
     pub(crate) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
         let asked = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
             let address = self.internal_address_of(*node).ok()?;
@@ -198,7 +199,7 @@ impl Service {
     /// Puts together what the leader says and what everybody knew before it was asked.
     fn partition(
         &self,
-        view: &ClusterView,
+        view: &SharedView,
         place: &PartitionView,
         number: u32,
         known: GroupState,

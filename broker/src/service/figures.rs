@@ -27,7 +27,7 @@ struct Named<'a> {
 impl Service {
     /// The node, its disk, its replicas and the groups that it coordinates, as they are now.
     pub(crate) async fn figures(&self) -> ScrapeFigures {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let group_lags = self.group_lags().await;
         let (disk, is_disk_full) = self.node.disk();
         self.metrics.forget_topics(|name| view.topics.contains_key(name));
@@ -46,7 +46,7 @@ impl Service {
 
     /// What every replica on this node looks like.
     async fn replica_figures(&self) -> Vec<ReplicaFigures> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let mut names: HashMap<GroupId, Named<'_>> = HashMap::new();
         for topic in view.topics.values() {
             for (place, partition) in topic.partitions.iter().zip(0_u32..) {

@@ -102,7 +102,7 @@ impl Service {
     ) -> Vec<GroupReport> {
         let partitions = || groups.iter().flat_map(|group| &group.partitions);
         let names: BTreeSet<&str> = partitions().map(|it| it.topic.as_str()).collect();
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
         let logs: HashMap<(String, u32), Log> = self

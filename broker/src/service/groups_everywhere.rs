@@ -121,7 +121,7 @@ impl Service {
         T: Send,
         F: Future<Output = Result<Vec<T>, PeerError>> + Send,
     {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let others = view.nodes.keys().copied().filter(|node| *node != self.node.id());
         let asked = others.map(|node| {
             let answer = self.internal_address_of(node).map(&ask);

@@ -5,7 +5,7 @@
 use highwater_proto::v1;
 
 use super::Service;
-use crate::cluster::{ClusterView, NodeId};
+use crate::cluster::{NodeId, SharedView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 
@@ -65,7 +65,7 @@ impl From<Health> for v1::CheckHealthResponse {
 const OPEN: &str = "whoever reaches a port of this cluster may do everything: 'broker-cli auth on' ends that (docs/security.md)";
 
 /// Whether rights do not count although other machines reach the nodes.
-fn is_open(view: &ClusterView) -> bool {
+fn is_open(view: &SharedView) -> bool {
     let is_near =
         |address: &String| split_address(address).is_ok_and(|(host, _)| is_loopback(host));
     let mut addresses = view.nodes.values().flat_map(|node| node.listeners.values());
@@ -85,13 +85,13 @@ impl Service {
 
     async fn look(&self) -> Health {
         let mut health = Health::default();
-        if self.node.view().cluster_id.is_empty() {
+        if self.node.shared_view().cluster_id.is_empty() {
             health.problem("the node that answers belongs to no cluster yet");
             self.node.ready_state().checks.into_iter().for_each(|check| health.problem(check));
             return health;
         }
         let metadata_group = self.node.catch_up_with_metadata().await;
-        let view = self.node.view();
+        let view = self.node.shared_view();
         for node in view.nodes.values().filter(|node| !self.node.is_alive(node.id)) {
             health.dead_nodes.push(node.id);
             health.problem(format!("node {} ({}) is unreachable", node.id, node.internal_address));
@@ -120,7 +120,7 @@ impl Service {
     }
 
     /// What is wrong with partitions, and with damaged replicas of the metadata group.
-    async fn look_at_replicas(&self, view: &ClusterView, health: &mut Health) {
+    async fn look_at_replicas(&self, view: &SharedView, health: &mut Health) {
         let (damaged, partitions) = futures::join!(self.damaged_metadata(), self.all_partitions());
         for replica in damaged {
             health.problem(quarantine_line("the metadata group", &replica));
@@ -156,7 +156,7 @@ impl Service {
 
     /// Whether the cluster can do without a node for now: it goes on serving, and nothing rests on that node alone.
     pub(crate) async fn health_without(&self, node: NodeId) -> Result<Health, BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         if !view.nodes.contains_key(&node) {
             let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
             return Err(BrokerError::InvalidArgument {
@@ -176,7 +176,7 @@ impl Service {
     }
 
     /// Why a partition has no leader and gets none by itself, if that is so: most of its replicas have lost their data.
-    fn lost_for_good(&self, view: &ClusterView, topic: &str, partition: u32) -> Option<String> {
+    fn lost_for_good(&self, view: &SharedView, topic: &str, partition: u32) -> Option<String> {
         let at = usize::try_from(partition).ok()?;
         let place = view.topics.get(topic)?.partitions.get(at)?;
         let lost = self.node.given_up_on(place);

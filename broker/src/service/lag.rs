@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
 use super::Service;
-use crate::cluster::{ClusterView, GroupId, PartitionView};
+use crate::cluster::{GroupId, PartitionView, SharedView};
 use crate::groups::Observed;
 use crate::maps::IntoMap;
 use crate::metrics::GroupLag;
@@ -69,7 +69,7 @@ impl Position<'_> {
 }
 
 /// The positions in partitions that exist.
-fn positions(view: &ClusterView, observed: Vec<Observed>) -> Vec<Position<'_>> {
+fn positions(view: &SharedView, observed: Vec<Observed>) -> Vec<Position<'_>> {
     let mut positions = Vec::new();
     for (group, partitions) in observed {
         for it in partitions {
@@ -133,7 +133,7 @@ impl Service {
 
     async fn look_at_groups(&self, book: &mut LagBook) {
         let observed = tokio::time::timeout(ANSWER_MAX, self.groups.observe()).await;
-        let view = self.node.view();
+        let view = self.node.shared_view();
         // A node that cannot say coordinates nothing now.
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
         let places: BTreeMap<GroupId, &PartitionView> =

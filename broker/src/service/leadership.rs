@@ -33,7 +33,7 @@ impl Service {
             }
             .into());
         }
-        let leader = self.node.view().leaders.get(&place.group).map(|&(leader, _)| leader);
+        let leader = self.node.shared_view().leaders.get(&place.group).map(|&(leader, _)| leader);
         match leader {
             None => Err(BrokerError::NotLeader { leader: None }.into()),
             Some(leader) if leader == self.node.id() => {

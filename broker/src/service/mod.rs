@@ -24,7 +24,6 @@ mod groups_everywhere;
 mod health;
 mod lag;
 mod leadership;
-mod loads;
 mod nearest;
 mod ordered;
 mod passed;
@@ -58,7 +57,6 @@ pub(crate) use error::{CallError, facts, may_pass};
 pub use fault_hook::{FaultHook, FaultPoint};
 pub(crate) use group_reports::{Flow, GroupReport, PartitionReport};
 pub(crate) use groups_everywhere::Gathered;
-pub(crate) use loads::loads;
 pub(crate) use ordered::Ordered;
 pub(crate) use poll::{Place, PollBounds, Polled};
 pub(crate) use positions::{Found, Sought};
@@ -75,10 +73,10 @@ use self::responders::Responders;
 use crate::access::Attempts;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::topic_config::TopicConfig;
-pub(crate) use crate::cluster::{
-    ClusterView, NodeId, NodeView, PartitionView, TopicView, topic_config,
-};
 use crate::cluster::{Node, check_topic_name};
+pub(crate) use crate::cluster::{
+    NodeId, NodeView, PartitionView, SharedView, TopicView, topic_config,
+};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
@@ -186,7 +184,7 @@ impl Service {
 
     /// Where other nodes reach a node.
     pub(crate) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         view.nodes.get(&node).map(|node| node.internal_address.clone()).ok_or_else(|| {
             BrokerError::NotReady { why: format!("node {node} is not known here yet") }
         })
@@ -231,7 +229,7 @@ impl Service {
         match self.node.create_topic(name, partitions, 0, Default::default()).await {
             // Somebody else was faster.
             Err(BrokerError::TopicExists { .. }) => {
-                let view = self.node.view();
+                let view = self.node.shared_view();
                 let unknown = || self.node.unknown_topic(name);
                 view.topics.get(name).cloned().ok_or_else(unknown)
             }
@@ -254,7 +252,7 @@ impl Service {
     where
         F: Future<Output = Result<T, CallError>>,
     {
-        let mut views = self.node.watch_view();
+        let mut views = self.node.watch_shared_view();
         let give_up_at = self.clock.monotonic() + LEADER_WAIT_MAX;
         loop {
             views.mark_unchanged();
@@ -271,7 +269,7 @@ impl Service {
 }
 
 /// Waits for another view, but not long: leadership may move without one.
-async fn wait_for_change(views: &mut watch::Receiver<Arc<ClusterView>>) {
+async fn wait_for_change(views: &mut watch::Receiver<Arc<SharedView>>) {
     // Three outcomes, one meaning: look again. A closed channel must not spin, hence the sleep behind it.
     if let Ok(Err(_)) = tokio::time::timeout(LEADER_WAIT_STEP, views.changed()).await {
         tokio::time::sleep(LEADER_WAIT_STEP).await;

@@ -32,7 +32,7 @@ impl Service {
         partition: u32,
         rack: &str,
     ) -> Option<NodeId> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let stands_there = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.rack == rack);
         if rack.is_empty() || stands_there(&self.node.id()) {
             return None;
@@ -55,7 +55,7 @@ impl Service {
     /// Those of these groups whose leaders say that this node's replica is in sync.
     pub(crate) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let own = self.node.id();
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
         for group in groups {
             if let Some((leader, _)) = view.leaders.get(&group) {

@@ -18,7 +18,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 impl Service {
     /// Moves the progress that a member is told to where its partitions begin, if that is behind it. Answers what was moved, and to where.
     pub(crate) async fn pass_retention(&self, assigned: &mut [Assigned]) -> Vec<(Owned, i64)> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let group_of = |it: &Assigned| {
             let topic = view.topics.get(&it.owned.topic).filter(|topic| topic.id == it.topic_id)?;
             Some(topic.partitions.get(it.owned.partition as usize)?.group)
@@ -39,7 +39,7 @@ impl Service {
 
     /// Where the logs of these groups begin: as a replica here knows, or else their leaders.
     async fn log_starts(&self, groups: impl Iterator<Item = GroupId>) -> HashMap<GroupId, i64> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let mut starts = HashMap::new();
         let mut elsewhere: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
         for group in groups {

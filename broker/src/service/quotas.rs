@@ -29,7 +29,7 @@ pub(crate) fn in_words(quota: &v1::Quota) -> String {
 impl Service {
     /// Refuses a connection to somebody who has as many as it may. Callers that have not said who they are count by their address.
     pub(crate) fn take_seat(&self, caller: &Principal, seat: &Seat) -> Result<(), BrokerError> {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let limit = view.access.quota_of(caller.name()).map_or(0, |quota| quota.connections);
         if limit == 0 || *caller.proof() == Proof::Socket {
             return Ok(());
@@ -51,7 +51,7 @@ impl Service {
         what: Charge,
         amount: impl FnOnce() -> u64,
     ) -> Duration {
-        let view = self.node.view();
+        let view = self.node.shared_view();
         let name = principal.name();
         let Some(quota) = view.access.quota_of(name) else { return Duration::ZERO };
         let rate = what.rate(quota);
@@ -87,6 +87,6 @@ impl Service {
     }
 
     pub(crate) fn quotas(&self) -> Result<Vec<v1::Quota>, BrokerError> {
-        Ok(self.node.member_view()?.access.quotas.values().cloned().collect())
+        Ok(self.node.shared_member_view()?.access.quotas.values().cloned().collect())
     }
 }

@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 impl Service {
     /// The registry as this node knows it, once it knows what there was when it started: "nobody" would be a wrong answer before.
     pub(crate) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
-        Ok(Arc::clone(&self.node.member_view()?.registry))
+        Ok(Arc::clone(&self.node.shared_member_view()?.registry))
     }
 
     pub(crate) fn list_instances(
@@ -43,7 +43,7 @@ impl Service {
         self.registry()?;
         // What was told last is all that is kept for a watcher, however slowly it reads: it is asked for the next message only
         // when the last one is on its way.
-        let state = (self.node.watch_view(), None::<Arc<ServiceInstances>>);
+        let state = (self.node.watch_shared_view(), None::<Arc<ServiceInstances>>);
         let changes = stream::unfold(state, move |(mut views, told)| {
             let service = service.clone();
             async move {

@@ -22,7 +22,7 @@ use super::fetch::{self, Chunk, ReadBounds};
 use super::nearest::{LOOK_PAUSE, MISSES_MAX};
 use super::{Charge, FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{ClusterView, GroupId, NodeId};
+use crate::cluster::{GroupId, NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::net::{Pause, rested};
 use crate::replica::{PartitionHandle, Source};
@@ -130,7 +130,7 @@ pub(crate) struct Subscription {
     caller: Principal,
     can_reach: CanReach,
     events: VecDeque<Event>,
-    views: watch::Receiver<Arc<ClusterView>>,
+    views: watch::Receiver<Arc<SharedView>>,
     heartbeats: Interval,
     looks: Interval,
     format: v1::FetchFormat,
@@ -181,7 +181,7 @@ impl Subscription {
         let mut credits = Credits::default();
         credits.add(&init.credit.unwrap_or_default());
         Ok(Self {
-            views: service.node.watch_view(),
+            views: service.node.watch_shared_view(),
             service,
             caller,
             can_reach,
@@ -457,7 +457,7 @@ impl Subscription {
     }
 
     /// Ends the cursors whose topics are gone: their replicas will never have anything to read again.
-    fn drop_deleted(&mut self, view: &ClusterView) {
+    fn drop_deleted(&mut self, view: &SharedView) {
         if !self.service.node.is_caught_up() {
             // A node that is catching up does not know what was deleted.
             return;

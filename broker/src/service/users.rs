@@ -28,7 +28,7 @@ impl Service {
     }
 
     fn user(&self, name: &str) -> Result<UserImage, BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let has_rights = !view.access.rights.of(&format!("User:{name}")).is_empty();
         match view.access.users.get(name) {
             Some(user) => Ok(user.clone()),
@@ -42,12 +42,12 @@ impl Service {
     }
 
     pub(crate) fn auth_state(&self) -> AuthState {
-        self.node.view().access.state()
+        self.node.shared_view().access.state()
     }
 
     /// Turns rights on or off. On is refused while it would lock everybody out, or while who reaches the nodes' own port could pass by it.
     pub(crate) async fn set_auth(&self, state: AuthState) -> Result<(), BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         if state == AuthState::On && !view.access.rights.has_master() {
             return refuse(
                 "state",
@@ -77,7 +77,7 @@ impl Service {
         if !password.is_empty() && !PASSWORD_BYTES.contains(&password.len()) {
             return refuse("password", "takes 8 to 1024 bytes");
         }
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let known = view.access.users.get(&name);
         if is_new && known.is_some() {
             return refuse("user", format!("'{name}' exists already"));
@@ -108,7 +108,7 @@ impl Service {
         if !is_user_name(name) {
             return refuse("user", "takes a name without spaces, quotes, '*', ':', ',' and '='");
         }
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let known = view.access.users.get(name).cloned();
         let new_users = if known.is_none() { vec![name.to_owned()] } else { Vec::new() };
         let mut user =
@@ -154,7 +154,7 @@ impl Service {
 
     /// While rights count somebody must be left who may change them. The administrators' socket would be the only way back.
     fn check_master_left(&self, stays: impl Fn(&RightImage) -> bool) -> Result<(), BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let mut left = rights::Rights::default();
         view.access.rights.iter().filter(|it| stays(it)).for_each(|it| left.add(it.clone()));
         match view.access.state() == AuthState::On && !left.has_master() {
@@ -191,7 +191,7 @@ impl Service {
 
     /// Every user, without secrets; also who has rights only, as those do who come with a certificate.
     pub(crate) fn users(&self) -> Result<Vec<v1::User>, BrokerError> {
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let access = &view.access;
         let principals = access.rights.iter().filter_map(|it| it.principal.strip_prefix("User:"));
         let mut names: Vec<&str> =
@@ -264,7 +264,7 @@ impl Service {
             CLUSTER => Resource::Cluster,
             _ => Resource::Group(&right.name),
         };
-        let view = self.node.member_view()?;
+        let view = self.node.shared_member_view()?;
         let (name, host) = (principal.to_string(), principal.host());
         let (is_allowed, why) = match view.access.rights.decide(&name, host, word.needs(), resource)
         {

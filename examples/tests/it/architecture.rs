@@ -203,6 +203,12 @@ fn broker_layers(file: &File) -> Vec<String> {
         forbid(is_door && (within("cluster") || within("replica")), "doors name service only");
         let names_door = ["rpc", "kafka", "web", "http"].into_iter().any(within);
         forbid(path.starts_with("service/") && names_door, "service names no door");
+        let copies =
+            [".view()", ".member_view()", ".watch_view()"].map(|it| code(line).contains(it));
+        forbid(
+            copies.contains(&true) && !["main.rs", "cluster/copied_view.rs"].contains(&path),
+            "this copies all topics and leaders; take the shared view",
+        );
         let by_hand = is_http && has_word(code(line), "PreEscaped");
         forbid(by_hand, "markup is written by templates, which escape what users wrote");
         let raft = names("raft") || names("protobuf");
@@ -381,6 +387,7 @@ mod each_rule_finds_its_offender {
             ("broker/src/service/fetch.rs", "use crate::kafka::errors;"),
             ("broker/src/service/fetch.rs", "use tonic::Status;"),
             ("broker/src/web/api.rs", "use crate::cluster::Node;"),
+            ("broker/src/kafka/fetch.rs", "let view = self.service.node.view();"),
             ("broker/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
         for (path, text) in broken {

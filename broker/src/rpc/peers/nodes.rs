@@ -29,7 +29,7 @@ pub(in crate::rpc) struct Nodes {
 impl Nodes {
     /// Who does not belong here is not answered, except where it asks which cluster this is, or to be taken in.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        Sender::of(request).check_member(&self.door.node.view())
+        Sender::of(request).check_member(&self.door.node.shared_view())
     }
 }
 
@@ -107,7 +107,7 @@ impl Nodes {
         request: Request<internal::JoinClusterRequest>,
     ) -> Result<Response<internal::JoinClusterResponse>, Status> {
         let sender = Sender::of(&request);
-        sender.check(&self.door.node.view().cluster_id)?;
+        sender.check(&self.door.node.shared_view().cluster_id)?;
         let certified = sender.certified;
         let join = request.into_inner();
         let asks_for = join.node.as_ref().map_or(0, |node| node.node_id);
@@ -122,7 +122,7 @@ impl Nodes {
         self: Arc<Self>,
         request: Request<internal::ProposeMetadataRequest>,
     ) -> Result<Response<internal::ProposeMetadataResponse>, Status> {
-        let view = self.door.node.view();
+        let view = self.door.node.shared_view();
         let sender = Sender::of(&request);
         sender.check(&view.cluster_id)?;
         if let Some(removed) = sender.removed(&view) {

@@ -5,7 +5,7 @@
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
 
-use crate::cluster::{ClusterView, NodeId, removed_message};
+use crate::cluster::{NodeId, SharedView, removed_message};
 use crate::error::BrokerError;
 use crate::net::Caller;
 use crate::rpc::status;
@@ -70,7 +70,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Refuses what [`Self::check`] refuses, and nodes that were removed from the cluster.
-    pub(super) fn check_member(&self, view: &ClusterView) -> Result<(), Status> {
+    pub(super) fn check_member(&self, view: &SharedView) -> Result<(), Status> {
         self.check(&view.cluster_id)?;
         match self.removed(view) {
             // What it passed on for a client has changed nothing, and may go through another node.
@@ -83,7 +83,7 @@ impl<'a> Sender<'a> {
     }
 
     /// The node that sends, if it was removed from the cluster.
-    pub(super) fn removed(&self, view: &ClusterView) -> Option<NodeId> {
+    pub(super) fn removed(&self, view: &SharedView) -> Option<NodeId> {
         self.certified.or(self.node).filter(|node| view.removed_nodes.contains(node))
     }
 }
@@ -129,11 +129,8 @@ mod tests {
 
     #[test]
     fn a_removed_node_is_refused_though_its_certificate_is_good() {
-        let view = ClusterView {
-            cluster_id: "a".into(),
-            removed_nodes: vec![4],
-            ..ClusterView::default()
-        };
+        let mut view = SharedView::default();
+        (view.cluster_id, view.removed_nodes) = ("a".into(), vec![4]);
         for (node, certified, is_let_in) in
             [(4, Some(4), false), (0, Some(4), false), (4, None, false), (3, Some(3), true)]
         {

@@ -69,7 +69,7 @@ const SECTIONS: [(&str, &str); 5] = [
 impl Web {
     /// A whole page with this in it. `section` is the one that it belongs to.
     fn page(&self, section: &str, title: &str, main: Markup) -> Html<String> {
-        let view = self.service.node.view();
+        let view = self.service.node.shared_view();
         let page = html! {
             (DOCTYPE)
             html lang="en" {

@@ -11,7 +11,7 @@ use super::text::number;
 use super::{Shown, command, head, table};
 use crate::access::{Resource, Right};
 use crate::config::WEB_LISTENER;
-use crate::service::{ClusterView, loads};
+use crate::service::SharedView;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
@@ -35,14 +35,13 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
             }
             (command(&format!("broker-cli cluster health --without {node}")))
         }
-        (nodes(&web, &web.service.node.view()))
+        (nodes(&web, &web.service.node.shared_view()))
     };
     Ok(web.page("/nodes", "Nodes", main))
 }
 
 /// All nodes in a table.
-pub(super) fn nodes(web: &Web, view: &ClusterView) -> Markup {
-    let loads = loads(view);
+pub(super) fn nodes(web: &Web, view: &SharedView) -> Markup {
     let scheme = if web.service.config.tls.cert_file.is_some() { "https" } else { "http" };
     let rows = html! {
         table {
@@ -52,7 +51,6 @@ pub(super) fn nodes(web: &Web, view: &ClusterView) -> Markup {
             ]))
             tbody {
                 @for node in view.nodes.values() {
-                    @let load = loads.get(&node.id).copied().unwrap_or_default();
                     @let is_alive = web.service.node.is_alive(node.id);
                     tr {
                         th scope="row" { (node.id) @if node.id == web.service.node.id() { " (this one)" } }
@@ -63,8 +61,8 @@ pub(super) fn nodes(web: &Web, view: &ClusterView) -> Markup {
                                 (true, false) => "alive",
                             }
                         }
-                        td.number { (number(load.leaders)) }
-                        td.number { (number(load.replicas)) }
+                        td.number { (number(view.led_by(node.id))) }
+                        td.number { (number(view.topics.share_of(node.id).replicas)) }
                         td { (node.version) }
                         td { @if node.rack.is_empty() { "-" } @else { (node.rack) } }
                         td { (node.internal_address) }

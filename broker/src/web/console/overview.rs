@@ -18,7 +18,7 @@ use crate::web::caller::Caller;
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
     caller.may(Right::See, Resource::Cluster)?;
     let health = v1::GetHealthResponse::from(web.service.health().await);
-    let view = web.service.node.view();
+    let view = web.service.node.shared_view();
     let alive = view.nodes.keys().filter(|node| web.service.node.is_alive(**node)).count();
     let topics = || view.topics.values().filter(|topic| !is_internal(&topic.name));
     let main = html! {

@@ -42,7 +42,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let wanted = parameters.said("q").unwrap_or_default().to_lowercase();
     let with_internal = parameters.said("internal").is_some();
     let sort = parameters.said("sort").unwrap_or("name");
-    let view = web.service.node.member_view()?;
+    let view = web.service.node.shared_member_view()?;
     let may_see = |topic: &TopicView| caller.may(Right::See, Resource::Topic(&topic.name)).is_ok();
     let mut topics: Vec<Arc<TopicView>> = view
         .topics

@@ -1,0 +1,165 @@
+//! The cluster as a node shows it to the layers above.
+//!
+//! Owns: making each view from the one before, at a cost that follows what has changed and not how many partitions there are. Never: when
+//! that happens (`lifecycle` decides).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use highwater_proto::internal::NodeImage;
+use litemap::LiteMap;
+
+use super::leadership::Leaders;
+use super::metadata::Metadata;
+use super::registry::Registry;
+use super::topics::Topics;
+use super::view::{ClusterView, NodeView};
+use super::{GroupId, NodeId};
+use crate::access::Access;
+use crate::maps::IntoMap;
+
+/// The cluster as this node knows it; immutable, replaced as a whole. Its fields mean what those of [`ClusterView`] do, but it shares topics
+/// and leaders with the views before it.
+#[derive(Debug, Default)]
+pub(crate) struct SharedView {
+    pub(crate) cluster_id: String,
+    pub(crate) feature_level: u32,
+    pub(crate) version: u64,
+    pub(crate) metadata_index: u64,
+    pub(crate) nodes: BTreeMap<NodeId, NodeView>,
+    pub(crate) removed_nodes: Vec<NodeId>,
+    pub(crate) topics: Topics,
+    pub(crate) registry: Arc<Registry>,
+    /// Users and what they may do.
+    pub(crate) access: Arc<Access>,
+    pub(crate) leaders: Leaders,
+    /// See [`SharedView::led_by`].
+    led: LiteMap<NodeId, usize>,
+    /// See [`SharedView::copied`].
+    copied: OnceLock<Arc<ClusterView>>,
+}
+
+impl SharedView {
+    /// The view after this one.
+    pub(super) fn next(&self, metadata: &Metadata, leaders: Leaders) -> Self {
+        let mut next = Self {
+            cluster_id: metadata.cluster_id.clone(),
+            feature_level: metadata.feature_level,
+            version: self.version + 1,
+            metadata_index: metadata.applied_index,
+            nodes: metadata.nodes.values().map(|image| (image.id, node_view(image))).into_map(),
+            removed_nodes: metadata.removed_nodes.iter().copied().collect(),
+            topics: metadata.topics.clone(),
+            registry: Arc::clone(&metadata.registry),
+            access: Arc::clone(&metadata.access),
+            leaders,
+            led: self.led.clone(),
+            copied: OnceLock::new(),
+        };
+        for group in self.groups_that_differ(&next) {
+            if let Some(node) = self.partition_leader(group) {
+                *next.led.entry(node).or_default() -= 1;
+            }
+            if let Some(node) = next.partition_leader(group) {
+                *next.led.entry(node).or_default() += 1;
+            }
+        }
+        next
+    }
+
+    /// How many partitions a node leads.
+    pub(crate) fn led_by(&self, node: NodeId) -> usize {
+        self.led.get(&node).copied().unwrap_or(0)
+    }
+
+    /// The same in ordinary maps, made when it is first asked for. That takes as long as there are partitions.
+    pub(super) fn copied(&self) -> Arc<ClusterView> {
+        let copy = || ClusterView {
+            cluster_id: self.cluster_id.clone(),
+            feature_level: self.feature_level,
+            version: self.version,
+            metadata_index: self.metadata_index,
+            nodes: self.nodes.values().map(|node| (node.id, node.clone())).into_map(),
+            removed_nodes: self.removed_nodes.clone(),
+            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).into_map(),
+            registry: Arc::clone(&self.registry),
+            leaders: self.leaders.iter().copied().into_map(),
+        };
+        Arc::clone(self.copied.get_or_init(|| Arc::new(copy())))
+    }
+
+    /// Leaders are known of other groups too: the metadata group, and those of topics that are not known here yet or any more.
+    fn partition_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.topics.partition(group)?;
+        self.leaders.get(&group).map(|(node, _)| *node)
+    }
+
+    /// The groups that came or went between two views, and those whose leader did.
+    fn groups_that_differ(&self, other: &Self) -> BTreeSet<GroupId> {
+        let mut groups = BTreeSet::new();
+        for (one, other) in [(self, other), (other, self)] {
+            groups.extend(one.topics.groups_not_in(&other.topics));
+            let leaders = one.leaders.difference(&other.leaders, |a, b| a.0 == b.0);
+            groups.extend(leaders.into_iter().map(|(group, _)| *group));
+        }
+        groups
+    }
+}
+
+fn node_view(node: &NodeImage) -> NodeView {
+    NodeView {
+        id: node.id,
+        internal_address: node.internal_address.clone(),
+        listeners: node.listeners.iter().map(|it| (it.name.clone(), it.address.clone())).into_map(),
+        version: node.version.clone(),
+        rack: node.rack.clone(),
+        is_draining: node.is_draining,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::cluster::{PartitionView, TopicView};
+
+    /// One of ten topics, of which each has two of the groups from 1 on.
+    fn topic(number: u64) -> TopicView {
+        let partition = |group| PartitionView { group, ..PartitionView::default() };
+        let partitions = [2 * number + 1, 2 * number + 2].map(partition).into();
+        let name = number.to_string();
+        TopicView { id: name.clone(), name, partitions, config: BTreeMap::new() }
+    }
+
+    proptest! {
+        #[test]
+        fn nodes_lead_as_many_partitions_as_one_finds_by_counting(
+            changes_between_views in prop::collection::vec(
+                prop::collection::vec((0..6_u8, 0..=20_u64, 1..=3_u64), 0..6),
+                0..40,
+            ),
+        ) {
+            let (mut metadata, mut leaders) = (Metadata::default(), Leaders::default());
+            let mut view = SharedView::default();
+            for changes in changes_between_views {
+                for (change, group, node) in changes {
+                    match change {
+                        0 => metadata.topics.insert(topic(group % 10)),
+                        1 => metadata.topics.remove(&topic(group % 10).name),
+                        2 => drop(leaders.remove(&group)),
+                        term => leaders.insert(group, (node, term.into())),
+                    }
+                }
+                view = view.next(&metadata, leaders.clone());
+                let copy = view.copied();
+                let partitions = || copy.topics.values().flat_map(|topic| &topic.partitions);
+                prop_assert!(partitions().eq(metadata.topics.partitions()));
+                for node in 1..=3 {
+                    let led = partitions().filter_map(|it| copy.leaders.get(&it.group));
+                    prop_assert_eq!(view.led_by(node), led.filter(|(by, _)| *by == node).count());
+                }
+            }
+        }
+    }
+}

@@ -32,6 +32,24 @@ struct LastPass {
     is_unfinished: bool,
 }
 
+impl LastPass {
+    /// The topics whose replicas may need something done: only those that have changed, if all was in order and has stayed so.
+    fn topics_to_look_at(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
+        let is_in_order = self.complete_at == Some(taken_out) && !self.is_unfinished;
+        match self.metadata.as_ref().filter(|_| is_in_order) {
+            Some(before) => metadata.topics.changed_since(&before.topics),
+            None => metadata.topics.values().cloned().collect(),
+        }
+    }
+
+    /// Whether there may be data of deleted topics.
+    fn has_deletions(&self, metadata: &Metadata) -> bool {
+        let Some(before) = &self.metadata else { return true };
+        let ids = metadata.deleted_topic_ids.difference(&before.deleted_topic_ids, |(), ()| true);
+        self.is_unfinished || !ids.is_empty()
+    }
+}
+
 impl Node {
     /// Runs until the node stops: once for each change of the metadata, and again while a replica cannot make room yet.
     pub(super) async fn reconcile_loop(self) {
@@ -52,49 +70,15 @@ impl Node {
 
     /// Answers whether everything is as the metadata says.
     async fn reconcile(&self, metadata: Arc<Metadata>, last: &mut LastPass) -> bool {
-        let is_clear = self.clear_superseded(&metadata).await;
-        let node = self.clone();
-        let (state, before) = (Arc::clone(&metadata), last.metadata.replace(Arc::clone(&metadata)));
-        let has_deleted = last.is_unfinished
-            || before.as_ref().is_none_or(|it| {
-                !metadata
-                    .deleted_topic_ids
-                    .difference(&it.deleted_topic_ids, |(), ()| true)
-                    .is_empty()
-            });
         let taken_out = self.engine().taken_out();
-        let was_complete = last.complete_at.take() == Some(taken_out);
+        let topics = Arc::new(last.topics_to_look_at(&metadata, taken_out));
+        let has_deletions = last.has_deletions(&metadata);
+        let before = last.metadata.replace(Arc::clone(&metadata));
+        let is_clear = self.clear_superseded(&topics).await;
+        let (node, to_serve) = (self.clone(), Arc::clone(&topics));
+        let serve = move || node.serve_all(&to_serve, before.as_deref());
         // Opening files blocks: not on the runtime's threads.
-        let serving = self.inner.deps.tasks.run_blocking(move || {
-            let mut missing = Vec::new();
-            let mut looked_at = Vec::new();
-            for topic in state.topics.values() {
-                let earlier = before.as_ref().and_then(|before| before.topics.get(&topic.name));
-                let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
-                if is_same && was_complete {
-                    continue;
-                }
-                let settings =
-                    LazyCell::new(|| partition_settings(&TopicConfig::read(&topic.config)));
-                for (number, partition) in (0u32..).zip(&topic.partitions) {
-                    if node.inner.cancel.is_cancelled() {
-                        return false;
-                    }
-                    // Nearly all partitions are in service and as they were, whatever has changed.
-                    if !is_same || node.engine().get(partition.group).is_none() {
-                        missing.extend(node.serve(topic, number, partition, &settings));
-                    }
-                    looked_at.extend(partition.assigned_to(node.id()).map(|_| partition.group));
-                }
-            }
-            // A node that is behind may see topics that are deleted by now, and whose ids the others have forgotten: nothing would ever tell it
-            // to delete their data.
-            if node.is_caught_up() {
-                node.create(missing);
-            }
-            looked_at.into_iter().all(|group| node.engine().get(group).is_some())
-        });
-        match serving.await {
+        match self.inner.deps.tasks.run_blocking(serve).await {
             Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
             Err(_) => {
                 tracing::error!("reconciling replicas failed; please report this bug");
@@ -102,7 +86,11 @@ impl Node {
             }
         }
         last.is_unfinished = false;
-        for group in self.replicas_to_delete(&metadata, has_deleted, &mut last.is_unfinished) {
+        let mut to_delete = self.removed_here(&metadata, &topics, last);
+        if has_deletions {
+            to_delete.extend(self.deleted_here(&metadata, last));
+        }
+        for group in to_delete {
             tracing::info!(group, "deleting the data of a deleted topic or a removed replica");
             self.inner.leadership.forget(group);
             self.inner.replicas.clear_out(group);
@@ -118,11 +106,41 @@ impl Node {
         is_clear
     }
 
+    /// Puts the replicas of these topics into service that belong here, and answers whether all are. `before` is what was looked at last.
+    /// Blocks.
+    fn serve_all(&self, topics: &[Arc<TopicView>], before: Option<&Metadata>) -> bool {
+        let mut missing = Vec::new();
+        for topic in topics {
+            let earlier = before.and_then(|before| before.topics.get(&topic.name));
+            let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
+            let settings = LazyCell::new(|| partition_settings(&TopicConfig::read(&topic.config)));
+            for (number, partition) in (0u32..).zip(&topic.partitions) {
+                if self.inner.cancel.is_cancelled() {
+                    return false;
+                }
+                // Nearly all partitions are in service and as they were, whatever has changed.
+                if !is_same || self.engine().get(partition.group).is_none() {
+                    missing.extend(self.serve(topic, number, partition, &settings));
+                }
+            }
+        }
+        // A node that is behind may see topics that are deleted by now, and whose ids the others have forgotten: nothing would ever tell it
+        // to delete their data.
+        if self.is_caught_up() {
+            self.create(missing);
+        }
+        topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
+            let Some(assigned) = partition.assigned_to(self.id()) else { return true };
+            // An older replica that has yet to make room does not count.
+            self.engine().get(partition.group).is_some_and(|it| it.replica_id() >= assigned)
+        })
+    }
+
     /// Makes room for replicas that come in the place of older ones on this node. Answers whether there is room for all.
-    async fn clear_superseded(&self, metadata: &Metadata) -> bool {
+    async fn clear_superseded(&self, topics: &[Arc<TopicView>]) -> bool {
         let mut is_clear = true;
         // Only partitions that were ever reassigned can have such.
-        let partitions = metadata.topics.partitions();
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(|partition| partition.joined_from != 0) {
             let group = partition.group;
             let Some(assigned) = partition.assigned_to(self.id()) else { continue };
@@ -284,18 +302,10 @@ impl Node {
         Ok(())
     }
 
-    /// Replicas here that were removed, and those whose topics were deleted, if any have been. `is_unfinished` is set if some cannot be told.
-    fn replicas_to_delete(
-        &self,
-        metadata: &Metadata,
-        has_deleted: bool,
-        is_unfinished: &mut bool,
-    ) -> Vec<GroupId> {
-        if !has_deleted {
-            return self.removed_here(metadata);
-        }
+    /// Groups with data here whose topics were deleted.
+    fn deleted_here(&self, metadata: &Metadata, last: &mut LastPass) -> Vec<GroupId> {
         let on_disk = self.engine().groups_on_disk();
-        *is_unfinished |= on_disk.is_err();
+        last.is_unfinished |= on_disk.is_err();
         let on_disk = on_disk.unwrap_or_default();
         let strangers = on_disk
             .into_iter()
@@ -305,22 +315,31 @@ impl Node {
                 // Without one it is no complete replica: its creation was cut short, and it never acknowledged anything.
                 Ok(topic_id) => may_go(metadata, None, topic_id.as_deref(), None),
                 Err(_) => {
-                    *is_unfinished = true;
+                    last.is_unfinished = true;
                     false
                 }
             })
-            .chain(self.removed_here(metadata))
             .collect()
     }
 
-    /// Groups whose replica here was taken from the members by a committed change.
-    fn removed_here(&self, metadata: &Metadata) -> Vec<GroupId> {
-        let partitions = metadata.topics.partitions();
+    /// Groups of these topics whose replica here was taken from the members by a committed change.
+    fn removed_here(
+        &self,
+        metadata: &Metadata,
+        topics: &[Arc<TopicView>],
+        last: &mut LastPass,
+    ) -> Vec<GroupId> {
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let touched = partitions.filter(|partition| !partition.removed.is_empty());
-        let is_removed = |partition: &&PartitionView| {
-            let here = self.engine().replica_of(partition.group).ok().flatten();
-            may_go(metadata, Some(partition), None, here)
-        };
+        let is_removed =
+            |partition: &&PartitionView| match self.engine().replica_of(partition.group) {
+                Ok(here) => may_go(metadata, Some(partition), None, here),
+                Err(_) => {
+                    // The next pass asks again, though the topic has not changed.
+                    last.complete_at = None;
+                    false
+                }
+            };
         touched.filter(is_removed).map(|partition| partition.group).collect()
     }
 }
@@ -356,6 +375,43 @@ fn partition_settings(config: &TopicConfig) -> PartitionSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn topic(name: &str, group: GroupId) -> TopicView {
+        let partitions = vec![PartitionView { group, ..PartitionView::default() }];
+        TopicView { name: name.into(), id: name.into(), partitions, config: [].into() }
+    }
+
+    #[test]
+    fn unchanged_topics_are_passed_over_only_while_all_is_in_order() {
+        let topics = [topic("altered", 1), topic("same", 2)].into_iter().collect();
+        let before = Arc::new(Metadata { topics, ..Metadata::default() });
+        let mut now = Metadata::clone(&before);
+        now.topics.config_mut("altered").unwrap().insert("retention.ms".into(), "1".into());
+        now.topics.insert(topic("new", 3));
+        let looked_at = |complete_at, is_unfinished| {
+            let last = LastPass { metadata: Some(Arc::clone(&before)), complete_at, is_unfinished };
+            let topics = last.topics_to_look_at(&now, 5);
+            topics.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(looked_at(Some(5), false), ["altered", "new"]);
+        let all = ["altered", "new", "same"];
+        assert_eq!(looked_at(None, false), all, "a replica was missing");
+        assert_eq!(looked_at(Some(4), false), all, "one was taken out since");
+        assert_eq!(looked_at(Some(5), true), all, "one could not be removed");
+    }
+
+    #[test]
+    fn the_disk_is_searched_for_deleted_topics_at_first_and_after_each_deletion() {
+        let deleted = |ids: &[&str]| {
+            let deleted_topic_ids = ids.iter().map(|id| (id.to_string(), ())).collect();
+            Metadata { deleted_topic_ids, ..Metadata::default() }
+        };
+        assert!(LastPass::default().has_deletions(&deleted(&[])));
+        let last = LastPass { metadata: Some(Arc::new(deleted(&["a"]))), ..LastPass::default() };
+        assert!(!last.has_deletions(&deleted(&["a"])));
+        assert!(last.has_deletions(&deleted(&["b"])), "one was forgotten and another deleted");
+        assert!(LastPass { is_unfinished: true, ..last }.has_deletions(&deleted(&["a"])));
+    }
 
     #[test]
     fn only_what_was_recorded_as_deleted_or_removed_may_go() {

@@ -89,6 +89,12 @@ impl Topics {
         self.by_name.iter().map(|(_, topic)| topic)
     }
 
+    /// Those that were created or changed since an earlier copy.
+    pub(super) fn changed_since(&self, earlier: &Self) -> Vec<Arc<TopicView>> {
+        let changed = self.by_name.difference(&earlier.by_name, Arc::ptr_eq);
+        changed.into_iter().map(|(_, topic)| Arc::clone(topic)).collect()
+    }
+
     /// The groups that are here and not in another copy.
     pub(super) fn groups_not_in(&self, other: &Self) -> Vec<GroupId> {
         let only_here = self.places.difference(&other.places, |_, _| true);

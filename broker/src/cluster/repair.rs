@@ -1,7 +1,9 @@
 //! Mending damaged replicas with the entries of others.
 //!
-//! Owns: which replicas are out of service and why, whom to ask for entries, and when to try again. Never: decides that an
-//! entry is the right one (`highwater_storage::Repair` proves that), and never deletes what is damaged.
+//! Owns: carrying out what `plan` decides, and when to try again. Never: decides that an entry is the right one
+//! (`highwater_storage::Repair` proves that), and never deletes what is damaged.
+
+mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +12,11 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use highwater_proto::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
 use highwater_proto::v1::QuarantinedReplica;
-use highwater_storage::{EntryMeta, Origin, Repair, StorageError, StoredEntry};
+use highwater_storage::{EntryMeta, Origin, Repair, StoredEntry};
 use tokio::sync::Semaphore;
 
+pub(super) use self::plan::Stuck;
+use self::plan::{Action, Facts, Miss, plan};
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::{GroupId, METADATA_GROUP, NodeId};
@@ -31,30 +35,25 @@ const FETCH_BYTES: u64 = 2 << 20;
 
 const _: () = assert!(FETCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX as u64 <= 7 << 20);
 
-/// Why a repair came to nothing.
-pub(super) enum Stuck {
-    /// It may work later.
-    ForNow(String),
-    /// It will not.
-    ForGood(String),
-}
-
 impl Node {
     /// Runs until the node stops: repairs what is damaged, a few replicas at a time.
     pub(super) async fn repair_loop(self) {
         let slots = Semaphore::new(REPAIRS_MAX);
-        // Groups that are being repaired, or cannot be and wait for a replacement.
         let mut taken = BTreeSet::new();
         let mut repairs = FuturesUnordered::new();
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(LOOK_PAUSE) => {
-                    self.open_where_there_is_room().await;
-                    taken.retain(|group| self.inner.replicas.is_out(*group));
-                    for group in self.inner.replicas.damaged() {
-                        if taken.insert(group) {
-                            repairs.push(self.repair_until_done(group, &slots));
+                    let (out, damaged) = (self.inner.replicas.all_out(), self.inner.replicas.damaged());
+                    for action in plan(&Facts { out: &out, damaged: &damaged, taken: &taken }) {
+                        match action {
+                            Action::Release(group) => drop(taken.remove(&group)),
+                            Action::Repair(group) => {
+                                taken.insert(group);
+                                repairs.push(self.repair_until_done(group, &slots));
+                            }
+                            Action::Reopen(group) => self.open_if_there_is_room(group).await,
                         }
                     }
                 }
@@ -66,19 +65,15 @@ impl Node {
     }
 
     /// Tries again to open what a full disk kept from opening.
-    async fn open_where_there_is_room(&self) {
-        for (group, _) in
-            self.inner.replicas.all_out().into_iter().filter(|(_, out)| out.lacks_room)
-        {
-            let node = self.clone();
-            match self.off_thread(move || node.reopen(group)).await {
-                Ok(()) => {
-                    tracing::info!(group, "there is room again: the replica is in service");
-                    self.inner.replicas.clear_out(group);
-                }
-                Err(ReplicaError::Storage(error)) if error.is_disk_full() => {}
-                Err(error) => self.inner.replicas.put_out_for(group, &error),
+    async fn open_if_there_is_room(&self, group: GroupId) {
+        let node = self.clone();
+        match self.off_thread(move || node.reopen(group)).await {
+            Ok(()) => {
+                tracing::info!(group, "there is room again: the replica is in service");
+                self.inner.replicas.clear_out(group);
             }
+            Err(ReplicaError::Storage(error)) if error.is_disk_full() => {}
+            Err(error) => self.inner.replicas.put_out_for(group, &error),
         }
     }
 
@@ -158,13 +153,8 @@ impl Node {
         }
         self.inner.replicas.note_repair(group, "looking for what is damaged".into());
         let engine = self.engine().clone();
-        let mut repair = match self.off_thread(move || engine.begin_repair(group)).await {
-            Ok(repair) => repair,
-            Err(ReplicaError::Storage(error @ StorageError::Corrupt { .. })) => {
-                return Err(Stuck::ForGood(error.to_string()));
-            }
-            Err(error) => return Err(Stuck::ForNow(error.to_string())),
-        };
+        let begun = self.off_thread(move || engine.begin_repair(group)).await;
+        let mut repair = begun.map_err(|error| plan::after_failed_start(&error))?;
         let mut entries = 0;
         while repair.gap().is_some() {
             // Its topic may be deleted meanwhile, too.
@@ -187,12 +177,7 @@ impl Node {
         let node = self.clone();
         if let Err(error) = self.off_thread(move || node.reopen(group)).await {
             self.inner.replicas.put_out_for(group, &error);
-            return match error {
-                // Nothing is damaged any more, and a new replica would meet the same: a disk that fails, a file of a newer release.
-                ReplicaError::Storage(error) if !error.is_corrupt() => Ok(()),
-                // Beside the log there are small files, and those cannot be mended from entries.
-                error => Err(Stuck::ForGood(error.to_string())),
-            };
+            return plan::after_failed_reopening(&error);
         }
         self.inner.replicas.clear_out(group);
         self.inner.deps.metrics.repaired(true, entries);
@@ -211,9 +196,7 @@ impl Node {
             Ok(addresses) => addresses,
             Err(stuck) => return (repair, Err(stuck)),
         };
-        let mut answers = Vec::new();
-        let mut have_dropped_it = 0;
-        let holders = addresses.len();
+        let mut misses = Vec::new();
         for (node, address) in addresses {
             // What was refused begins anew, maybe further back.
             let Some(gap) = repair.gap() else { break };
@@ -229,13 +212,12 @@ impl Node {
             let answer = match self.inner.deps.calls.fetch_entries(&address, request).await {
                 Ok(answer) => answer,
                 Err(error) => {
-                    answers.push(error.to_string());
+                    misses.push((node, Miss::NoAnswer(error.to_string())));
                     continue;
                 }
             };
             if answer.first_index > first {
-                have_dropped_it += 1;
-                answers.push(format!("node {node} keeps entries from {} on", answer.first_index));
+                misses.push((node, Miss::Dropped { first_index: answer.first_index }));
                 continue;
             }
             let count = answer.entries.len() as u64;
@@ -253,28 +235,19 @@ impl Node {
             (repair, outcome) = supplying.await;
             match outcome {
                 Ok(()) if count > 0 => return (repair, Ok(count)),
-                Ok(()) => answers.push(format!("node {node} has none of them")),
+                Ok(()) => misses.push((node, Miss::Behind)),
                 // Another replica may have the right ones.
-                Err(error) => answers.push(format!("node {node}: {error}")),
+                Err(error) => misses.push((node, Miss::Rejected(error.to_string()))),
             }
         }
-        let why = answers.join("; ");
-        match have_dropped_it == holders && holders > 0 {
-            true => (repair, Err(Stuck::ForGood(why))),
-            false => (repair, Err(Stuck::ForNow(why))),
-        }
+        (repair, Err(plan::after_misses(&misses)))
     }
 
     /// The other nodes that hold a replica of a group, with their addresses.
     fn holders(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, Stuck> {
         let nodes = self.engine().nodes_of(group);
         let nodes = nodes.map_err(|error| Stuck::ForGood(error.to_string()))?;
-        let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != self.id()).collect();
-        if others.is_empty() {
-            return Err(Stuck::ForGood("no other node holds a replica of it".into()));
-        }
-        let known = self.other_nodes();
-        Ok(known.into_iter().filter(|(node, _)| others.contains(node)).collect())
+        plan::whom_to_ask(self.id(), &nodes, self.other_nodes())
     }
 
     /// The other nodes of the cluster, with their addresses. Without metadata those are known that were there when this node became

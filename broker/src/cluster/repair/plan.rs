@@ -1,0 +1,195 @@
+//! What is to be done about replicas that cannot be used: decided from facts alone.
+//!
+//! Owns: which replicas get a repair, whom it asks, and when it is given up, after which the replica is replaced. Never: asks or does
+//! anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_storage::StorageError;
+use litemap::LiteMap;
+
+use crate::cluster::out_of_service::OutOfService;
+use crate::cluster::{GroupId, NodeId};
+use crate::replica::ReplicaError;
+
+/// What a node knows of its replicas.
+pub(super) struct Facts<'a> {
+    /// Those that are closed and cannot be used.
+    pub(super) out: &'a LiteMap<GroupId, OutOfService>,
+    /// Those with damaged data, closed or not yet.
+    pub(super) damaged: &'a [GroupId],
+    /// Those that are being repaired, or cannot be and wait for a replacement.
+    pub(super) taken: &'a BTreeSet<GroupId>,
+}
+
+/// One thing to do.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// The replica is in service again, or gone: damage that is found from now on gets a repair of its own.
+    Release(GroupId),
+    /// A repair begins.
+    Repair(GroupId),
+    /// A full disk kept the replica from opening, and there may be room by now.
+    Reopen(GroupId),
+}
+
+/// Why a repair came to nothing.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Stuck {
+    /// It may work later.
+    ForNow(String),
+    /// It will not.
+    ForGood(String),
+}
+
+/// Why a node did not help to fill a gap.
+pub(super) enum Miss {
+    /// The error of the call, which names the node's address.
+    NoAnswer(String),
+    /// Its log begins behind the gap's start.
+    Dropped { first_index: u64 },
+    /// It has not got that far.
+    Behind,
+    /// What it sent does not fit what is left here.
+    Rejected(String),
+}
+
+/// What to do now. The next look decides anew, from what has come of it.
+pub(super) fn plan(facts: &Facts<'_>) -> Vec<Action> {
+    let is_out = |group: &GroupId| facts.out.contains_key(group);
+    let released = facts.taken.iter().copied().filter(|group| !is_out(group));
+    let mut actions: Vec<Action> = released.map(Action::Release).collect();
+    let mut seen = BTreeSet::new();
+    for group in facts.damaged {
+        // One that is being closed just now is listed twice.
+        if seen.insert(*group) && !(facts.taken.contains(group) && is_out(group)) {
+            actions.push(Action::Repair(*group));
+        }
+    }
+    let lacking_room = facts.out.iter().filter(|(_, out)| out.lacks_room);
+    actions.extend(lacking_room.map(|(group, _)| Action::Reopen(*group)));
+    actions
+}
+
+/// The other nodes among a group's `holders`, as far as their `addresses` are known.
+pub(super) fn whom_to_ask(
+    own: NodeId,
+    holders: &[NodeId],
+    addresses: BTreeMap<NodeId, String>,
+) -> Result<Vec<(NodeId, String)>, Stuck> {
+    if holders.iter().all(|node| *node == own) {
+        return Err(Stuck::ForGood("no other node holds a replica of it".into()));
+    }
+    Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
+}
+
+/// Nobody who was asked has filled the gap. Only entries that all have dropped will never come.
+pub(super) fn after_misses(misses: &[(NodeId, Miss)]) -> Stuck {
+    let in_words = |(node, miss): &(NodeId, Miss)| match miss {
+        Miss::NoAnswer(error) => error.clone(),
+        Miss::Dropped { first_index } => format!("node {node} keeps entries from {first_index} on"),
+        Miss::Behind => format!("node {node} has none of them"),
+        Miss::Rejected(error) => format!("node {node}: {error}"),
+    };
+    let why = misses.iter().map(in_words).collect::<Vec<_>>().join("; ");
+    let all_dropped = misses.iter().all(|(_, miss)| matches!(miss, Miss::Dropped { .. }));
+    match all_dropped && !misses.is_empty() {
+        true => Stuck::ForGood(why),
+        false => Stuck::ForNow(why),
+    }
+}
+
+/// Looking through the log for what is damaged has failed.
+pub(super) fn after_failed_start(error: &ReplicaError) -> Stuck {
+    match error {
+        ReplicaError::Storage(error @ StorageError::Corrupt { .. }) => {
+            Stuck::ForGood(error.to_string())
+        }
+        error => Stuck::ForNow(error.to_string()),
+    }
+}
+
+/// The log is whole, and yet the replica does not open. `Ok` leaves it out of service without a replacement.
+pub(super) fn after_failed_reopening(error: &ReplicaError) -> Result<(), Stuck> {
+    match error {
+        // Nothing is damaged any more, and a new replica would meet the same: a disk that fails, a file of a newer release.
+        ReplicaError::Storage(error) if !error.is_corrupt() => Ok(()),
+        // Beside the log there are small files, and those cannot be mended from entries.
+        error => Err(Stuck::ForGood(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::Action::{Release, Reopen, Repair};
+    use super::*;
+
+    fn corrupt() -> ReplicaError {
+        StorageError::Corrupt { path: "log".into(), index: 3, detail: "checksum".into() }.into()
+    }
+
+    fn failing(kind: ErrorKind) -> ReplicaError {
+        StorageError::Io { operation: "open", path: "log".into(), source: kind.into() }.into()
+    }
+
+    #[test]
+    fn damage_gets_one_repair_and_a_full_disk_another_try() {
+        let planned = |out: Option<ReplicaError>, damaged: &[GroupId], taken: &[GroupId]| {
+            let out = out.iter().map(|error| (7, OutOfService::new(error))).collect();
+            plan(&Facts { out: &out, damaged, taken: &taken.iter().copied().collect() })
+        };
+        let (full, denied) = (ErrorKind::StorageFull, ErrorKind::PermissionDenied);
+        for (case, planned, expected) in [
+            ("all is well", planned(None, &[], &[]), vec![]),
+            ("damaged at the start", planned(Some(corrupt()), &[7], &[]), vec![Repair(7)]),
+            ("damaged in service", planned(None, &[7, 8], &[]), vec![Repair(7), Repair(8)]),
+            ("listed twice", planned(Some(corrupt()), &[7, 7], &[]), vec![Repair(7)]),
+            ("being repaired", planned(Some(corrupt()), &[7, 8], &[7]), vec![Repair(8)]),
+            ("replaced", planned(None, &[], &[7]), vec![Release(7)]),
+            ("replaced and damaged again", planned(None, &[7], &[7]), vec![Release(7), Repair(7)]),
+            ("a full disk", planned(Some(failing(full)), &[], &[]), vec![Reopen(7)]),
+            ("for the operator", planned(Some(failing(denied)), &[], &[]), vec![]),
+        ] {
+            assert_eq!(planned, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_other_holders_are_asked_and_without_any_the_repair_is_given_up() {
+        let asked = |holders: &[NodeId]| {
+            let addresses = (1..=3).map(|node| (node, format!("host{node}"))).collect();
+            whom_to_ask(1, holders, addresses)
+        };
+        assert_eq!(asked(&[3, 1]), Ok(vec![(3, "host3".to_owned())]));
+        assert_eq!(asked(&[1, 9]), Ok(vec![]), "its address may become known");
+        assert!(matches!(asked(&[1]), Err(Stuck::ForGood(_))));
+    }
+
+    #[test]
+    fn a_gap_is_given_up_only_when_all_have_dropped_its_entries() {
+        let dropped = |node| (node, Miss::Dropped { first_index: 90 });
+        let both = "node 2 keeps entries from 90 on; node 3 keeps entries from 90 on";
+        assert_eq!(after_misses(&[dropped(2), dropped(3)]), Stuck::ForGood(both.into()));
+        for (miss, why) in [
+            (Miss::NoAnswer("host3 is unreachable".into()), "host3 is unreachable"),
+            (Miss::Behind, "node 3 has none of them"),
+            (Miss::Rejected("another term".into()), "node 3: another term"),
+        ] {
+            let why = format!("node 2 keeps entries from 90 on; {why}");
+            assert_eq!(after_misses(&[dropped(2), (3, miss)]), Stuck::ForNow(why));
+        }
+        assert!(matches!(after_misses(&[]), Stuck::ForNow(_)), "nobody could be asked");
+    }
+
+    #[test]
+    fn a_replica_is_replaced_for_damage_and_not_for_a_disk_that_fails() {
+        assert!(matches!(after_failed_start(&corrupt()), Stuck::ForGood(_)));
+        assert!(matches!(after_failed_reopening(&corrupt()), Err(Stuck::ForGood(_))));
+        for kind in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
+            assert!(matches!(after_failed_start(&failing(kind)), Stuck::ForNow(_)));
+            assert_eq!(after_failed_reopening(&failing(kind)), Ok(()));
+        }
+    }
+}

@@ -279,7 +279,7 @@ pub struct GroupsSection {
     pub offsets_replication_factor: u32,
     /// How long progress is kept after the last member has gone, in milliseconds.
     pub offsets_retention_ms: u64,
-    /// How long a member that does not say otherwise counts as alive without a sign of life, in milliseconds.
+    /// How long a member that does not say otherwise counts as alive without a heartbeat, in milliseconds.
     pub session_timeout_ms: u32,
     /// How long a member that does not say otherwise may hold partitions without progress, in milliseconds.
     pub progress_timeout_ms: u32,

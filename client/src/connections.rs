@@ -4,7 +4,7 @@
 //! reconnects by itself with the next call.
 //!
 //! Streams of one connection share its window and its limit on streams. So batches travel on connections of their own: a broker reads them
-//! only as fast as its disk takes them, and signs of life must not wait behind them. And a connection that carries many streams gets no more of
+//! only as fast as its disk takes them, and heartbeats must not wait behind them. And a connection that carries many streams gets no more of
 //! them: one more would wait for another to end.
 
 mod guarded;

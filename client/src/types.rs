@@ -203,7 +203,7 @@ pub struct NodeDescription {
     pub address: String,
     /// Where other nodes reach it.
     pub internal_address: String,
-    /// Whether the answering node has heard from it lately.
+    /// Whether the answering node has had a message from it lately.
     pub alive: bool,
     /// Number of partitions it leads.
     pub leaders: u32,

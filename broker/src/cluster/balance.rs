@@ -1,7 +1,7 @@
 //! Keeps the load of the nodes even: replicas when an operator asks for it, leaders by itself.
 //!
 //! Owns: what is proposed of a plan, and the pace at which leaderships go back to where they belong. Never: makes the plan
-//! (`placement` does) or carries it out (`mover` does, a few partitions at a time).
+//! (`placement` does) or carries it out (`reassignment` does, a few partitions at a time).
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! What this node hears from its peers.
 //!
-//! Owns: who is let in (cluster, node, incarnation, boot counter), and when each peer was last heard from. Never: the
+//! Owns: who is let in (cluster, node, incarnation, boot counter), and when each peer's last message came. Never: the
 //! streams themselves.
 
 use highwater_proto::internal::{NodeImage, PeerBatch, PeerHello};

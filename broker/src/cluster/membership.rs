@@ -25,7 +25,7 @@ pub(super) struct Membership {
     identity: Mutex<Identity>,
     /// Why the node does not belong to a cluster yet.
     waiting: Mutex<String>,
-    /// What came of the last look for the other nodes; empty while the metadata group's leader is heard from.
+    /// What came of the last look for the other nodes; empty while the metadata group's leader is reachable.
     unheard: Mutex<String>,
     /// The metadata group knows of this start of the node.
     is_registered: AtomicBool,
@@ -110,7 +110,7 @@ impl Membership {
         }
     }
 
-    /// Why the other nodes are not heard from, for people; empty if they are.
+    /// Why the other nodes are unreachable, for people; empty if they are not.
     pub(super) fn unheard(&self) -> String {
         self.unheard.lock().clone()
     }

@@ -1,7 +1,7 @@
 //! Looks after the nodes: who holds the metadata group, and how a node leaves.
 //!
 //! Owns: the next step of both, taken by whoever leads the metadata group, decided from nothing but metadata and members, so that the
-//! next leader goes on. Never: moves a partition (`mover` does, on its leader), or remembers anything.
+//! next leader goes on. Never: moves a partition (`reassignment` does, on its leader), or remembers anything.
 
 mod plan;
 

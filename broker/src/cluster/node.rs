@@ -277,7 +277,7 @@ impl Node {
         (deps.disk.space(&config.data_dir).ok().flatten(), self.engine().lacks_room())
     }
 
-    /// Whether a node has been heard from within the election timeout. True for this node.
+    /// Whether a message of a node has come within the election timeout. True for this node.
     pub fn is_alive(&self, node: NodeId) -> bool {
         if node == self.id() {
             return true;

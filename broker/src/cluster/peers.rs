@@ -16,7 +16,7 @@ use crate::env::Clock;
 /// See the module.
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
-    /// When each was last heard from, by the monotonic clock.
+    /// When each one's last message came, by the monotonic clock.
     heard: Mutex<LiteMap<NodeId, Duration>>,
     /// Each one's data directory, and the highest boot counter of it that was seen since this process started.
     starts: Mutex<HashMap<NodeId, (String, u64)>>,

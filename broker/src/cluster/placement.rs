@@ -22,7 +22,7 @@ pub(crate) use even::even_out;
 pub(crate) struct Nodes {
     /// Their racks; empty where nobody says.
     pub(crate) racks: BTreeMap<NodeId, String>,
-    /// Those that are heard from.
+    /// Those that are reachable.
     pub(crate) alive: BTreeSet<NodeId>,
 }
 

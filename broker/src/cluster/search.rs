@@ -1,4 +1,4 @@
-//! Looks for the other nodes while the metadata group's leader is not heard from: they may all have other addresses than before.
+//! Looks for the other nodes while the metadata group's leader is unreachable: they may all have other addresses than before.
 //!
 //! Owns: whom to ask, and when, and what to say when nobody answers. Never: which of two addresses counts (`addresses` knows), or founding.
 

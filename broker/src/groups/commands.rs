@@ -44,7 +44,7 @@ pub(crate) struct Report {
     pub(crate) activity: Activity,
 }
 
-/// A sign of life.
+/// A heartbeat.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) sequence: u64,

@@ -275,7 +275,7 @@ impl Groups {
         self.ask_classic(group, call).await
     }
 
-    /// A sign of life of such a member.
+    /// A heartbeat of such a member.
     pub(crate) async fn heartbeat_classic(
         &self,
         group: &str,
@@ -387,7 +387,7 @@ impl Groups {
 }
 
 impl MemberLine {
-    /// Passes a sign of life on.
+    /// Passes a heartbeat on.
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
         self.say(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
     }

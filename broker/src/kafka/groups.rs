@@ -1,4 +1,4 @@
-//! The classic group protocol: finding the coordinator, joining, sharing out, signs of life, leaving.
+//! The classic group protocol: finding the coordinator, joining, sharing out, heartbeats, leaving.
 //!
 //! Owns: the fields. Never: the rules; [`classic`](crate::groups::classic) has them.
 

@@ -268,7 +268,7 @@ impl Core {
         self.settle(effects);
     }
 
-    /// Lets a tick's worth of time pass. `live` are the other nodes that are heard from.
+    /// Lets a tick's worth of time pass. `live` are the other nodes that are reachable.
     pub(crate) fn tick(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         if self.broken.is_some() || self.is_asleep() {
             return;
@@ -514,7 +514,7 @@ impl Core {
     }
 
     /// The connection to `node` broke. If this replica's leader is there it is most likely gone: the election timeout ends
-    /// within a few ticks, unless the leader is heard from before. Others see the same, so that a majority agrees to an election.
+    /// within a few ticks, unless a message of the leader comes before. Others see the same, so that a majority agrees to an election.
     pub(crate) fn leader_lost(&mut self, node: u64, effects: &mut Effects) {
         let follows = self.raw.raft.state == StateRole::Follower && self.broken.is_none();
         if follows && self.leader_node() == Some(node) {
@@ -626,7 +626,7 @@ impl Core {
                 self.elections += 1;
             }
             self.appended.clear();
-            // A new leader has heard from nobody yet: followers count as in sync until it knows better.
+            // No follower has answered a new leader yet: followers count as in sync until it knows better.
             self.committed_before = [0; 2];
             self.timeout_ticks =
                 self.random.random_range(self.election_ticks..2 * self.election_ticks);

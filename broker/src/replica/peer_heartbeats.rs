@@ -1,4 +1,4 @@
-//! Which nodes are heard from: what many groups at once sleep by.
+//! Which nodes are reachable: what many groups at once sleep by.
 //!
 //! Owns: counts of what arrived from each node, and a worker's view of how long ago that was. Never: a clock; a worker asks once a
 //! tick, so that time in which it could not look is not held against anybody.
@@ -50,7 +50,7 @@ struct Pulse {
     ticks_without_beat: u32,
 }
 
-/// Of a node that was never heard from.
+/// Of a node that has never sent a heartbeat.
 const NEVER: Pulse = Pulse {
     last: Heard { batches: 0, beats: 0, start: 0 },
     ticks_without_batch: u32::MAX,

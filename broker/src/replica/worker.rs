@@ -35,7 +35,7 @@ const PEER_BATCH_BYTES: usize = 3 << 20;
 const RESERVE_TICKS: u64 = 8;
 /// Ticks between two refreshes of what a leader publishes about its followers.
 const FOLLOWERS_TICKS: u64 = 4;
-/// Ticks between two words to other nodes of what this one's clock says. The first comes when they are first heard from.
+/// Ticks between two words to other nodes of what this one's clock says. The first comes when they are first reachable.
 const TELL_CLOCK_TICKS: u64 = 256;
 /// Ticks between two notes of how far logs have come: what is lost of one after that is noticed when it is opened.
 const NOTE_TICKS: u64 = 16;

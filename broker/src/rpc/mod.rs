@@ -74,9 +74,9 @@ const HEADER_BYTES_MAX: u32 = 16 << 10;
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Largest message between nodes.
 const INTERNAL_MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Pause after which a silent connection is asked for a sign of life.
+/// Pause after which a silent connection gets a ping.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the sign of life may take.
+/// How long the answer to the ping may take.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 // A batch fits into a request with room for what goes around it, and an answer holds one batch more than was asked for.

@@ -36,7 +36,7 @@ const LOOK_FIRST: Duration = Duration::from_millis(5);
 const LOOK_MAX: Duration = Duration::from_millis(100);
 /// Attribute of an instance that answers questions: the node that it does so through.
 const NODE: &str = "highwater.node";
-/// Signs of life that the broker gives for an instance in the time of its lease.
+/// Heartbeats that the broker sends for an instance in the time of its lease.
 const RENEWALS: u32 = 3;
 /// The lease of an instance: what a crash of its node leaves behind is gone after that.
 const LEASE_MS: u32 = 10_000;

@@ -187,7 +187,7 @@ impl Service {
                 }
             };
             let mut partition = from_status(&status, self.node.id());
-            // Who holds everything but is not heard from is not in sync: the next batch would pass it by. Nor is one that makes room for
+            // A replica that holds everything but is unreachable is not in sync: the next batch would pass it by. Nor is one that makes room for
             // another, whatever it held.
             let counts = |node: &u64| self.node.is_alive(*node) && standing.contains(node);
             partition.in_sync.retain(counts);

@@ -326,9 +326,7 @@ pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
     }
     Err(BrokerError::InvalidArgument {
         field: "topic name".to_owned(),
-        why: format!(
-            "'{name}' is one of the broker's own topics, which can be read but not written or changed"
-        ),
+        why: format!("topic '{name}' is internal and read-only"),
     })
 }
 

@@ -77,7 +77,7 @@ async fn the_brokers_own_topics_cannot_be_written_or_changed() {
     ];
     for status in refusals {
         assert_eq!(reason(&status), "INVALID_ARGUMENT", "{status}");
-        assert!(status.message().contains("the broker's own"), "{status}");
+        assert!(status.message().contains("is internal and read-only"), "{status}");
     }
 }
 

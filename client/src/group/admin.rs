@@ -36,7 +36,7 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
-    /// Describes a consumer group: members, partitions, lag, and why events do not flow where they do not.
+    /// Describes a consumer group: members, partitions, lag, and for each partition that is not being read, the reason.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self

@@ -98,7 +98,7 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// How long the group waits for this member when nothing is heard from it. Default: the broker's (10 s).
+    /// How long the group waits for this member when its heartbeats stop. Default: the broker's (10 s).
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = bounded(timeout);
         self

@@ -1,6 +1,6 @@
 //! The session with a group's coordinator: one task that keeps a stream to it, wherever it is.
 //!
-//! Owns: finding the coordinator, signs of life, the lease, when commits are sent. Never: what is owned and what is done
+//! Owns: finding the coordinator, heartbeats, the lease, when commits are sent. Never: what is owned and what is done
 //! (`membership` knows).
 //!
 //! The lease: this member counts as one for a session's time after it sent the last heartbeat that was answered. The coordinator counts

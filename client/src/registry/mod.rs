@@ -111,7 +111,7 @@ pub struct NewInstance {
     pub address: String,
     /// What else its users must know. At most 32, with keys of up to 64 and values of up to 256 bytes.
     pub attributes: BTreeMap<String, String>,
-    /// How long it stays without a sign of life: from 1 s to 1 h. It gives one every third of that time.
+    /// How long it stays without a heartbeat: from 1 s to 1 h. It sends one every third of that time.
     pub lease: Duration,
 }
 
@@ -134,7 +134,7 @@ impl NewInstance {
         self
     }
 
-    /// Sets how long it stays without a sign of life. A short lease takes a dead instance out sooner, and a live one that cannot reach the
+    /// Sets how long it stays without a heartbeat. A short lease takes a dead instance out sooner, and a live one that cannot reach the
     /// cluster for a while too.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
@@ -153,7 +153,7 @@ pub struct Instance {
     pub address: String,
     /// What else its users must know.
     pub attributes: BTreeMap<String, String>,
-    /// How long it stays without a sign of life.
+    /// How long it stays without a heartbeat.
     pub lease: Duration,
 }
 

@@ -72,7 +72,7 @@ impl Registration {
         &self.id
     }
 
-    /// Whether the lease is certainly held: the cluster was heard from within its time. If not, others may not see the instance.
+    /// Whether the lease is certainly held: the cluster has renewed it within its time. If not, others may not see the instance.
     pub fn is_held(&self) -> bool {
         self.client.shared.env.now() < *self.held_until.lock()
     }

@@ -1660,7 +1660,7 @@ pub struct Node {
     /// Where other nodes reach it.
     #[prost(string, tag = "3")]
     pub internal_address: ::prost::alloc::string::String,
-    /// Whether the answering node has heard from it within the election timeout.
+    /// Whether the answering node has had a message from it within the election timeout.
     #[prost(bool, tag = "4")]
     pub alive: bool,
     /// Number of partitions it leads.
@@ -5213,7 +5213,7 @@ pub mod join_request {
         /// First, once.
         #[prost(message, tag = "1")]
         Init(super::JoinInit),
-        /// A sign of life.
+        /// A heartbeat.
         #[prost(message, tag = "2")]
         Heartbeat(super::MemberHeartbeat),
         /// Partitions are not read any more.
@@ -5246,7 +5246,7 @@ pub struct JoinInit {
     /// The topics to read.
     #[prost(string, repeated, tag = "5")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How long the member counts as alive without a sign of life, in milliseconds; 0 means the broker's default. Out of bounds
+    /// How long the member counts as alive without a heartbeat, in milliseconds; 0 means the broker's default. Out of bounds
     /// is moved to the nearest bound.
     #[prost(uint32, tag = "6")]
     pub session_timeout_ms: u32,
@@ -5258,7 +5258,7 @@ pub struct JoinInit {
     #[prost(bool, tag = "8")]
     pub returns: bool,
 }
-/// A sign of life. Each is answered by a GroupHeartbeat with the same number.
+/// A heartbeat. Each is answered by a GroupHeartbeat with the same number.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberHeartbeat {
     /// Chosen by the member.
@@ -5503,7 +5503,7 @@ pub struct GroupMember {
     /// How many partitions it owns.
     #[prost(uint32, tag = "6")]
     pub partitions: u32,
-    /// Milliseconds until it counts as dead if nothing more is heard from it.
+    /// Milliseconds until it counts as dead if no more heartbeats come.
     #[prost(uint64, tag = "7")]
     pub session_ends_in_ms: u64,
     /// Milliseconds until it has to show progress.
@@ -5804,7 +5804,7 @@ pub mod group_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Takes part in a group: the first message is `init`. The stream carries who owns what, signs of life and commits; events
+        /// Takes part in a group: the first message is `init`. The stream carries who owns what, heartbeats and commits; events
         /// come from the partitions' leaders (ConsumerService.Subscribe). Its end does not end the membership: that lasts until
         /// `leave`, or until the session's timeout has passed without another stream of the same member.
         pub async fn join(
@@ -6002,7 +6002,7 @@ pub mod group_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Takes part in a group: the first message is `init`. The stream carries who owns what, signs of life and commits; events
+        /// Takes part in a group: the first message is `init`. The stream carries who owns what, heartbeats and commits; events
         /// come from the partitions' leaders (ConsumerService.Subscribe). Its end does not end the membership: that lasts until
         /// `leave`, or until the session's timeout has passed without another stream of the same member.
         async fn join(

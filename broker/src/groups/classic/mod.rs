@@ -26,7 +26,7 @@ pub(crate) struct JoinRequest {
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
-    /// How long it counts as alive without a sign of life.
+    /// How long it counts as alive without a heartbeat.
     pub(crate) session_timeout: Duration,
     /// How long others wait for it in a rebalance.
     pub(crate) rebalance_timeout: Duration,
@@ -562,7 +562,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// A sign of life. That a rebalance goes on is said at each, until the member has joined again.
+    /// A heartbeat. That a rebalance goes on is said at each, until the member has joined again.
     pub(crate) fn heartbeat(
         &mut self,
         now: Duration,

@@ -43,7 +43,7 @@ pub(crate) struct JoinSpec {
     pub(crate) client_id: String,
     /// The topics it reads.
     pub(crate) topics: BTreeSet<String>,
-    /// How long it counts as alive without a sign of life.
+    /// How long it counts as alive without a heartbeat.
     pub(crate) session_timeout: Duration,
     /// How long it may hold partitions without progress.
     pub(crate) progress_timeout: Duration,
@@ -61,7 +61,7 @@ pub(crate) struct Owned {
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) spec: JoinSpec,
-    /// When it counts as dead, unless something is heard from it before.
+    /// When it counts as dead, unless a heartbeat comes before.
     pub(crate) session_ends: Duration,
     /// When it must have shown progress.
     pub(crate) progress_due: Duration,
@@ -82,7 +82,7 @@ pub(crate) struct Ownership {
 pub(crate) enum Gone {
     /// It left.
     Left,
-    /// Nothing was heard from it.
+    /// Its heartbeats have stopped.
     Silent,
     /// It showed no progress.
     Stuck,
@@ -191,7 +191,7 @@ impl Group {
         }
     }
 
-    /// Something was heard from a member. False if it is none.
+    /// A member has sent something. False if it is none.
     pub(crate) fn heard(
         &mut self,
         now: Duration,

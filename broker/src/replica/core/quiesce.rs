@@ -4,7 +4,7 @@
 //! it sleeps too. Whatever else reaches a sleeping replica wakes it: a proposal, a message, news of the nodes of the others.
 //! Sleeping is no state of the consensus: a replica that sleeps is one to which no time passes, and nothing is promised that was
 //! not before. So waking too often costs a little, and only waking too late would do harm. Three things wake a follower whose
-//! leader is gone, each on its own: its leader's node is not heard from for an election timeout (nodes say that they live, for all
+//! leader is gone, each on its own: its leader's node is unreachable for an election timeout (nodes say that they live, for all
 //! their groups at once), the connection to that node broke, or the leader has not asked again in time.
 //!
 //! The idea is that of other systems with many groups: CockroachDB's quiescence, TiKV's hibernating regions.
@@ -32,7 +32,7 @@ pub(super) enum Rest {
     /// It ticks; `idle_ticks` of them with nothing but heartbeats.
     #[default]
     Awake,
-    /// A leader that waits for the agreement of some; the absent are not asked, because their nodes are not heard from.
+    /// A leader that waits for the agreement of some; the absent are not asked, because their nodes are unreachable.
     Asking { waiting: BTreeSet<u64>, absent: BTreeSet<u64>, ticks_left: u64 },
     /// A leader.
     Leading { absent: BTreeSet<u64> },
@@ -155,7 +155,7 @@ impl Core {
         (quiet_ticks + self.group % quiet_ticks) << self.quiescence.failures
     }
 
-    /// On the leader: nothing is under way, and every member whose node is heard from holds all that there is; with this one they
+    /// On the leader: nothing is under way, and every member whose node is reachable holds all that there is; with this one they
     /// are a majority.
     fn may_sleep(&self, live: &BTreeSet<u64>) -> bool {
         let raft = &self.raw.raft;
@@ -179,7 +179,7 @@ impl Core {
             && 2 * there > members.voters.len()
     }
 
-    /// Whether a replica's node is heard from. True for this one.
+    /// Whether a replica's node is reachable. True for this one.
     fn is_there(&self, id: u64, live: &BTreeSet<u64>) -> bool {
         id == self.replica || self.node_of(id).is_some_and(|node| live.contains(&node))
     }
@@ -280,7 +280,7 @@ impl Core {
         if matches!(rest, Rest::Awake) {
             return;
         }
-        // Whom it heard from before it slept says nothing now: it gets a whole timeout to hear from a majority again, and a
+        // Answers from before it slept say nothing now: it gets a whole timeout to hear from a majority again, and a
         // follower from its leader.
         self.raw.raft.election_elapsed = 0;
         self.raw.ping();
@@ -295,7 +295,7 @@ impl Core {
         }
     }
 
-    /// A node has not been heard from for an election timeout.
+    /// A node has been unreachable for an election timeout.
     pub(crate) fn node_is_silent(&mut self, node: u64, effects: &mut Effects) {
         match self.quiescence.rest {
             Rest::Following if self.leader_node() == Some(node) => self.leader_lost(node, effects),
@@ -307,7 +307,7 @@ impl Core {
         }
     }
 
-    /// A node is heard from again: members there may lack what was written meanwhile, or the news that they sleep.
+    /// A node is reachable again: members there may lack what was written meanwhile, or the news that they sleep.
     pub(crate) fn node_is_back(&mut self, node: u64, effects: &mut Effects) {
         if let Rest::Leading { absent } = &self.quiescence.rest
             && absent.iter().any(|id| self.node_of(*id) == Some(node))

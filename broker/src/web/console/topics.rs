@@ -83,7 +83,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         h1 { "Topics" }
         form.filter method="get" role="search" {
             label { "Name contains" input type="search" name="q" value=(wanted); }
-            label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "with the broker's own" }
+            label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "with internal topics" }
             button { "Search" }
         }
         p { (super::text::count(i64::try_from(count).unwrap_or(i64::MAX), "topic")) }

@@ -1,4 +1,4 @@
-//! The tutorial's program, word for word: it runs here, and docs/tutorial.md is held to it, piece by piece. What the page has typed into a
+//! The tutorial's program, word for word: it runs here, and docs/start.md is held to it, piece by piece. What the page has typed into a
 //! terminal is run by `scripts/tutorial`.
 #![expect(dead_code, reason = "`main` is the program's, and here the tests run the rest")]
 
@@ -146,7 +146,7 @@ async fn an_order_that_is_taken_by_one_process_is_paid_by_another() {
 #[test]
 fn the_tutorial_shows_this_code() {
     let (this, tutorial) =
-        (include_str!("tutorial.rs"), include_str!("../../../../docs/tutorial.md"));
+        (include_str!("tutorial.rs"), include_str!("../../../../docs/start.md"));
     let pieces = this.split("\n// piece: ").skip(1).map(|piece| {
         let code = piece.split_once('\n').and_then(|(_, rest)| rest.split("// end\n").next());
         code.expect("a piece ends")

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::metadata_client::MetadataClient;
 use super::node::Node;
+use super::shared_view::SharedView;
 use super::view::ClusterView;
 use crate::error::BrokerError;
 
@@ -25,31 +27,25 @@ impl Node {
 
     /// Changes whenever [`Node::view`] does. While a receiver lives, every change of the cluster makes that copy.
     pub fn watch_view(&self) -> watch::Receiver<Arc<ClusterView>> {
-        // Subscribed first: a change that does not see this receiver yet is seen by the refresh.
-        let mut views = self.inner.metadata.copied_view.subscribe();
-        self.refresh_copied_view();
-        views.mark_unchanged();
+        let MetadataClient { view, copied_view, subscribing, .. } = &self.inner.metadata;
+        let _one_at_a_time = subscribing.lock();
+        let mut views = copied_view.subscribe();
+        // Only the first one takes the channel's lock: a later one may be reading through another receiver.
+        if copied_view.receiver_count() == 1 {
+            // While this is held no view is made, and those after it find the receiver.
+            let current = view.borrow();
+            copied_view.send_replace(current.copied());
+            views.mark_unchanged();
+        }
         views
     }
 
-    /// Tells whoever watches of the newest view.
-    pub(super) fn refresh_copied_view(&self) {
-        let sender = &self.inner.metadata.copied_view;
-        if sender.is_closed() {
-            return;
+    /// Tells whoever watches of a new view. Called under the lock of the shared view, so that they are never behind it.
+    pub(super) fn publish_copy(&self, view: &SharedView) {
+        let copied_view = &self.inner.metadata.copied_view;
+        if !copied_view.is_closed() {
+            copied_view.send_replace(view.copied());
         }
-        let newest = self.view();
-        // Without the write lock where nothing is new: the caller may be reading through another receiver.
-        if sender.borrow().version >= newest.version {
-            return;
-        }
-        sender.send_if_modified(|told| {
-            let is_newer = newest.version > told.version;
-            if is_newer {
-                *told = newest;
-            }
-            is_newer
-        });
     }
 }
 
@@ -72,9 +68,10 @@ mod tests {
 
         let mut views = node.watch_view();
         assert!(views.borrow().topics.keys().eq(["orders"]), "what was before it watched");
-        create("bills").await;
+        let bills = create("bills").await;
         assert!(views.has_changed().unwrap());
         assert!(views.borrow_and_update().topics.keys().eq(["bills", "orders"]));
+        assert!(views.borrow().leaders.contains_key(&bills.partitions[0].group));
         broker.stop().await;
     }
 }

@@ -509,9 +509,9 @@ impl Node {
                 view.nodes.values().map(|n| (n.id, n.internal_address.clone())).collect()
             };
             peers_changed = addresses(view) != addresses(&new);
+            self.publish_copy(&new);
             *view = Arc::new(new);
         });
-        self.refresh_copied_view();
         if peers_changed {
             let view = self.shared_view();
             let peers = view.nodes.values().filter(|node| node.id != self.id());

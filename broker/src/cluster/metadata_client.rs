@@ -21,6 +21,8 @@ pub(super) struct MetadataClient {
     pub(super) view: watch::Sender<Arc<SharedView>>,
     /// A copy of it for programs that embed the broker; current only while one of them watches.
     pub(super) copied_view: watch::Sender<Arc<ClusterView>>,
+    /// Held while one of them begins to watch, so that the next does not see the copy before it is current.
+    pub(super) subscribing: Mutex<()>,
     /// Renewals of services' leases, heard while this node leads the metadata group.
     pub(super) leases: Mutex<Leases>,
     /// Producer ids left of this node's lease: next and end.

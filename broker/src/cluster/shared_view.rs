@@ -1,7 +1,7 @@
 //! The cluster as a node shows it to the layers above.
 //!
-//! Owns: making each view from the one before, at a cost that follows what has changed and not how many partitions there are. Never: when
-//! that happens (`lifecycle` decides).
+//! Owns: making each view from the one before, without going through the topics and leaders that have not changed. Never: when that
+//! happens (`lifecycle` decides).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

@@ -27,20 +27,24 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 /// So many partitions are named that need a node; of the rest their number.
 const NEEDS_SHOWN_MAX: usize = 10;
 
-/// Whether a replica is lost, or about to be. An older one on a node does not count any more once the node is to hold a newer one: it makes
-/// room for that, whatever it holds.
+/// Whether a replica is lost, or about to be.
 fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
-    let Some(known) = metadata.nodes.get(&node) else { return true };
-    if known.awaits_directory {
-        return true;
-    }
-    match group {
-        METADATA_GROUP => known.metadata_replica_id > replica,
-        _ => {
-            let place = metadata.topics.partition(group);
-            place.and_then(|place| place.assigned_to(node)).is_some_and(|newer| newer > replica)
-        }
-    }
+    let assigned = match group {
+        METADATA_GROUP => metadata.nodes.get(&node).map(|known| known.metadata_replica_id),
+        _ => metadata.topics.partition(group).and_then(|place| place.assigned_to(node)),
+    };
+    is_given_up_for(metadata, assigned, replica, node)
+}
+
+/// The same where the node is to hold `assigned` of that group. An older replica makes room for it, whatever it holds.
+fn is_given_up_for(
+    metadata: &Metadata,
+    assigned: Option<ReplicaId>,
+    replica: ReplicaId,
+    node: NodeId,
+) -> bool {
+    metadata.nodes.get(&node).is_none_or(|known| known.awaits_directory)
+        || assigned.is_some_and(|newer| newer > replica)
 }
 
 impl Node {
@@ -189,7 +193,9 @@ impl Node {
     pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
         let metadata = self.metadata();
         let lost = partition.replicas.iter();
-        let lost = lost.filter(|(id, node)| is_given_up(&metadata, partition.group, *id, *node));
+        let lost = lost.filter(|(id, node)| {
+            is_given_up_for(&metadata, partition.assigned_to(*node), *id, *node)
+        });
         lost.map(|(_, node)| *node).collect()
     }
 

@@ -26,7 +26,7 @@ const REPAIR_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Default)]
 struct LastPass {
     metadata: Option<Arc<Metadata>>,
-    /// All replicas that belong here were in service after it, when so many had ever been taken out.
+    /// It left the right replicas in service and no doubt about any other, when so many had ever been taken out.
     complete_at: Option<u64>,
     /// Data is still there that should be gone.
     is_unfinished: bool,
@@ -99,6 +99,8 @@ impl Node {
                 last.is_unfinished = true;
             }
             self.inner.replicas.clear_out(group);
+            // It counts as taken out, but does not belong here: that is no reason to look at all the others.
+            last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
         if !last.is_unfinished {
             self.inner.replicas.note_clean(metadata.applied_index);

@@ -1,6 +1,6 @@
 //! Membership changes in the simulation: who is to belong to the group, and the machines and leaders that make it so.
 //!
-//! Owns: what the metadata group would say of the partition, and the parts of the reconciler and the mover that follow it. Never: the
+//! Owns: what the metadata group would say of the partition, and the parts of the reconciler and `cluster::reassignment` that follow it. Never: the
 //! steps themselves; those are the ones that the broker takes.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,6 +59,7 @@ impl SimDisk {
                 durable: BTreeMap::new(),
                 unsynced_names: BTreeSet::new(),
                 files: BTreeMap::new(),
+                files_to_free_at: 0,
                 failures: Vec::new(),
                 capacity: None,
                 syncs_as_a_whole: true,
@@ -164,6 +165,8 @@ struct State {
     /// Names that differ (or may) between the two.
     unsynced_names: BTreeSet<String>,
     files: BTreeMap<u64, FileState>,
+    /// See [`State::free_removed_files`].
+    files_to_free_at: usize,
     failures: Vec<(SimOp, u32, io::ErrorKind)>,
     capacity: Option<u64>,
     syncs_as_a_whole: bool,
@@ -190,7 +193,8 @@ struct FileState {
 #[derive(Clone, Debug, Default)]
 struct Image {
     len: u64,
-    pages: BTreeMap<u64, Box<[u8; PAGE]>>,
+    /// Shared with the file's other image while the two are equal: syncs and crashes copy no bytes.
+    pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
     /// By page, a bit for each sector that somebody wrote: zeroes may be what it holds.
     written: BTreeMap<u64, u8>,
 }
@@ -213,9 +217,13 @@ impl Image {
         });
     }
 
+    fn page_mut(&mut self, page: u64) -> &mut [u8; PAGE] {
+        Arc::make_mut(self.pages.entry(page).or_insert_with(|| Arc::new([0; PAGE])))
+    }
+
     fn write(&mut self, offset: u64, from: &[u8]) {
         for_each_page(offset, from.len(), |page, at, range| {
-            let bytes = self.pages.entry(page).or_insert_with(|| Box::new([0; PAGE]));
+            let bytes = self.page_mut(page);
             bytes[at..at + range.len()].copy_from_slice(&from[range]);
         });
         self.len = self.len.max(offset + from.len() as u64);
@@ -326,6 +334,21 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
+    /// Frees files that were removed for good, once they may be as many as the others. Those with unsynced changes stay until the next
+    /// crash, which draws random numbers for them.
+    fn free_removed_files(&mut self) {
+        if self.files.len() < self.files_to_free_at {
+            return;
+        }
+        let named: BTreeSet<u64> =
+            inodes_of(&self.volatile).chain(inodes_of(&self.durable)).collect();
+        self.files.retain(|inode, file| {
+            let is_synced = file.dirty.is_empty() && file.volatile.len <= file.durable.len;
+            named.contains(inode) || file.open > 0 || !is_synced
+        });
+        self.files_to_free_at = 2 * self.files.len();
+    }
+
     fn crash(&mut self) -> u64 {
         self.boot += 1;
         self.has_failed = false;
@@ -345,11 +368,11 @@ impl State {
         let len = if grew && self.coin() { file.volatile.len } else { file.durable.len };
         for page in std::mem::take(&mut file.dirty) {
             let Some(new) = file.volatile.pages.get(&page) else { continue };
-            let old = file.durable.pages.entry(page).or_insert_with(|| Box::new([0; PAGE]));
             let written = file.durable.written.get(&page).copied().unwrap_or_default();
+            let (old, new) = (file.durable.page_mut(page), &**new);
             match self.next_random() % 3 {
                 0 => {}
-                1 => *old = new.clone(),
+                1 => *old = *new,
                 _ => {
                     let sectors = self.next_random();
                     for sector in 0..PAGE / SECTOR {
@@ -378,7 +401,7 @@ impl State {
         file.durable.pages.retain(|page, _| page * PAGE as u64 <= len);
         if let Some(bytes) = file.durable.pages.get_mut(&(len / PAGE as u64)) {
             #[expect(clippy::cast_possible_truncation, reason = "a remainder of PAGE")]
-            bytes[(len % PAGE as u64) as usize..].fill(0);
+            Arc::make_mut(bytes)[(len % PAGE as u64) as usize..].fill(0);
         }
         file.durable.len = len;
         file.volatile = file.durable.clone();
@@ -407,17 +430,18 @@ impl State {
                 names.insert(path, node);
             }
         }
-        let inodes: BTreeSet<u64> = names
-            .values()
-            .filter_map(|node| match node {
-                Node::File(inode) => Some(*inode),
-                Node::Dir => None,
-            })
-            .collect();
+        let inodes: BTreeSet<u64> = inodes_of(&names).collect();
         self.files.retain(|inode, _| inodes.contains(inode));
         self.volatile = names.clone();
         self.durable = names;
     }
+}
+
+fn inodes_of(names: &Names) -> impl Iterator<Item = u64> {
+    names.values().filter_map(|node| match node {
+        Node::File(inode) => Some(*inode),
+        Node::Dir => None,
+    })
 }
 
 /// A path as the key of [`Names`].
@@ -482,6 +506,7 @@ impl Disk for SimDisk {
         if !path.parent().is_some_and(|parent| state.dir_exists(parent)) {
             return Err(io::ErrorKind::NotFound.into());
         }
+        state.free_removed_files();
         let inode = state.next_inode;
         state.next_inode += 1;
         state.files.insert(inode, FileState::default());
@@ -596,7 +621,7 @@ impl State {
         let Some(file) = self.files.get_mut(&inode) else { return };
         for page in std::mem::take(&mut file.dirty) {
             if let Some(bytes) = file.volatile.pages.get(&page) {
-                file.durable.pages.insert(page, bytes.clone());
+                file.durable.pages.insert(page, Arc::clone(bytes));
                 let written = file.volatile.written.get(&page).copied().unwrap_or_default();
                 file.durable.written.insert(page, written);
             }
@@ -750,6 +775,25 @@ mod tests {
             let file = disk.open(Path::new("d/f"), 0).unwrap();
             assert_eq!(&file.read(5000, 4).unwrap()[..], b"kept");
         }
+    }
+
+    #[test]
+    fn a_removed_file_takes_memory_only_while_it_is_open_or_may_come_back() {
+        let (disk, open) = disk_with_file(1);
+        open.write_at(0, &[b"open"]).unwrap();
+        open.sync().unwrap();
+        disk.remove_file(Path::new("d/f")).unwrap();
+        disk.create(Path::new("durable"), 0).unwrap();
+        disk.sync_dir(Path::new("")).unwrap();
+        disk.remove_file(Path::new("durable")).unwrap();
+        for _ in 0..100 {
+            disk.create(Path::new("d/short"), 0).unwrap();
+            disk.remove_file(Path::new("d/short")).unwrap();
+        }
+        assert_eq!(&open.read(0, 4).unwrap()[..], b"open");
+        let state = disk.state.lock();
+        assert!(inodes_of(&state.durable).all(|inode| state.files.contains_key(&inode)));
+        assert!(state.files.len() <= 4, "{} files", state.files.len());
     }
 
     #[test]

@@ -41,6 +41,11 @@ mod together;
 mod traces;
 mod web;
 
+/// That of the program. The simulator spends a third of its time in the C library's.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 pub use broker::{Broker, BrokerOptions};
 pub use cluster::StartError;
 pub use net::certificate_warnings;

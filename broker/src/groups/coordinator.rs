@@ -100,7 +100,7 @@ impl Groups {
         topics: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, BrokerError> {
         let view = self.inner.surroundings.node.shared_member_view()?;
-        Ok(topics.iter().filter(|it| view.topics.contains_key(*it)).cloned().collect())
+        Ok(topics.iter().filter(|it| view.topics.contains_key(it)).cloned().collect())
     }
 
     /// What is configured.
@@ -129,7 +129,7 @@ impl Groups {
             return Err(BrokerError::InvalidArgument { field: "topics".into(), why });
         }
         let view = self.inner.surroundings.node.shared_member_view()?;
-        if let Some(topic) = spec.topics.iter().find(|topic| !view.topics.contains_key(*topic)) {
+        if let Some(topic) = spec.topics.iter().find(|topic| !view.topics.contains_key(topic)) {
             return Err(self.inner.surroundings.node.unknown_topic(topic));
         }
         spec.client_id.truncate(spec.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));

@@ -73,7 +73,7 @@ async fn get_metadata(
     for topic in topics {
         door.allow(&caller, Right::See, Resource::Topic(topic))?;
     }
-    if let Some(missing) = topics.iter().find(|name| !view.topics.contains_key(*name))
+    if let Some(missing) = topics.iter().find(|name| !view.topics.contains_key(name))
         && let error @ BrokerError::NotReady { .. } = door.node.unknown_topic(missing)
     {
         // Left out of the answer it would be taken for a topic that does not exist.

@@ -306,11 +306,9 @@ impl Subject for Users {
         let state = Metadata::from_image(image);
         // What is derived from an image decides as well what comes of the next command.
         self.state.apply(index, &command);
-        assert_eq!(
-            self.state.registry.len(),
-            state.registry.len(),
-            "an image restores something else"
-        );
+        let derived =
+            |state: &Metadata| (state.topics.moving().collect::<Vec<_>>(), state.registry.len());
+        assert_eq!(derived(&self.state), derived(&state), "an image restores something else");
         self.state.topics.assert_in_step();
         state.topics.assert_in_step();
         self.check_ids(&state);

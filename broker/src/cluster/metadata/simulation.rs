@@ -96,7 +96,6 @@ impl Users {
         }
         let state = &self.state;
         let topics: Vec<&Arc<TopicView>> = state.topics.values().collect();
-        let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
         let leases: Vec<_> = state.registry.leases().collect();
         let nodes: Vec<&NodeImage> = state.nodes.values().collect();
         let node = nodes.choose(random).expect("a cluster has nodes");
@@ -126,7 +125,8 @@ impl Users {
             }),
             44..56 => self.reassign(random),
             56..66 => {
-                let moving: Vec<_> = partitions().filter(|p| !p.target.is_empty()).collect();
+                let moving: Vec<_> =
+                    state.topics.partitions().filter(|p| !p.target.is_empty()).collect();
                 moving.choose(random).map(|partition| {
                     let (group_id, reassignments) = (partition.group, partition.reassignments);
                     Command::FinishReassignment(FinishReassignment { group_id, reassignments })
@@ -235,8 +235,7 @@ impl Users {
     /// Whoever leaves is relieved first, as the steward does it.
     fn reassign(&self, random: &mut SmallRng) -> Option<Command> {
         let leaves = |node: NodeId| self.state.nodes.get(&node).is_some_and(|n| n.is_draining);
-        let topics = self.state.topics.values();
-        let all: Vec<&PartitionView> = topics.flat_map(|topic| &topic.partitions).collect();
+        let all: Vec<&PartitionView> = self.state.topics.partitions().collect();
         let urgent = all.iter().find(|partition| partition.destined().any(leaves));
         let partition = urgent.or_else(|| all.choose(random))?;
         let node_ids = self.some_nodes(random);

@@ -3,6 +3,7 @@
 //! Owns: names and help texts. Never: what a verb does.
 
 mod access;
+mod backup;
 mod cluster;
 
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use crate::output::{Format, parse_duration};
 use crate::position::Position;
 
 pub(crate) use access::{Auth, Key, Quota, RightArgs, User};
+pub(crate) use backup::Backup;
 pub(crate) use cluster::Cluster;
 
 /// Administers a Highwater cluster, produces and consumes.
@@ -131,7 +133,7 @@ pub(crate) enum Command {
     Apply(Apply),
     /// Print the topics, users, rights and quotas as a file for `apply`.
     Export,
-    /// Copy topics and the positions of groups to a folder, and back.
+    /// Back up and restore topics and committed offsets.
     #[command(subcommand)]
     Backup(Backup),
     /// Named sets of broker addresses.
@@ -162,34 +164,6 @@ pub(crate) struct Apply {
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) out: Out,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Backup {
-    /// Save topics with their records, and the positions of groups. Into a folder that holds a backup only what is new is written.
-    Create {
-        /// The folder.
-        folder: PathBuf,
-        /// Only this topic, or those whose names begin so ('orders*'); may be repeated. Default: all.
-        #[arg(long = "topics", value_name = "NAME")]
-        topics: Vec<String>,
-    },
-    /// Read a backup and say whether it is whole.
-    Verify {
-        /// The folder.
-        folder: PathBuf,
-    },
-    /// Create the topics of a backup with their records, and put the groups where they were.
-    Restore {
-        /// The folder.
-        folder: PathBuf,
-        /// Only this topic, or those whose names begin so; may be repeated. Default: all.
-        #[arg(long = "topics", value_name = "NAME")]
-        topics: Vec<String>,
-        /// What to call each topic, for example 'restored-{topic}'.
-        #[arg(long = "as", value_name = "NAME", default_value = "{topic}")]
-        name: String,
-    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -633,12 +633,16 @@ impl ReplicaGauges {
             family.get_or_create(&labels).set(value);
         };
         set(&self.leader, i64::from(replica.is_leader));
+        set(&self.quarantined, i64::from(replica.is_quarantined));
+        // A replica that could not be opened has no figures, and zero would read as an empty log.
+        if replica.is_quarantined && replica.leader_epoch == 0 && replica.size_bytes == 0 {
+            return;
+        }
         set(&self.leader_epoch, gauge_value(replica.leader_epoch));
         set(&self.log_start_offset, gauge_value(replica.log_start_offset));
         set(&self.high_watermark, gauge_value(replica.high_watermark));
         set(&self.log_end_offset, gauge_value(replica.log_end_offset));
         set(&self.log_bytes, gauge_value(replica.size_bytes));
-        set(&self.quarantined, i64::from(replica.is_quarantined));
         if let Some((replicas, in_sync)) = replica.replicas {
             set(&self.replicas, gauge_value(replicas as u64));
             set(&self.in_sync, gauge_value(in_sync as u64));

@@ -5,6 +5,7 @@
 
 pub mod batch;
 mod convert;
+pub mod coverage;
 pub mod partitioner;
 pub mod pem;
 pub mod typed;

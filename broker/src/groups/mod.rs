@@ -24,5 +24,5 @@ pub(crate) use coordinator::{Groups, MemberLine, check_count};
 pub(crate) use dead_letters::{holds_dead_letters, returns_of};
 pub(crate) use engine::{Gone, JoinSpec, Owned, Place};
 pub(crate) use offsets::{NewOffset, Progress};
-pub(crate) use options::GroupOptions;
+pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
 pub(crate) use polled::{Poll, Unpolled};

@@ -129,7 +129,9 @@ impl Kafka {
         let states = if version >= 4 { body.list(Reader::string)? } else { Vec::new() };
         let kinds = if version >= 5 { body.list(Reader::string)? } else { Vec::new() };
         let (code, listed) = match self.service.groups.list().await {
-            Ok(listed) => (errors::NONE, listed),
+            Ok(listed) if self.service.has_all_coordinators() => (errors::NONE, listed),
+            // Clients merge the lists of all brokers, and none of them would hold the missing groups.
+            Ok(_) => (errors::COORDINATOR_NOT_AVAILABLE, Vec::new()),
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
         let is_wanted = |wanted: &[String], value: &str| {

@@ -2,6 +2,7 @@
 //!
 //! Owns: between messages and the coordinators' words. Never: what a group is.
 
+use highwater_proto::coverage::COVERAGE_KEY;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -36,13 +37,15 @@ async fn list(
     request: Request<v1::GroupServiceListRequest>,
 ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
     let caller = caller_of(&request)?;
-    let mut listed = door.groups_here().await;
-    if let Ok(listed) = &mut listed {
-        let is_shown = |group: &str| door.may_see(&caller, Resource::Group(group));
-        listed.groups.retain(|group| is_shown(group));
-        listed.listings.retain(|listing| is_shown(&listing.group));
-    }
-    door.answer(listed)
+    let listed = door.groups_here_with_coverage().await;
+    let (mut listed, coverage) = listed.map_err(|error| door.status(&error.into()))?;
+    let is_shown = |group: &str| door.may_see(&caller, Resource::Group(group));
+    listed.groups.retain(|group| is_shown(group));
+    listed.listings.retain(|listing| is_shown(&listing.group));
+    let mut response = Response::new(listed);
+    let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");
+    response.metadata_mut().insert(COVERAGE_KEY, coverage);
+    Ok(response)
 }
 
 async fn describe(

@@ -4,6 +4,7 @@
 //! does not answer.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -235,6 +236,18 @@ impl Service {
         partition.replicas = replicas;
         partition.quarantined = quarantined;
         partition
+    }
+}
+
+/// The offsets that a described partition holds; `None` if no leader responded. Its offset and size
+/// fields are then zero only because the wire format cannot leave them out.
+pub(crate) fn offsets_of(partition: &v1::Partition) -> Option<Range<i64>> {
+    use v1::PartitionState::{Healthy, Leaderless, Quarantined, UnderReplicated, Unspecified};
+    match partition.state() {
+        Healthy | UnderReplicated | Quarantined => {
+            Some(partition.log_start_offset..partition.high_watermark)
+        }
+        Leaderless | Unspecified => None,
     }
 }
 

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
 use super::lag::left;
-use super::{DescribeFor, Service};
+use super::{DescribeFor, Service, offsets_of};
 use crate::cluster::TopicView;
 
 /// Events looked at at once for their age.
@@ -65,10 +66,10 @@ pub(crate) struct PartitionReport {
     /// Empty if nobody owns it.
     pub(crate) member_id: String,
     pub(crate) committed_offset: Option<i64>,
-    pub(crate) log_start_offset: i64,
-    pub(crate) high_watermark: i64,
-    /// Events that are not done.
-    pub(crate) lag: i64,
+    /// The offsets that the partition holds; `None` if its leader did not respond.
+    pub(crate) offsets: Option<Range<i64>>,
+    /// Events that are not done; `None` if the leader did not respond.
+    pub(crate) lag: Option<i64>,
     /// How long ago the first of them was published, where that can be read.
     pub(crate) lag_ms: Option<i64>,
     pub(crate) flow: Flow,
@@ -76,8 +77,8 @@ pub(crate) struct PartitionReport {
 
 impl GroupReport {
     /// Events that are not done, in all partitions.
-    pub(crate) fn lag(&self) -> i64 {
-        self.partitions.iter().map(|partition| partition.lag).sum()
+    pub(crate) fn lag(&self) -> Lag {
+        self.partitions.iter().collect()
     }
 
     /// How long ago the first of them was published.
@@ -86,12 +87,26 @@ impl GroupReport {
     }
 }
 
-/// What a partition's leader says.
-#[derive(Clone, Copy, Debug, Default)]
-struct Log {
-    has_leader: bool,
-    log_start_offset: i64,
-    high_watermark: i64,
+/// The lag of several partitions together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lag {
+    /// Events that are not done, in the partitions whose leaders responded.
+    pub(crate) known: i64,
+    /// Partitions whose leaders did not respond.
+    pub(crate) unknown_partitions: usize,
+}
+
+impl<'a> FromIterator<&'a PartitionReport> for Lag {
+    fn from_iter<I: IntoIterator<Item = &'a PartitionReport>>(partitions: I) -> Self {
+        let mut sum = Self::default();
+        for partition in partitions {
+            match partition.lag {
+                Some(lag) => sum.known += lag,
+                None => sum.unknown_partitions += 1,
+            }
+        }
+        sum
+    }
 }
 
 impl Service {
@@ -105,23 +120,17 @@ impl Service {
         let view = self.node.shared_view();
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
-        let logs: HashMap<(String, u32), Log> = self
+        let logs: HashMap<(String, u32), Range<i64>> = self
             .partitions_of(&topics, DescribeFor::Ends)
             .await
             .into_iter()
-            .map(|(topic, it)| {
-                let log = Log {
-                    has_leader: it.leader != 0,
-                    log_start_offset: it.log_start_offset,
-                    high_watermark: it.high_watermark,
-                };
-                ((topic, it.partition), log)
-            })
+            .filter_map(|(topic, it)| Some(((topic, it.partition), offsets_of(&it)?)))
             .collect();
         let mut reports: Vec<GroupReport> =
             groups.into_iter().map(|group| report(group, &logs)).collect();
         let late = reports.iter_mut().flat_map(|group| &mut group.partitions);
-        let late = late.filter(|it| it.lag > 0 && it.flow != Flow::LeaderMissing);
+        let late =
+            late.filter(|it| it.lag.is_some_and(|lag| lag > 0) && it.flow != Flow::LeaderMissing);
         stream::iter(late)
             .for_each_concurrent(LOOKS_AT_ONCE, |partition| async {
                 partition.lag_ms = self.age_of_first(partition).await;
@@ -131,7 +140,8 @@ impl Service {
     }
 
     async fn age_of_first(&self, it: &PartitionReport) -> Option<i64> {
-        let (next, _) = left(it.committed_offset, it.log_start_offset, it.high_watermark);
+        let offsets = it.offsets.as_ref()?;
+        let (next, _) = left(it.committed_offset, offsets.start, offsets.end);
         let created = self.created_ms(&it.topic, it.partition, next).await?;
         Some(self.clock.wall_ms().saturating_sub(created).max(0))
     }
@@ -139,7 +149,7 @@ impl Service {
 
 fn report(
     group: v1::GroupServiceDescribeResponse,
-    logs: &HashMap<(String, u32), Log>,
+    logs: &HashMap<(String, u32), Range<i64>>,
 ) -> GroupReport {
     let away: BTreeSet<&str> = group
         .members
@@ -148,19 +158,20 @@ fn report(
         .map(|member| member.member_id.as_str())
         .collect();
     let partitions = group.partitions.iter().map(|it| {
-        let log = logs.get(&(it.topic.clone(), it.partition)).copied().unwrap_or_default();
-        let (_, lag) = left(it.committed_offset, log.log_start_offset, log.high_watermark);
-        let lag = i64::try_from(lag).unwrap_or(i64::MAX);
+        let offsets = logs.get(&(it.topic.clone(), it.partition));
+        let lag = offsets.map(|offsets| {
+            let (_, lag) = left(it.committed_offset, offsets.start, offsets.end);
+            i64::try_from(lag).unwrap_or(i64::MAX)
+        });
         PartitionReport {
             topic: it.topic.clone(),
             partition: it.partition,
             member_id: it.member_id.clone(),
             committed_offset: it.committed_offset,
-            log_start_offset: log.log_start_offset,
-            high_watermark: log.high_watermark,
+            offsets: offsets.cloned(),
             lag,
             lag_ms: None,
-            flow: flow(it, log, lag, away.contains(it.member_id.as_str())),
+            flow: flow(it, offsets, away.contains(it.member_id.as_str())),
         }
     });
     let partitions = partitions.collect();
@@ -173,11 +184,12 @@ fn report(
     }
 }
 
-fn flow(it: &v1::GroupPartition, log: Log, lag: i64, is_away: bool) -> Flow {
+fn flow(it: &v1::GroupPartition, offsets: Option<&Range<i64>>, is_away: bool) -> Flow {
     use v1::MemberActivity as Activity;
-    let is_lost = it.committed_offset.is_some_and(|offset| offset < log.log_start_offset);
+    let Some(offsets) = offsets else { return Flow::LeaderMissing };
+    let (_, lag) = left(it.committed_offset, offsets.start, offsets.end);
+    let is_lost = it.committed_offset.is_some_and(|offset| offset < offsets.start);
     match it.activity() {
-        _ if !log.has_leader => Flow::LeaderMissing,
         Activity::RetentionPassed => Flow::RetentionPassed,
         _ if is_lost => Flow::RetentionPassed,
         _ if it.member_id.is_empty() => Flow::NotAssigned,

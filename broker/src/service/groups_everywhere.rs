@@ -2,26 +2,27 @@
 //!
 //! Owns: asking every coordinator, and how a group is described. Never: what a group is; its coordinator knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::{internal, v1};
 
-use super::Service;
 use super::error::CallError;
+use super::{Service, SharedView};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::groups::{Activity, Described, Standing};
+use crate::groups::{Activity, Described, OFFSETS_TOPIC, Standing};
 use crate::maps::IntoMap;
 use crate::together::join_all;
 
 /// Groups of one topic that a node describes at once.
 const DESCRIBED_MAX: usize = 100;
 
-/// What the nodes together know, and which of them did not answer, each with a reason for people.
+/// The results from all nodes.
 #[derive(Debug)]
 pub(crate) struct Gathered<T> {
     pub(crate) found: Vec<T>,
+    /// Why results may be missing: nodes and coordinators that did not respond. Empty if complete.
     pub(crate) silent: Vec<String>,
 }
 
@@ -84,12 +85,13 @@ impl Service {
 
     /// All groups, by name.
     pub(crate) async fn list_groups(&self) -> Result<Gathered<v1::GroupListing>, BrokerError> {
+        let view = self.node.shared_view();
         let here = self.groups_here().await?.listings;
         let ask = |address: String| async move {
             let answer = self.calls.list_groups(&address, v1::GroupServiceListRequest {}).await;
             answer.map(|answer| answer.listings)
         };
-        Ok(self.gather(here, ask, |listing| &listing.group).await)
+        Ok(self.gather(&view, here, ask, |listing| &listing.group).await)
     }
 
     /// Groups by name, or all that have to do with a topic, with members and partitions.
@@ -99,6 +101,7 @@ impl Service {
         topic: &str,
     ) -> Result<Gathered<v1::GroupServiceDescribeResponse>, BrokerError> {
         let request = internal::DescribeGroupsRequest { groups, topic: topic.to_owned() };
+        let view = self.node.shared_view();
         let here = self.describe_groups_here(&request).await?.groups;
         let ask = |address: String| {
             let request = request.clone();
@@ -107,12 +110,13 @@ impl Service {
                 answer.map(|answer| answer.groups)
             }
         };
-        Ok(self.gather(here, ask, |described| &described.group).await)
+        Ok(self.gather(&view, here, ask, |described| &described.group).await)
     }
 
-    /// Adds what the other nodes that are alive say.
+    /// Adds the results of the other live nodes. `view` must be older than `here`.
     async fn gather<T, F>(
         &self,
+        view: &SharedView,
         here: Vec<T>,
         ask: impl Fn(String) -> F,
         name: impl Fn(&T) -> &String,
@@ -121,25 +125,35 @@ impl Service {
         T: Send,
         F: Future<Output = Result<Vec<T>, PeerError>> + Send,
     {
-        let view = self.node.shared_view();
         let others = view.nodes.keys().copied().filter(|node| *node != self.node.id());
         let asked = others.map(|node| {
             let answer = self.internal_address_of(node).map(&ask);
             async move {
-                match (self.node.is_alive(node), answer) {
+                let found = match (self.node.is_alive(node), answer) {
                     (true, Ok(answer)) => answer.await.map_err(|error| silent(node, &error)),
                     _ => Err(format!("node {node} is unreachable")),
-                }
+                };
+                (node, found)
             }
         });
         let mut by_name: BTreeMap<String, T> =
             here.into_iter().map(|it| (name(&it).clone(), it)).into_map();
         let mut unheard = Vec::new();
-        for answer in join_all(asked).await {
+        let mut responded = BTreeSet::from([self.node.id()]);
+        for (node, answer) in join_all(asked).await {
             match answer {
-                Ok(found) => by_name.extend(found.into_iter().map(|it| (name(&it).clone(), it))),
+                Ok(found) => {
+                    responded.insert(node);
+                    by_name.extend(found.into_iter().map(|it| (name(&it).clone(), it)));
+                }
                 Err(why) => unheard.push(why),
             }
+        }
+        let uncovered = self.uncovered_since(view, &responded).await.len();
+        if uncovered > 0 {
+            unheard.push(format!(
+                "no coordinator responded for {uncovered} of the partitions of {OFFSETS_TOPIC}"
+            ));
         }
         Gathered { found: by_name.into_values().collect(), silent: unheard }
     }

@@ -29,7 +29,7 @@ type At = (GroupId, i64);
 #[derive(Debug, Default)]
 pub(super) struct LagBook {
     looked_at: Option<Duration>,
-    /// First kept offset and end of each partition, as its leader last said: a partition without one is not caught up.
+    /// First kept offset and end of each partition, if its leader responded to the last check.
     bounds: HashMap<GroupId, (i64, i64)>,
     /// When records were created that groups are to do next.
     created: HashMap<At, i64>,
@@ -92,18 +92,25 @@ fn positions(view: &SharedView, observed: Vec<Observed>) -> Vec<Position<'_>> {
 }
 
 impl LagBook {
-    /// Puts together what is known of each group and topic.
+    /// Sums up each group and topic. A sum that lacks a partition is left out: it would be too low.
     fn sum_up(&mut self, positions: &[Position<'_>]) {
         self.found.clear();
+        let mut incomplete = Vec::new();
         for position in positions {
-            let Some((at, records)) = position.behind(&self.bounds) else { continue };
             let name = (position.group.clone(), position.topic.clone());
+            let Some((at, records)) = position.behind(&self.bounds) else {
+                incomplete.push(name);
+                continue;
+            };
             let behind = self.found.entry(name).or_default();
             behind.records += records;
             if let Some(created) = self.created.get(&at).filter(|_| records > 0) {
                 let oldest = behind.oldest_ms.map_or(*created, |oldest| oldest.min(*created));
                 behind.oldest_ms = Some(oldest);
             }
+        }
+        for name in incomplete {
+            self.found.remove(&name);
         }
     }
 
@@ -138,9 +145,7 @@ impl Service {
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
         let places: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.place.group, it.place)).into_map();
-        let told = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
-        book.bounds.retain(|group, _| places.contains_key(group));
-        book.bounds.extend(told);
+        book.bounds = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
         let next = positions.iter().filter_map(|it| Some((it, it.behind(&book.bounds)?)));
         let next: HashMap<At, &Position<'_>> = next
             .filter(|(_, (_, records))| *records > 0)
@@ -185,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_as_late_as_its_latest_partition_and_a_partition_without_a_leader_stays_behind() {
+    fn a_group_is_as_late_as_its_latest_partition_and_has_no_lag_series_while_one_is_unknown() {
         let places: Vec<PartitionView> =
             (1..=4).map(|group| PartitionView { group, ..Default::default() }).collect();
         let position = |at: usize, committed| Position {
@@ -195,9 +200,8 @@ mod tests {
             place: &places[at],
             committed,
         };
-        // Retention has passed the second, nothing was done in the third, and nobody knows the fourth.
-        let positions =
-            [position(0, Some(7)), position(1, Some(1)), position(2, None), position(3, Some(1))];
+        // Retention has passed the second, and nothing was done in the third.
+        let positions = [position(0, Some(7)), position(1, Some(1)), position(2, None)];
         let mut book = LagBook {
             bounds: [(1, (0, 9)), (2, (5, 6)), (3, (2, 2))].into(),
             created: [((1, 7), 4_000), ((2, 5), 3_000)].into(),
@@ -216,5 +220,7 @@ mod tests {
         assert_eq!(book.lags(5_000), [lag(3, None)], "an age that was not read is not made up");
         book.sum_up(&[position(2, None)]);
         assert_eq!(book.lags(5_000), [lag(0, Some(0.0))]);
+        book.sum_up(&[position(3, Some(1)), position(2, None)]);
+        assert_eq!(book.lags(5_000), [], "the leader of the fourth partition did not respond");
     }
 }

@@ -12,11 +12,11 @@ use litemap::LiteMap;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
-use super::text::{count, duration, escaped, number, word};
+use super::text::{count, duration, escaped, number, number_if_known, word};
 use super::{Shown, command, field, go_to, groups, head, table};
 use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::{Flow, GroupReport, PartitionReport};
+use crate::service::{Flow, GroupReport, Lag, PartitionReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -79,14 +79,18 @@ pub(super) async fn show(
 
 fn verdict(report: &GroupReport) -> Markup {
     let mut waits: LiteMap<&str, i64> = LiteMap::new();
-    for it in report.partitions.iter().filter(|it| it.lag > 0 && it.flow != Flow::Reading) {
+    for it in report.partitions.iter().filter(|it| it.lag != Some(0) && it.flow != Flow::Reading) {
         *waits.entry(explained(it.flow)).or_default() += 1;
     }
+    let Lag { known, unknown_partitions } = report.lag();
+    let is_caught_up = known == 0 && unknown_partitions == 0;
     html! {
-        section.verdict .good[report.lag() == 0] .busy[report.lag() > 0] {
-            @match report.lag() {
-                0 => p { "Everything has been handled." },
+        section.verdict .good[is_caught_up] .busy[!is_caught_up] {
+            @match known {
+                0 if is_caught_up => p { "Everything has been handled." },
+                0 => p { "The lag is unknown." },
                 lag => p {
+                    @if unknown_partitions > 0 { "At least " }
                     strong { (count(lag, "event")) } " behind"
                     @if let Some(age) = report.lag_ms() { "; the first of them was published " strong { (duration(age)) } " ago" }
                     "."
@@ -120,8 +124,8 @@ fn partitions(report: &GroupReport) -> Markup {
                         th scope="row" { a href={ "/topics/" (escaped(&it.topic)) } { (it.topic) } }
                         td.number { (it.partition) }
                         td.number { (it.committed_offset.map_or_else(|| "-".to_owned(), number)) }
-                        td.number { (number(it.high_watermark)) }
-                        td.number { (number(it.lag)) }
+                        td.number { (number_if_known(it.offsets.as_ref().map(|offsets| offsets.end))) }
+                        td.number { (number_if_known(it.lag)) }
                         td { (it.lag_ms.map_or_else(|| "-".to_owned(), duration)) }
                         td { (member(it)) }
                         td { strong { (it.flow) } ": " (explained(it.flow)) }

@@ -10,10 +10,10 @@ use highwater_proto::v1;
 use maud::html;
 
 use super::Column::{Number, Text};
-use super::text::{count, duration, escaped, number};
+use super::text::{UNKNOWN, count, duration, escaped, number, partial_sum};
 use super::{Shown, head, pages, table};
 use crate::access::{Resource, Right};
-use crate::service::{Gathered, GroupReport};
+use crate::service::{Gathered, GroupReport, Lag};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
@@ -28,6 +28,11 @@ pub(super) fn state(state: v1::GroupState) -> &'static str {
         v1::GroupState::Stable => "stable",
         v1::GroupState::Unspecified => "unknown",
     }
+}
+
+/// The lag of several partitions, marked if it is incomplete.
+pub(super) fn lag(lag: Lag) -> String {
+    partial_sum(lag.known, lag.unknown_partitions, number)
 }
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
@@ -55,7 +60,10 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
             label { "Name contains" input type="search" name="q" value=(wanted); }
             button { "Search" }
         }
-        p { (count(i64::try_from(all).unwrap_or(i64::MAX), "group")) }
+        @for why in &silent { p.notice { "Some groups may be missing: " (why) } }
+        @if all > 0 || silent.is_empty() {
+            p { @if !silent.is_empty() { "At least " } (count(i64::try_from(all).unwrap_or(i64::MAX), "group")) }
+        }
         (table("Consumer groups", html! {
             table {
                 (head(&[
@@ -69,18 +77,17 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
                             th scope="row" { a href={ "/groups/" (escaped(&it.group)) } { (it.group) } }
                             td { (state(it.state())) }
                             td.number { (number(it.members)) }
-                            td.number { (report.map_or_else(|| "?".to_owned(), |it| number(it.lag()))) }
+                            td.number { (report.map_or_else(|| UNKNOWN.to_owned(), |it| lag(it.lag()))) }
                             td { (report.and_then(|it| it.lag_ms()).map_or_else(|| "-".to_owned(), duration)) }
                         }
                     }
-                    @if found.is_empty() {
+                    @if found.is_empty() && silent.is_empty() {
                         tr { td colspan="5" { "There are none. A service makes one when it first reads as a member." } }
                     }
                 }
             }
         }))
         (pages(page, page_count, |page| format!("/groups?q={}&page={page}", escaped(&wanted))))
-        @for why in &silent { p.notice { "Some groups may be missing: " (why) } }
     };
     Ok(web.page("/groups", "Consumer groups", main))
 }

@@ -35,6 +35,27 @@ pub(super) fn count(count: i64, one: &str) -> String {
     format!("{} {one}{}", number(count), if count == 1 { "" } else { "s" })
 }
 
+/// Shown in place of a value from a leader that did not respond.
+pub(super) const UNKNOWN: &str = "unknown";
+
+/// A number, or [`UNKNOWN`].
+pub(super) fn number_if_known(value: Option<i64>) -> String {
+    value.map_or_else(|| UNKNOWN.to_owned(), number)
+}
+
+/// A sum over partitions, of which `unknown_partitions` did not respond and are not counted.
+pub(super) fn partial_sum<T: Default + PartialEq>(
+    sum: T,
+    unknown_partitions: usize,
+    show: impl Fn(T) -> String,
+) -> String {
+    match unknown_partitions {
+        0 => show(sum),
+        _ if sum == T::default() => UNKNOWN.to_owned(),
+        _ => format!("at least {}", show(sum)),
+    }
+}
+
 /// `1536` as `1.5 KiB`.
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];

@@ -13,11 +13,13 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::events::Shown as Rows;
 use super::search::Search;
-use super::text::{count, duration, escaped, number, size};
-use super::{Shown, dead_letters, event, field, head, table};
+use super::text::{UNKNOWN, count, duration, escaped, number, number_if_known, size};
+use super::topics::Sum;
+use super::{Shown, dead_letters, event, field, groups, head, table};
 use crate::access::{Resource, Right};
 use crate::service::{
-    Cursor, DescribeFor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, topic_config,
+    Cursor, DescribeFor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of,
+    topic_config,
 };
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -82,6 +84,12 @@ impl Asked {
         })
     }
 
+    /// Whether the request covers a partition whose leader did not respond.
+    fn needs_unavailable(&self, partitions: &[v1::Partition]) -> bool {
+        let is_wanted = |it: &v1::Partition| self.partition.is_none_or(|only| only == it.partition);
+        partitions.iter().any(|it| is_wanted(it) && offsets_of(it).is_none())
+    }
+
     fn way(&self) -> Way {
         if self.view == "newest" { Way::Back } else { Way::Onwards }
     }
@@ -135,6 +143,11 @@ pub(super) async fn show(
     let (readers, events) = futures::join!(readers(&web, &caller, &topic), async {
         // Who may see a topic need not see what is in it.
         match caller.may(Right::Consume, Resource::Topic(&topic)) {
+            // Reading would fail the whole page, which is where the user finds out why.
+            Ok(()) if asked.needs_unavailable(&described.partitions) => Ok(html! {
+                (filter(&topic, &asked, described.partitions.len()))
+                p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }
+            }),
             Ok(()) => events(&web, &topic, &asked, described.partitions.len()).await,
             Err(error) => Ok(html! { p.notice { (error) } }),
         }
@@ -166,12 +179,12 @@ pub(super) async fn show(
 }
 
 fn facts(topic: &v1::Topic) -> Markup {
-    let sum = |of: fn(&v1::Partition) -> i64| topic.partitions.iter().map(of).sum::<i64>();
-    let bytes: u64 = topic.partitions.iter().map(|partition| partition.size_bytes).sum();
+    let mut sum = Sum::default();
+    topic.partitions.iter().for_each(|partition| sum.add(partition));
     html! {
         dl.facts {
-            div { dt { "Events" } dd { (number(sum(|it| it.high_watermark - it.log_start_offset))) } }
-            div { dt { "Size" } dd { (size(bytes)) } }
+            div { dt { "Events" } dd { (sum.events()) } }
+            div { dt { "Size" } dd { (sum.size()) } }
             div { dt { "Partitions" } dd { (topic.partitions.len()) } }
             div { dt { "Replicas" } dd { (topic.replication_factor) } }
         }
@@ -281,7 +294,9 @@ async fn readers(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, Refu
     found.retain(|it| caller.may(Right::See, Resource::Group(&it.group)).is_ok());
     let groups = web.service.with_lag(found).await;
     Ok(html! {
-        @if groups.is_empty() { p.none { "No consumer group reads this topic." } } @else {
+        @if groups.is_empty() {
+            @if silent.is_empty() { p.none { "No consumer group reads this topic." } }
+        } @else {
             (table("Readers", html! {
                 table {
                     (head(&[Text("Group"), Number("Members"), Number("Events behind"), Text("Time behind")]))
@@ -295,13 +310,12 @@ async fn readers(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, Refu
 
 fn reader(group: &GroupReport, topic: &str) -> Markup {
     let here = || group.partitions.iter().filter(|partition| partition.topic == topic);
-    let lag: i64 = here().map(|partition| partition.lag).sum();
     let oldest = here().filter_map(|partition| partition.lag_ms).max();
     html! {
         tr {
             th scope="row" { a href={ "/groups/" (escaped(&group.group)) } { (group.group) } }
             td.number { (group.members.len()) }
-            td.number { (number(lag)) }
+            td.number { (groups::lag(here().collect())) }
             td { (oldest.map_or_else(|| "-".to_owned(), duration)) }
         }
     }
@@ -324,15 +338,16 @@ fn partitions(partitions: &[v1::Partition]) -> Markup {
             ]))
             tbody {
                 @for it in partitions {
+                    @let offsets = offsets_of(it);
                     tr {
                         th scope="row" { (it.partition) }
                         td .bad[it.state() != v1::PartitionState::Healthy] { (state(it)) }
                         td { @if it.leader == 0 { "-" } @else { "node " (it.leader) } }
                         td { (list(&it.replicas)) }
                         td { (list(&it.in_sync)) }
-                        td.number { (number(it.log_start_offset)) }
-                        td.number { (number(it.high_watermark)) }
-                        td.number { (size(it.size_bytes)) }
+                        td.number { (number_if_known(offsets.as_ref().map(|offsets| offsets.start))) }
+                        td.number { (number_if_known(offsets.as_ref().map(|offsets| offsets.end))) }
+                        td.number { @if offsets.is_some() { (size(it.size_bytes)) } @else { (UNKNOWN) } }
                     }
                 }
             }

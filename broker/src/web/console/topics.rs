@@ -10,11 +10,11 @@ use axum::response::Response;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
-use super::text::{escaped, number, size};
+use super::text::{escaped, number, partial_sum, size};
 use super::{Shown, command, field, go_to, pages, table};
 use crate::access::{Resource, Right};
 use crate::maps::IntoMap;
-use crate::service::{DescribeFor, TopicView, is_internal, replication_factor};
+use crate::service::{DescribeFor, TopicView, is_internal, offsets_of, replication_factor};
 use crate::sorting::sort_by_key;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -29,11 +29,31 @@ const SORTS: [(&str, &str); 4] =
 
 /// What the leaders of a topic's partitions say, added up.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+pub(super) struct Sum {
     events: i64,
     bytes: u64,
-    /// Partitions that nobody speaks for.
+    /// Partitions whose leaders did not respond.
     unheard: usize,
+}
+
+impl Sum {
+    pub(super) fn add(&mut self, partition: &v1::Partition) {
+        match offsets_of(partition) {
+            Some(offsets) => {
+                self.events += offsets.end - offsets.start;
+                self.bytes += partition.size_bytes;
+            }
+            None => self.unheard += 1,
+        }
+    }
+
+    pub(super) fn events(self) -> String {
+        partial_sum(self.events, self.unheard, number)
+    }
+
+    pub(super) fn size(self) -> String {
+        partial_sum(self.bytes, self.unheard, size)
+    }
 }
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
@@ -97,14 +117,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
 async fn sums(web: &Web, topics: &[Arc<TopicView>]) -> HashMap<String, Sum> {
     let mut sums: HashMap<String, Sum> = HashMap::new();
     for (topic, partition) in web.service.partitions_of(topics, DescribeFor::Health).await {
-        let sum = sums.entry(topic).or_default();
-        sum.events += partition.high_watermark - partition.log_start_offset;
-        sum.bytes += partition.size_bytes;
-        let is_silent = matches!(
-            partition.state(),
-            v1::PartitionState::Leaderless | v1::PartitionState::Unspecified
-        );
-        sum.unheard += usize::from(is_silent);
+        sums.entry(topic).or_default().add(&partition);
     }
     sums
 }
@@ -133,10 +146,10 @@ fn rows(
                         th scope="row" { a href={ "/topics/" (escaped(&topic.name)) } { (topic.name) } }
                         td.number { (number(topic.partitions.len())) }
                         td.number {
-                            (number(sum.events))
+                            (sum.events())
                             @if sum.unheard > 0 { " " span.bad { "(" (sum.unheard) " without leader)" } }
                         }
-                        td.number { (size(sum.bytes)) }
+                        td.number { (sum.size()) }
                         td.number { (replication_factor(topic)) }
                     }
                 }

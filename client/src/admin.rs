@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
-use tonic::Request;
+use tonic::{Code, Request};
 
 use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::{Guarded, Waits, cluster_service, consumer_service, topic_service};
-use crate::error::{AdminError, Refusal};
+use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::{Order, within};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
-    Start, TopicDescription, TopicListing, TopicOption, required,
+    Start, TopicDescription, TopicListing, TopicOption, numbered, required,
 };
 
 /// Longest wait for records of one fetch.
@@ -133,6 +133,9 @@ impl Admin {
     }
 
     /// Describes a topic with the state of every partition.
+    ///
+    /// A partition whose leader does not respond has no [offsets](crate::PartitionDescription::offsets).
+    /// Use [`Admin::get_complete_topic`] where all of them are needed.
     pub async fn get_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceGetRequest { name: name.to_owned() };
         let answer = self
@@ -141,6 +144,21 @@ impl Admin {
             })
             .await?;
         Ok(required(answer.topic, "topic")?.into())
+    }
+
+    /// Describes a topic with the offsets of every partition.
+    ///
+    /// Waits up to the request timeout for leaders that are being elected, then fails with
+    /// `NOT_LEADER` and names the partitions that are unavailable.
+    pub async fn get_complete_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
+        let is_complete = |topic: &TopicDescription| topic.records().is_some();
+        let topic = self.until_complete(|| self.get_topic(name), is_complete).await?;
+        if is_complete(&topic) {
+            return Ok(topic);
+        }
+        let partitions = numbered("partition", &topic.unavailable_partitions());
+        let message = format!("no leader responded for {partitions} of topic '{name}'");
+        Err(AdminError::Refused(Refusal::local(reason::NOT_LEADER, Code::Unavailable, message)))
     }
 
     /// Lists topics by name; internal ones begin with two underscores.
@@ -378,6 +396,35 @@ impl Admin {
         })
     }
 
+    /// Repeats a read until its result is complete. After the request timeout, returns the last
+    /// incomplete result.
+    pub(crate) async fn until_complete<T, F>(
+        &self,
+        read: impl Fn() -> F,
+        is_complete: impl Fn(&T) -> bool,
+    ) -> Result<T, AdminError>
+    where
+        F: Future<Output = Result<T, AdminError>>,
+    {
+        let shared = &self.client.shared;
+        let deadline = shared.env.now() + shared.config.request_timeout;
+        let mut backoff = Backoff::default();
+        let mut last = read().await?;
+        while !is_complete(&last) {
+            let next = backoff.failed(&shared.config.retry, &shared.env);
+            if next >= deadline {
+                break;
+            }
+            tokio::time::sleep_until(next).await;
+            match tokio::time::timeout_at(deadline, read()).await {
+                Ok(Err(error)) if error.is_retriable() => break,
+                Ok(result) => last = result?,
+                Err(_elapsed) => break,
+            }
+        }
+        Ok(last)
+    }
+
     /// Makes a call within the client's request timeout.
     pub(crate) async fn call<Q, A>(
         &self,
@@ -449,8 +496,6 @@ fn worth_repeating(refusal: &Refusal, repeat: Repeat) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::reason;
-    use tonic::Code;
 
     #[test]
     fn a_change_is_not_made_again_when_it_may_have_happened() {
@@ -467,6 +512,7 @@ mod tests {
     fn calls_can_be_made_from_spawned_tasks() {
         fn send<T: Send>(_: impl Fn(&'static Admin) -> T) {}
         send(|admin| admin.list_topics(false));
+        send(|admin| admin.get_complete_topic("t"));
         send(|admin| admin.fetch("t", 0, FetchOptions::default()));
     }
 }

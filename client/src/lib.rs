@@ -117,8 +117,8 @@ pub use connections::ConnectionState;
 pub use consumer::{ConsumerBuilder, EventBatch, Events};
 pub use error::{AdminError, ConnectError, ConsumeError, LeaderHint, Refusal, SendError, reason};
 pub use group::{
-    Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupListing, GroupMember,
-    GroupOffset, GroupPartition, GroupState, PartitionFlow,
+    Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
+    GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
 };
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};

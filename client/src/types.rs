@@ -3,6 +3,7 @@
 //! Owns: plain data and its conversion from protobuf. Never: I/O.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_proto::v1;
@@ -105,6 +106,20 @@ pub struct TopicDescription {
     pub config: BTreeMap<String, String>,
 }
 
+impl TopicDescription {
+    /// The partitions whose leaders did not respond, so that their offsets and sizes are unknown.
+    pub fn unavailable_partitions(&self) -> Vec<u32> {
+        self.partitions.iter().filter(|it| it.offsets().is_none()).map(|it| it.partition).collect()
+    }
+
+    /// The number of retained offsets in all partitions; `None` if any partition is unavailable.
+    ///
+    /// A compacted topic may hold fewer records than offsets.
+    pub fn records(&self) -> Option<i64> {
+        self.partitions.iter().map(|it| it.offsets().map(|range| range.end - range.start)).sum()
+    }
+}
+
 /// How a partition is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionState {
@@ -133,6 +148,9 @@ impl std::fmt::Display for PartitionState {
 }
 
 /// A partition as its leader sees it.
+///
+/// If no leader responded, `log_start_offset`, `high_watermark` and `size_bytes` are 0 and mean
+/// nothing, even if `leader` is set. [`PartitionDescription::offsets`] returns `None` then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// Its number, from 0.
@@ -155,6 +173,19 @@ pub struct PartitionDescription {
     pub state: PartitionState,
     /// Replicas that are out of service because of what is on their disks.
     pub quarantined: Vec<QuarantinedReplica>,
+}
+
+impl PartitionDescription {
+    /// The offsets from the log start offset to the high watermark; `None` if no leader responded.
+    pub fn offsets(&self) -> Option<Range<i64>> {
+        use PartitionState::{Healthy, Leaderless, Quarantined, UnderReplicated, Unknown};
+        match self.state {
+            Healthy | UnderReplicated | Quarantined => {
+                Some(self.log_start_offset..self.high_watermark)
+            }
+            Leaderless | Unknown => None,
+        }
+    }
 }
 
 /// A replica that neither votes nor serves until it is mended. Its data is kept.
@@ -384,6 +415,18 @@ pub struct Fetched {
 /// Node ids on the wire use 0 for "none".
 fn known(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
+}
+
+/// Names numbered things in a message: `partition 3`, `partitions 0, 3`. Long lists are cut short.
+pub(crate) fn numbered(noun: &str, numbers: &[u32]) -> String {
+    const NAMED_MAX: usize = 20;
+    let named: Vec<String> = numbers.iter().take(NAMED_MAX).map(u32::to_string).collect();
+    let named = named.join(", ");
+    match numbers.len() {
+        1 => format!("{noun} {named}"),
+        ..=NAMED_MAX => format!("{noun}s {named}"),
+        count => format!("{noun}s {named} and {} more", count - NAMED_MAX),
+    }
 }
 
 /// A message part that must be there.

@@ -3,40 +3,25 @@
 //! Owns: [`Admin`]'s calls about groups, and what is put together from several answers. Never: membership.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::Range;
 
 use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
-use super::types::{self, GroupDescription, GroupListing, GroupOffset, GroupPartition, Log};
+use super::types::{self, GroupDescription, GroupOffset, GroupPartition};
 use crate::admin::{Admin, Repeat};
 use crate::connections::group_service;
 use crate::error::{AdminError, reason};
-use crate::metadata::within;
 use crate::types::{FetchOptions, Start};
 
 /// Partitions looked at at once.
 const LOOKS_AT_ONCE: usize = 16;
 
 impl Admin {
-    /// Lists consumer groups by name. Each node knows those that it coordinates: all that are alive are asked.
-    pub async fn list_groups(&self) -> Result<Vec<GroupListing>, AdminError> {
-        let shared = &self.client.shared;
-        let patience = shared.config.request_timeout;
-        let mut groups = BTreeMap::new();
-        for node in self.cluster_info().await?.nodes.into_iter().filter(|node| node.alive) {
-            let address: Arc<str> = Arc::from(node.address);
-            let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
-            let mut service = group_service(channel);
-            let listed = within(patience, service.list(v1::GroupServiceListRequest {})).await;
-            for listing in listed.map_err(AdminError::Refused)?.listings {
-                groups.insert(listing.group.clone(), listing.into());
-            }
-        }
-        Ok(groups.into_values().collect())
-    }
-
     /// Describes a consumer group: members, partitions, lag, and for each partition that is not being read, the reason.
+    ///
+    /// The lag of a partition whose leader does not respond is unknown: see
+    /// [`GroupPartition::known_lag`] and [`GroupDescription::total_lag`].
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self
@@ -47,7 +32,7 @@ impl Admin {
         let state = described.state().into();
         let topics: BTreeSet<String> =
             described.partitions.iter().map(|partition| partition.topic.clone()).collect();
-        let mut logs: BTreeMap<(String, u32), Log> = BTreeMap::new();
+        let mut logs: BTreeMap<(String, u32), Range<i64>> = BTreeMap::new();
         for topic in topics {
             let found = match self.get_topic(&topic).await {
                 Ok(found) => found,
@@ -56,12 +41,7 @@ impl Admin {
                 Err(error) => return Err(error),
             };
             for it in found.partitions {
-                let log = Log {
-                    has_leader: it.leader.is_some(),
-                    log_start_offset: it.log_start_offset,
-                    high_watermark: it.high_watermark,
-                };
-                logs.insert((topic.clone(), it.partition), log);
+                logs.extend(it.offsets().map(|offsets| ((topic.clone(), it.partition), offsets)));
             }
         }
         let away: BTreeSet<&str> = described
@@ -74,7 +54,7 @@ impl Admin {
             .partitions
             .iter()
             .map(|it| {
-                let log = logs.get(&(it.topic.clone(), it.partition)).copied().unwrap_or_default();
+                let log = logs.get(&(it.topic.clone(), it.partition)).cloned();
                 types::partition(it.clone(), log, |member| away.contains(member))
             })
             .collect();

@@ -4,6 +4,7 @@
 //! Owns: the public face. Never: who reads what; the coordinator decides, and `session` keeps in touch with it.
 
 mod admin;
+mod listing;
 mod membership;
 mod session;
 mod tracker;
@@ -27,6 +28,7 @@ use crate::record::Event;
 use crate::tasks::Task;
 use crate::types::Start;
 
+pub use listing::GroupList;
 pub use types::{
     GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState,
     PartitionFlow,

@@ -2,6 +2,8 @@
 //!
 //! Owns: plain data and its conversion from protobuf, and the words for why a partition's events do not flow. Never: I/O.
 
+use std::ops::Range;
+
 use highwater_proto::v1;
 
 /// How a group stands.
@@ -81,6 +83,13 @@ pub struct GroupDescription {
     pub partitions: Vec<GroupPartition>,
 }
 
+impl GroupDescription {
+    /// Records that are not done, in all partitions; `None` if the lag of any of them is unknown.
+    pub fn total_lag(&self) -> Option<i64> {
+        self.partitions.iter().map(GroupPartition::known_lag).sum()
+    }
+}
+
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
@@ -152,6 +161,9 @@ impl std::fmt::Display for PartitionFlow {
 }
 
 /// A partition of a group.
+///
+/// If its leader did not respond, `log_start_offset`, `high_watermark` and `lag` are 0 and mean
+/// nothing. [`GroupPartition::offsets`] and [`GroupPartition::known_lag`] return `None` then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPartition {
     /// The topic.
@@ -176,6 +188,20 @@ pub struct GroupPartition {
     pub flow: PartitionFlow,
 }
 
+impl GroupPartition {
+    /// The offsets that the partition holds; `None` if its leader did not respond.
+    pub fn offsets(&self) -> Option<Range<i64>> {
+        // A member that cannot reach a working leader is `LeaderMissing` too, but only with a lag.
+        let is_unknown = self.flow == PartitionFlow::LeaderMissing && self.lag == 0;
+        (!is_unknown).then_some(self.log_start_offset..self.high_watermark)
+    }
+
+    /// Records that are not done; `None` if the partition's leader did not respond.
+    pub fn known_lag(&self) -> Option<i64> {
+        self.offsets().map(|_| self.lag)
+    }
+}
+
 /// A group's progress in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
@@ -193,26 +219,20 @@ impl From<v1::CommittedOffset> for GroupOffset {
     }
 }
 
-/// What is known of the partition itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Log {
-    pub(super) has_leader: bool,
-    pub(super) log_start_offset: i64,
-    pub(super) high_watermark: i64,
-}
-
 /// Puts together what the coordinator and the partition's leader say. `is_away` says of a member whether it is not connected.
 pub(super) fn partition(
     it: v1::GroupPartition,
-    log: Log,
+    offsets: Option<Range<i64>>,
     is_away: impl Fn(&str) -> bool,
 ) -> GroupPartition {
     use v1::MemberActivity as Activity;
-    let from = it.committed_offset.unwrap_or(log.log_start_offset);
-    let lag = (log.high_watermark - from.max(log.log_start_offset)).max(0);
-    let is_lost = it.committed_offset.is_some_and(|offset| offset < log.log_start_offset);
+    let is_known = offsets.is_some();
+    let Range { start: log_start_offset, end: high_watermark } = offsets.unwrap_or_default();
+    let from = it.committed_offset.unwrap_or(log_start_offset);
+    let lag = (high_watermark - from.max(log_start_offset)).max(0);
+    let is_lost = it.committed_offset.is_some_and(|offset| offset < log_start_offset);
     let flow = match it.activity() {
-        _ if !log.has_leader => PartitionFlow::LeaderMissing,
+        _ if !is_known => PartitionFlow::LeaderMissing,
         Activity::RetentionPassed => PartitionFlow::RetentionPassed,
         _ if is_lost => PartitionFlow::RetentionPassed,
         _ if it.member_id.is_empty() => PartitionFlow::NotAssigned,
@@ -230,8 +250,8 @@ pub(super) fn partition(
         member_id: Some(it.member_id).filter(|id| !id.is_empty()),
         committed_offset: it.committed_offset,
         committed_at_ms: Some(it.committed_at_ms).filter(|at| *at > 0),
-        log_start_offset: log.log_start_offset,
-        high_watermark: log.high_watermark,
+        log_start_offset,
+        high_watermark,
         lag,
         lag_ms: None,
         flow,
@@ -245,27 +265,32 @@ mod tests {
     #[test]
     fn a_partition_says_why_nothing_flows() {
         use v1::MemberActivity as Activity;
-        let log = Log { has_leader: true, log_start_offset: 5, high_watermark: 9 };
-        let of = |activity: Activity, committed_offset, member: &str, log| {
+        let log = Some(&(5..9));
+        let of = |activity: Activity, committed_offset, member: &str, log: Option<&Range<i64>>| {
             let it = v1::GroupPartition {
                 member_id: member.to_owned(),
                 committed_offset,
                 activity: activity.into(),
                 ..Default::default()
             };
-            let partition = partition(it, log, |member| member == "away");
-            (partition.flow, partition.lag)
+            let partition = partition(it, log.cloned(), |member| member == "away");
+            (partition.flow, partition.known_lag())
         };
-        let none = Log { has_leader: false, ..log };
-        assert_eq!(of(Activity::Reading, Some(7), "m", none).0, PartitionFlow::LeaderMissing);
-        assert_eq!(of(Activity::Reading, Some(7), "m", log), (PartitionFlow::Reading, 2));
-        assert_eq!(of(Activity::Reading, Some(9), "m", log), (PartitionFlow::CaughtUp, 0));
-        assert_eq!(of(Activity::Reading, None, "m", log), (PartitionFlow::Reading, 4));
-        assert_eq!(of(Activity::Reading, Some(3), "m", log), (PartitionFlow::RetentionPassed, 4));
+        assert_eq!(of(Activity::Reading, Some(7), "m", None), (PartitionFlow::LeaderMissing, None));
+        assert_eq!(of(Activity::Reading, Some(7), "m", log), (PartitionFlow::Reading, Some(2)));
+        assert_eq!(of(Activity::Reading, Some(9), "m", log), (PartitionFlow::CaughtUp, Some(0)));
+        assert_eq!(of(Activity::Reading, None, "m", log), (PartitionFlow::Reading, Some(4)));
+        assert_eq!(
+            of(Activity::Reading, Some(3), "m", log),
+            (PartitionFlow::RetentionPassed, Some(4))
+        );
         assert_eq!(of(Activity::Unspecified, Some(7), "", log).0, PartitionFlow::NotAssigned);
         assert_eq!(of(Activity::Reading, Some(7), "away", log).0, PartitionFlow::MemberAway);
         assert_eq!(of(Activity::OutOfCredit, Some(7), "m", log).0, PartitionFlow::OutOfCredit);
         assert_eq!(of(Activity::Paused, Some(7), "m", log).0, PartitionFlow::Paused);
-        assert_eq!(of(Activity::NoLeader, Some(7), "m", log).0, PartitionFlow::LeaderMissing);
+        assert_eq!(
+            of(Activity::NoLeader, Some(7), "m", log),
+            (PartitionFlow::LeaderMissing, Some(2))
+        );
     }
 }

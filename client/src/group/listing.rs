@@ -1,0 +1,167 @@
+//! Lists the consumer groups of the whole cluster, and establishes whether the list is complete.
+//!
+//! Each partition of the offsets topic holds some of the groups, and its leader coordinates them.
+//! Responses from all live nodes prove nothing: during an election no node lists those groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_proto::coverage::{COVERAGE_KEY, Coverage};
+use highwater_proto::v1;
+use tonic::Code;
+
+use super::types::GroupListing;
+use crate::admin::Admin;
+use crate::connections::group_service;
+use crate::error::{AdminError, Refusal, reason};
+use crate::metadata::within;
+use crate::types::{NodeDescription, numbered};
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The consumer groups that could be listed, and what is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupList {
+    /// The groups whose coordinators responded, by name.
+    pub groups: Vec<GroupListing>,
+    /// Partitions of `__consumer_offsets` for which no coordinator responded.
+    pub missing_partitions: Vec<u32>,
+    /// Nodes that did not respond, each with the reason. Empty if the list is complete.
+    pub unavailable_nodes: BTreeMap<u64, String>,
+    is_complete: bool,
+}
+
+impl GroupList {
+    /// Whether `groups` holds every group that the caller is allowed to see.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the groups, or a retriable `NOT_COORDINATOR` error that names what is missing.
+    pub fn into_complete(self) -> Result<Vec<GroupListing>, AdminError> {
+        if self.is_complete {
+            return Ok(self.groups);
+        }
+        let partitions = (!self.missing_partitions.is_empty()).then(|| {
+            let partitions = numbered("partition", &self.missing_partitions);
+            format!("no coordinator responded for {partitions} of {OFFSETS_TOPIC}")
+        });
+        let nodes = self.unavailable_nodes.iter().map(|(id, why)| format!("node {id}: {why}"));
+        let causes: Vec<String> = partitions.into_iter().chain(nodes).collect();
+        let message = format!("the list of groups is incomplete: {}", causes.join("; "));
+        let refusal = Refusal::local(reason::NOT_COORDINATOR, Code::Unavailable, message);
+        Err(AdminError::Refused(refusal))
+    }
+}
+
+/// One node's response. The coverage is `None` if the node is too old to report it.
+type NodeListing = (Vec<v1::GroupListing>, Option<Coverage>);
+
+impl Admin {
+    /// Lists all consumer groups by name.
+    ///
+    /// Waits up to the request timeout for coordinators that are being elected, then fails with
+    /// `NOT_COORDINATOR` rather than leave their groups out.
+    pub async fn list_groups(&self) -> Result<Vec<GroupListing>, AdminError> {
+        self.list_available_groups().await?.into_complete()
+    }
+
+    /// Lists consumer groups like [`Admin::list_groups`], but returns an incomplete list, marked as
+    /// such, if a coordinator is still unavailable after the request timeout.
+    pub async fn list_available_groups(&self) -> Result<GroupList, AdminError> {
+        self.until_complete(|| self.list_groups_once(), GroupList::is_complete).await
+    }
+
+    async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
+        let nodes = self.cluster_info().await?.nodes;
+        // A stalled node must leave time for another attempt, after its successor is elected.
+        let patience = self.client.shared.config.request_timeout / 2;
+        let mut responses: FuturesUnordered<_> =
+            nodes.iter().map(|node| self.list_groups_on(node, patience)).collect();
+        let mut groups = BTreeMap::new();
+        let mut coverage = Coverage::default();
+        let mut unavailable_nodes = BTreeMap::new();
+        let mut older_nodes = BTreeSet::new();
+        while let Some((node, response)) = responses.next().await {
+            match response {
+                Ok((listings, covered)) => {
+                    groups.extend(listings.into_iter().map(|it| (it.group.clone(), it.into())));
+                    match covered {
+                        Some(covered) => coverage.merge(&covered),
+                        None => _ = older_nodes.insert(node),
+                    }
+                }
+                Err(refusal) if refusal.is_retriable() => {
+                    unavailable_nodes.insert(node, refusal.message);
+                }
+                Err(refusal) => return Err(AdminError::Refused(refusal)),
+            }
+            if !coverage.is_empty() && coverage.missing().is_empty() {
+                older_nodes.clear();
+                break;
+            }
+        }
+        // Without an offsets topic there are no groups, but a minority may have missed its creation.
+        let mut is_complete = !coverage.is_empty() || unavailable_nodes.len() * 2 < nodes.len();
+        if !older_nodes.is_empty() {
+            match self.partitions_led_by(&older_nodes).await? {
+                Some(led) => {
+                    coverage.merge(&led);
+                    is_complete |= !led.is_empty();
+                }
+                // All that can be checked without permission to see the topic.
+                None => {
+                    coverage = Coverage::default();
+                    is_complete = unavailable_nodes.is_empty();
+                }
+            }
+        }
+        let missing_partitions = coverage.missing();
+        is_complete &= missing_partitions.is_empty();
+        if is_complete {
+            unavailable_nodes.clear();
+        }
+        let groups = groups.into_values().collect();
+        Ok(GroupList { groups, missing_partitions, unavailable_nodes, is_complete })
+    }
+
+    async fn list_groups_on(
+        &self,
+        node: &NodeDescription,
+        patience: Duration,
+    ) -> (u64, Result<NodeListing, Refusal>) {
+        let response = async {
+            if !node.alive {
+                return Err(Refusal::connection("not alive"));
+            }
+            let address: Arc<str> = Arc::from(node.address.as_str());
+            let mut service = group_service(self.client.shared.connections.channel(&address)?);
+            within(patience, async {
+                let response = service.list(v1::GroupServiceListRequest {}).await?;
+                let coverage = response.metadata().get(COVERAGE_KEY);
+                let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));
+                Ok(response.map(|listed| (listed.listings, coverage)))
+            })
+            .await
+        };
+        (node.id, response.await)
+    }
+
+    /// Infers the coverage of nodes that do not report it from the leaders of the offsets topic.
+    /// Returns `None` if the caller is not allowed to see that topic.
+    async fn partitions_led_by(
+        &self,
+        nodes: &BTreeSet<u64>,
+    ) -> Result<Option<Coverage>, AdminError> {
+        let topics = match self.metadata(&[OFFSETS_TOPIC]).await {
+            Ok(metadata) => metadata.topics,
+            Err(error) if error.reason() == reason::NOT_ALLOWED => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(Some(partitions.map(|it| it.leader.is_some_and(|id| nodes.contains(&id))).collect()))
+    }
+}

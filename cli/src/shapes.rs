@@ -118,9 +118,10 @@ pub(crate) struct PartitionShape {
     pub(crate) epoch: u64,
     pub(crate) replicas: Vec<u64>,
     pub(crate) in_sync: Vec<u64>,
-    pub(crate) log_start_offset: i64,
-    pub(crate) high_watermark: i64,
-    pub(crate) size_bytes: u64,
+    /// This and the next two are null if no leader responded.
+    pub(crate) log_start_offset: Option<i64>,
+    pub(crate) high_watermark: Option<i64>,
+    pub(crate) size_bytes: Option<u64>,
     pub(crate) state: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) quarantined: Vec<QuarantinedShape>,
@@ -143,15 +144,16 @@ impl From<QuarantinedReplica> for QuarantinedShape {
 
 impl From<PartitionDescription> for PartitionShape {
     fn from(partition: PartitionDescription) -> Self {
+        let offsets = partition.offsets();
         Self {
             partition: partition.partition,
             leader: partition.leader,
             epoch: partition.epoch,
             replicas: partition.replicas,
             in_sync: partition.in_sync,
-            log_start_offset: partition.log_start_offset,
-            high_watermark: partition.high_watermark,
-            size_bytes: partition.size_bytes,
+            log_start_offset: offsets.as_ref().map(|offsets| offsets.start),
+            high_watermark: offsets.as_ref().map(|offsets| offsets.end),
+            size_bytes: offsets.map(|_| partition.size_bytes),
             state: partition.state.to_string(),
             quarantined: partition.quarantined.into_iter().map(Into::into).collect(),
         }

@@ -139,8 +139,9 @@ async fn plan_topic(
 
 /// The end of a topic, with what is in it and who reads it.
 async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<Step, Failure> {
-    let topic = session.within(&format!("describing '{name}'"), admin.get_topic(name)).await?;
-    let records = topic.partitions.iter().map(|it| it.high_watermark - it.log_start_offset).sum();
+    let doing = format!("counting the records of '{name}'");
+    let topic = session.within(&doing, admin.get_complete_topic(name)).await?;
+    let records = topic.records().expect("a complete topic has the offsets of every partition");
     let mut readers = Vec::new();
     for group in session.within("listing groups", admin.list_groups()).await? {
         let offsets = session.within("looking who reads it", admin.group_offsets(&group.group));

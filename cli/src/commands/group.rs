@@ -11,16 +11,23 @@ use super::Session;
 use crate::args::{Group, Reset};
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, confirm, human_duration_ms, list, notice, or_dash, table};
+use crate::output::{
+    self, Format, confirm, human_duration_ms, list, notice, or_dash, or_unknown, table,
+};
 use crate::shapes::{GroupListShape, GroupShape, LagShape, MovedShape, ResetShape};
 
 pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
     match verb {
         Group::List { out } => {
             let admin = session.connect().await?.admin();
-            let groups = session.within("listing groups", admin.list_groups()).await?;
-            let groups: Vec<GroupListShape> = groups.into_iter().map(Into::into).collect();
-            output::show(session.format(out), &groups, |groups| summary(groups))
+            let listed = session.within("listing groups", admin.list_available_groups()).await?;
+            let format = session.format(out);
+            // A script would take part of the list for all of it; a person sees the error below it.
+            if listed.is_complete() || (format == Format::Table && !listed.groups.is_empty()) {
+                let groups: Vec<_> = listed.groups.iter().cloned().map(Into::into).collect();
+                output::show(format, &groups, |groups| summary(groups))?;
+            }
+            Ok(listed.into_complete().map(drop)?)
         }
         Group::Describe { name, out } => {
             let admin = session.connect().await?.admin();
@@ -30,9 +37,7 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
         }
         Group::Lag { name, out } => {
             let admin = session.connect().await?.admin();
-            let doing = format!("looking how far group '{name}' has come");
-            let group = session.within(&doing, admin.describe_group(&name)).await?;
-            output::show(session.format(out), &LagShape::from(group), lag)
+            output::show(session.format(out), &complete_lag(session, &admin, &name).await?, lag)
         }
         Group::ResetOffsets(reset) => reset_offsets(session, reset).await,
         Group::Delete { name, wait } => {
@@ -44,6 +49,27 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
             notice(&format!("deleted group {name}"));
             Ok(())
         }
+    }
+}
+
+/// Returns the lag of every partition of a group, waiting up to the timeout for missing leaders.
+async fn complete_lag(session: &Session, admin: &Admin, name: &str) -> Result<LagShape, Failure> {
+    let doing = format!("reading the lag of group '{name}'");
+    let deadline = env::now() + session.timeout;
+    loop {
+        let group = session.within(&doing, admin.describe_group(name)).await?;
+        if let Some(lag) = LagShape::complete(&group) {
+            return Ok(lag);
+        }
+        if env::now() + POLL >= deadline {
+            let unknown = group.partitions.iter().filter(|it| it.known_lag().is_none());
+            let unknown: Vec<_> =
+                unknown.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
+            let what = format!("{doing}: no leader responded for {}", unknown.join(", "));
+            return Err(Failure::new(Exit::TimedOut, what)
+                .mend("'broker-cli group describe' shows the lag of the other partitions"));
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 
@@ -72,7 +98,7 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     })
 }
 
-/// Pause between two tries while a group still has members.
+/// Interval between attempts while a group still has members, or a partition has no leader.
 const POLL: Duration = Duration::from_millis(200);
 
 /// Does what only a group without members allows; with `wait` as soon as they are gone, within the timeout.
@@ -196,9 +222,9 @@ fn describe(group: &GroupShape) -> String {
                 partition.partition.to_string(),
                 or_dash(partition.member_id.as_ref().map(place)),
                 or_dash(partition.committed_offset),
-                partition.log_start_offset.to_string(),
-                partition.high_watermark.to_string(),
-                partition.lag.to_string(),
+                or_unknown(partition.log_start_offset),
+                or_unknown(partition.high_watermark),
+                or_unknown(partition.lag),
                 behind(partition.lag_ms),
                 partition.status.clone(),
             ]

@@ -11,7 +11,7 @@ use crate::args::Topic;
 use crate::env;
 use crate::failure::Failure;
 use crate::output::{
-    self, confirm, folded, human_bytes, human_setting, list, notice, or_dash, table,
+    self, confirm, folded, human_bytes, human_setting, list, notice, or_dash, or_unknown, table,
 };
 use crate::position::{Moment, Position};
 use crate::shapes::{OptionShape, TopicListShape, TopicShape, TrimShape};
@@ -196,9 +196,9 @@ fn describe(topic: &TopicShape) -> String {
                 partition.epoch.to_string(),
                 list(&partition.replicas),
                 list(&partition.in_sync),
-                partition.log_start_offset.to_string(),
-                partition.high_watermark.to_string(),
-                human_bytes(partition.size_bytes),
+                or_unknown(partition.log_start_offset),
+                or_unknown(partition.high_watermark),
+                or_unknown(partition.size_bytes.map(human_bytes)),
                 partition.state.clone(),
             ]
         }),
@@ -254,9 +254,9 @@ mod tests {
             epoch: 1,
             replicas: vec![1],
             in_sync: vec![1],
-            log_start_offset: 0,
-            high_watermark: 0,
-            size_bytes: 0,
+            log_start_offset: Some(0),
+            high_watermark: Some(0),
+            size_bytes: Some(0),
             state: if partition == 7 { "leaderless" } else { "healthy" }.to_owned(),
             quarantined: vec![],
         };

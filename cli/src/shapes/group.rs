@@ -49,9 +49,10 @@ pub(crate) struct GroupPartitionShape {
     pub(crate) member_id: Option<String>,
     pub(crate) committed_offset: Option<i64>,
     pub(crate) committed_at_ms: Option<i64>,
-    pub(crate) log_start_offset: i64,
-    pub(crate) high_watermark: i64,
-    pub(crate) lag: i64,
+    /// This and the next two are null if the partition's leader did not respond.
+    pub(crate) log_start_offset: Option<i64>,
+    pub(crate) high_watermark: Option<i64>,
+    pub(crate) lag: Option<i64>,
     pub(crate) lag_ms: Option<i64>,
     pub(crate) status: String,
 }
@@ -71,15 +72,16 @@ impl From<GroupMember> for GroupMemberShape {
 
 impl From<GroupPartition> for GroupPartitionShape {
     fn from(partition: GroupPartition) -> Self {
+        let (offsets, lag) = (partition.offsets(), partition.known_lag());
         Self {
             topic: partition.topic,
             partition: partition.partition,
             member_id: partition.member_id,
             committed_offset: partition.committed_offset,
             committed_at_ms: partition.committed_at_ms,
-            log_start_offset: partition.log_start_offset,
-            high_watermark: partition.high_watermark,
-            lag: partition.lag,
+            log_start_offset: offsets.as_ref().map(|offsets| offsets.start),
+            high_watermark: offsets.map(|offsets| offsets.end),
+            lag,
             lag_ms: partition.lag_ms,
             status: partition.flow.to_string(),
         }
@@ -118,13 +120,15 @@ pub(crate) struct PartitionLagShape {
     pub(crate) lag_ms: Option<i64>,
 }
 
-impl From<GroupDescription> for LagShape {
-    fn from(group: GroupDescription) -> Self {
+impl LagShape {
+    /// Returns `None` if the lag of any partition is unknown.
+    pub(crate) fn complete(group: &GroupDescription) -> Option<Self> {
+        let lag = group.total_lag()?;
         let partitions: Vec<PartitionLagShape> = group
             .partitions
-            .into_iter()
+            .iter()
             .map(|partition| PartitionLagShape {
-                topic: partition.topic,
+                topic: partition.topic.clone(),
                 partition: partition.partition,
                 committed_offset: partition.committed_offset,
                 high_watermark: partition.high_watermark,
@@ -132,12 +136,12 @@ impl From<GroupDescription> for LagShape {
                 lag_ms: partition.lag_ms,
             })
             .collect();
-        Self {
-            group: group.group,
-            lag: partitions.iter().map(|partition| partition.lag).sum(),
+        Some(Self {
+            group: group.group.clone(),
+            lag,
             lag_ms: partitions.iter().filter_map(|partition| partition.lag_ms).max(),
             partitions,
-        }
+        })
     }
 }
 
@@ -226,7 +230,7 @@ mod tests {
             @r#"{"group":"billing","state":"stable","epoch":4,"coordinator":2,"members":[{"member_id":"m","static_id":"pod-1","client_id":"billing","connected":true,"topics":["orders"],"partitions":1}],"partitions":[{"topic":"orders","partition":0,"member_id":"m","committed_offset":7,"committed_at_ms":1769860800000,"log_start_offset":1,"high_watermark":9,"lag":2,"lag_ms":1500,"status":"out of credit"},{"topic":"orders","partition":1,"member_id":null,"committed_offset":null,"committed_at_ms":null,"log_start_offset":1,"high_watermark":9,"lag":8,"lag_ms":null,"status":"not assigned"}]}"#
         );
         assert_snapshot!(
-            json(&LagShape::from(group())),
+            json(&LagShape::complete(&group())),
             @r#"{"group":"billing","lag":10,"lag_ms":1500,"partitions":[{"topic":"orders","partition":0,"committed_offset":7,"high_watermark":9,"lag":2,"lag_ms":1500},{"topic":"orders","partition":1,"committed_offset":null,"high_watermark":9,"lag":8,"lag_ms":null}]}"#
         );
     }

@@ -32,6 +32,16 @@ need() {
     { apt update && apt install -y --no-install-recommends "$2"; } || skip "$1 is not there: install the package $2"
 }
 
+# Creates or updates the virtual environment $1 with the requirements in file $2.
+python_environment() {
+    if cmp -s "$2" "$1/requirements.txt"; then return; fi
+    need python3 python3
+    python3 -m venv "$1" 2>/dev/null || { apt update && apt install -y python3-venv && python3 -m venv "$1"; } ||
+        skip 'cannot create a virtual environment: install the package python3-venv'
+    "$1/bin/pip" install --quiet --disable-pip-version-check -r "$2" || skip "cannot install $2"
+    cp "$2" "$1/requirements.txt"
+}
+
 # Builds the binaries named and sets `bin` to their folder. NO_BUILD=1 takes those that are there.
 build() {
     local target flags=(${build_flags[@]+"${build_flags[@]}"}) name

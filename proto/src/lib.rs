@@ -6,6 +6,7 @@
 pub mod batch;
 mod convert;
 pub mod coverage;
+pub mod epochs;
 pub mod partitioner;
 pub mod pem;
 pub mod typed;

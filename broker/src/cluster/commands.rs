@@ -13,12 +13,13 @@ use highwater_proto::internal::{
 };
 use prost::Message;
 
-use super::METADATA_GROUP;
+use super::log_history::LOG_HISTORY_LEVEL;
 use super::names::check_topic_name;
 use super::node::Node;
 use super::peer::PeerError;
 use super::placement::{self, Loads};
 use super::view::TopicView;
+use super::{GroupId, METADATA_GROUP};
 use crate::error::BrokerError;
 
 /// Longest wait for the metadata group.
@@ -231,7 +232,8 @@ impl Node {
     /// A producer id that no one else has.
     pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
         let mut left = self.inner.metadata.producer_ids.lock().await;
-        if left.0 >= left.1 {
+        // Ids leased before a deletion or recovery would make a new producer look like a lost one.
+        if left.0 >= left.1 || left.0 < self.metadata().log_history.highest_floor() {
             let count = PRODUCER_IDS_PER_LEASE;
             let lease = internal::LeaseProducerIds { node_id: self.id(), count };
             let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await?;
@@ -239,6 +241,26 @@ impl Node {
         }
         left.0 += 1;
         Ok(left.0 - 1)
+    }
+
+    /// Whether a producer may have written to `topic` in a log that is gone.
+    pub(crate) fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
+        self.metadata().may_have_lost_producer(topic, producer_id)
+    }
+
+    /// Records that a partition is about to be truncated to `end_offset`, so that coordinators
+    /// rewind committed offsets before new events take them. Does nothing during an upgrade.
+    pub(super) async fn record_recovery(
+        &self,
+        group_id: GroupId,
+        leader_epoch: u64,
+        end_offset: u64,
+    ) -> Result<(), BrokerError> {
+        if self.metadata().feature_level < LOG_HISTORY_LEVEL {
+            return Ok(());
+        }
+        let record = internal::RecordRecovery { group_id, leader_epoch, end_offset };
+        self.propose_metadata(command(Command::RecordRecovery(record))).await.map(drop)
     }
 }
 
@@ -275,6 +297,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::ReplaceMetadataReplica(_) => 3,
         Command::ChangeAccess(_) => 4,
         Command::ForgetTopics(_) => 5,
+        Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
     }
 }
 

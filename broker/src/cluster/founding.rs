@@ -19,7 +19,7 @@ use crate::error::BrokerError;
 use crate::together::join_all;
 
 /// The highest feature level that this software understands. A cluster starts at its founders' lowest.
-pub const FEATURE_LEVEL: u32 = 5;
+pub const FEATURE_LEVEL: u32 = 6;
 
 /// Most members that are asked to let this node in, one after the other.
 const MEMBERS_ASKED_MAX: usize = 8;

@@ -20,6 +20,7 @@ use litemap::LiteMap;
 use prost::Message;
 use tokio::sync::watch;
 
+use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
 use super::registry::Registry;
 use super::topics::Topics;
 use super::view::{PartitionView, TopicView};
@@ -52,6 +53,7 @@ pub(crate) struct Metadata {
     pub(crate) next_producer_id: i64,
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
+    pub(crate) log_history: Arc<LogHistory>,
     /// Index of the last applied command. An image stands at an index of its own, which may be later: not every entry is a command.
     pub(crate) applied_index: u64,
 }
@@ -106,6 +108,7 @@ impl Metadata {
             Some(Command::GrantLease(grant)) => self.grant_lease(index, grant),
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
+            Some(Command::RecordRecovery(record)) => self.record_recovery(record),
             Some(Command::ForgetTopics(forget)) => {
                 for id in &forget.topic_ids {
                     self.deleted_topic_ids.remove(id);
@@ -201,14 +204,34 @@ impl Metadata {
     }
 
     fn delete_topic(&mut self, delete: &internal::DeleteTopic) -> MetadataOutcome {
-        let is_it = self.topics.get(&delete.name).is_some_and(|topic| topic.id == delete.id);
-        if is_it {
+        if let Some(topic) = self.topics.get(&delete.name).filter(|topic| topic.id == delete.id) {
+            if self.feature_level >= LOG_HISTORY_LEVEL {
+                let raft_groups = topic.partitions.iter().map(|partition| partition.group);
+                let history = Arc::make_mut(&mut self.log_history);
+                history.topic_deleted(&topic.name, raft_groups, self.next_producer_id);
+            }
             self.topics.remove(&delete.name);
             self.deleted_topic_ids.insert(delete.id.clone(), ());
         } else if !self.deleted_topic_ids.contains_key(&delete.id) {
             return unknown_topic(&delete.name);
         }
         MetadataOutcome::default()
+    }
+
+    fn record_recovery(&mut self, record: &internal::RecordRecovery) -> MetadataOutcome {
+        let Some((topic, ..)) = self.topics.place(record.group_id) else {
+            return unknown_group(record.group_id);
+        };
+        Arc::make_mut(&mut self.log_history).recovered(&topic.name, record, self.next_producer_id);
+        MetadataOutcome::default()
+    }
+
+    /// Whether a producer may have written to `topic` in a log that is gone: one that was deleted
+    /// or truncated, or one in another cluster, which issued its id.
+    pub(super) fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
+        self.feature_level < LOG_HISTORY_LEVEL
+            || producer_id >= self.next_producer_id
+            || self.log_history.may_have_lost(topic, producer_id)
     }
 
     fn reassign(&mut self, reassign: &internal::ReassignPartition) -> MetadataOutcome {
@@ -332,6 +355,7 @@ impl Metadata {
             leases: self.registry.to_image(),
             removed_node_addresses: self.removed_addresses.clone(),
             access: self.access.to_image(),
+            log_history: self.log_history.to_image(),
         }
     }
 
@@ -353,6 +377,9 @@ impl Metadata {
             next_producer_id: image.next_producer_id,
             registry: Arc::new(Registry::from_image(image.leases)),
             access: Arc::new(image.access.map(Access::from_image).unwrap_or_default()),
+            log_history: Arc::new(
+                image.log_history.map(LogHistory::from_image).unwrap_or_default(),
+            ),
             applied_index: image.applied_index,
         }
     }

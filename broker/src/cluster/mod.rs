@@ -17,6 +17,7 @@ mod leadership;
 mod leases;
 mod lifecycle;
 mod local_replicas;
+mod log_history;
 mod majority;
 mod membership;
 mod membership_controller;

@@ -138,6 +138,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError>;
+    /// NodeService.ForwardFindEpoch. The default is for implementations that predate it.
+    async fn forward_find_epoch(
+        &self,
+        address: &str,
+        _request: v1::FindEpochRequest,
+    ) -> Result<v1::FindEpochResponse, PeerError> {
+        let why = "this transport cannot forward FindEpoch".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardTrim.
     async fn forward_trim(
         &self,

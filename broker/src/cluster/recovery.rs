@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use highwater_proto::epochs::RECOVERY_STEP;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     GetCopiesRequest, GetFoundingStateRequest, JoinClusterResponse, ReassignPartition,
@@ -28,8 +29,6 @@ use crate::together::join_all;
 
 /// How long a node may take to look through its copies.
 const LOOK_MAX: Duration = Duration::from_secs(4);
-/// How far the leader epoch is raised, so that what was elected unseen among the lost replicas is behind.
-const EPOCHS_SKIPPED: u64 = 1_000;
 
 /// What is to be recovered: a group, and the nodes that were to hold it.
 struct Lost {
@@ -51,9 +50,11 @@ impl Node {
         if from == 0 {
             return Ok(found);
         }
-        if !found.copies.iter().any(|copy| copy.node_id == from && copy.damage.is_empty()) {
+        let chosen =
+            found.copies.iter().find(|copy| copy.node_id == from && copy.damage.is_empty());
+        let Some(chosen) = chosen else {
             return Err(refuse(format!("node {from} has no copy of it that can be read")));
-        }
+        };
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {
             Some(partition) => self.assign_anew(partition, from).await?,
@@ -61,7 +62,13 @@ impl Node {
         };
         let highest = found.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
         let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
-        let leader_epoch = highest.max(known) + EPOCHS_SKIPPED;
+        // The chosen copy may be older than an earlier recovery.
+        let recorded = self.metadata().log_history.recovery_epoch(lost.group);
+        let leader_epoch = highest.max(known).max(recorded) + RECOVERY_STEP;
+        if lost.partition.is_some() {
+            let end_offset = chosen.end_offset.unsigned_abs();
+            self.record_recovery(lost.group, leader_epoch, end_offset).await?;
+        }
         let request = RecoverGroupRequest { group_id: lost.group, replica_id, leader_epoch };
         if from == self.id() {
             self.recover_here(&request).await?;

@@ -10,6 +10,7 @@ use highwater_proto::internal::NodeImage;
 use litemap::LiteMap;
 
 use super::leadership::Leaders;
+use super::log_history::LogHistory;
 use super::metadata::Metadata;
 use super::registry::Registry;
 use super::topics::Topics;
@@ -32,6 +33,7 @@ pub(crate) struct SharedView {
     pub(crate) registry: Arc<Registry>,
     /// Users and what they may do.
     pub(crate) access: Arc<Access>,
+    pub(crate) log_history: Arc<LogHistory>,
     pub(crate) leaders: Leaders,
     /// See [`SharedView::led_by`].
     led: LiteMap<NodeId, usize>,
@@ -52,6 +54,7 @@ impl SharedView {
             topics: metadata.topics.clone(),
             registry: Arc::clone(&metadata.registry),
             access: Arc::clone(&metadata.access),
+            log_history: Arc::clone(&metadata.log_history),
             leaders,
             led: self.led.clone(),
             copied: OnceLock::new(),

@@ -188,6 +188,9 @@ pub struct OffsetValue {
     /// The leader epoch of what was read last, where the committer said it.
     #[prost(int32, optional, tag = "5")]
     pub leader_epoch: ::core::option::Option<i32>,
+    /// The leader epoch of the partition's last recovery that the offset accounts for; 0 if there was none.
+    #[prost(uint64, tag = "6")]
+    pub recovery_epoch: u64,
 }
 /// A group: its members and what they own.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -255,6 +258,35 @@ pub struct OwnedTopic {
     /// The epochs they were given at, in the same order.
     #[prost(uint64, repeated, tag = "3")]
     pub epochs: ::prost::alloc::vec::Vec<u64>,
+}
+/// A partition is about to be recovered from one copy. Applying the command twice has no further effect.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordRecovery {
+    /// The partition's Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// No leader before the recovery had a higher epoch.
+    #[prost(uint64, tag = "2")]
+    pub leader_epoch: u64,
+    /// Where the copy ends. New events take the offsets from here on.
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+}
+/// The history in a metadata snapshot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogHistoryImage {
+    /// By Raft group, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub recoveries: ::prost::alloc::vec::Vec<RecordRecovery>,
+    /// By topic name: a partition of the topic may have lost the state of producers with lower ids.
+    #[prost(btree_map = "string, int64", tag = "2")]
+    pub producer_id_floors: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
+    /// The same for every topic.
+    #[prost(int64, tag = "3")]
+    pub producer_id_floor: i64,
 }
 /// Asks for copies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -494,7 +526,7 @@ pub struct MetadataCommand {
     /// Which command.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 40"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -557,6 +589,9 @@ pub mod metadata_command {
         /// Topics that were deleted long ago, and whose data is gone everywhere. Feature level 5.
         #[prost(message, tag = "32")]
         ForgetTopics(super::ForgetTopics),
+        /// A partition is about to be recovered. Feature level 6.
+        #[prost(message, tag = "40")]
+        RecordRecovery(super::RecordRecovery),
     }
 }
 /// A node's replica of the metadata group cannot be repaired: a new one with another id takes its place. The same command again changes
@@ -841,6 +876,9 @@ pub struct MetadataImage {
     /// Users and rights. Absent until somebody sets any, which takes feature level 4.
     #[prost(message, optional, tag = "24")]
     pub access: ::core::option::Option<AccessImage>,
+    /// Deleted topics and recovered partitions. Absent below feature level 6.
+    #[prost(message, optional, tag = "30")]
+    pub log_history: ::core::option::Option<LogHistoryImage>,
 }
 /// An instance of a service.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1483,6 +1521,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// A client's FindEpoch, for a partition this node leads. Nodes below feature level 6 do not know it.
+        pub async fn forward_find_epoch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::super::v1::FindEpochRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::FindEpochResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardFindEpoch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardFindEpoch",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's Trim, for a partition this node leads.
         pub async fn forward_trim(
             &mut self,
@@ -1975,6 +2043,14 @@ pub mod node_service_server {
             request: tonic::Request<super::super::super::v1::FetchRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::v1::FetchResponse>,
+            tonic::Status,
+        >;
+        /// A client's FindEpoch, for a partition this node leads. Nodes below feature level 6 do not know it.
+        async fn forward_find_epoch(
+            &self,
+            request: tonic::Request<super::super::super::v1::FindEpochRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::FindEpochResponse>,
             tonic::Status,
         >;
         /// A client's Trim, for a partition this node leads.
@@ -2563,6 +2639,55 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForwardFetchSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardFindEpoch" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardFindEpochSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::FindEpochRequest,
+                    > for ForwardFindEpochSvc<T> {
+                        type Response = super::super::super::v1::FindEpochResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::FindEpochRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_find_epoch(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardFindEpochSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3961,6 +4086,9 @@ pub struct ReplicaCheckpoint {
     /// The highest replica id that was ever a member, for nodes of an older release: only in snapshots.
     #[prost(uint64, tag = "22")]
     pub highest_replica_id: u64,
+    /// The highest producer id that was evicted from `producers`. Absent until the table is full, and in older releases.
+    #[prost(int64, optional, tag = "23")]
+    pub evicted_producer_id_max: ::core::option::Option<i64>,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -4,6 +4,7 @@
 //! leaves; that is decided before a command is proposed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_proto::internal::{
     FoundingMember, JoinNode, MetadataOutcome, NodeImage, NodeStarted, RaiseFeatureLevel,
@@ -11,6 +12,7 @@ use highwater_proto::internal::{
 };
 
 use super::{Metadata, VOTERS_MAX, refused};
+use crate::cluster::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::{NodeId, ReplicaId};
 use crate::sorting::sort_by_key;
 
@@ -59,6 +61,9 @@ impl Metadata {
     pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
         if !self.nodes.keys().eq(&raise.node_ids) {
             return refused("STALE_NODES", "the cluster has other nodes by now; ask them first");
+        }
+        if self.feature_level < LOG_HISTORY_LEVEL && raise.to >= LOG_HISTORY_LEVEL {
+            Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
         }
         self.feature_level = self.feature_level.max(raise.to);
         MetadataOutcome::default()

@@ -186,6 +186,13 @@ impl Users {
                 let topic_ids = deleted.filter(|id| !self.may_ask_again(id)).cloned().collect();
                 Some(Command::ForgetTopics(ForgetTopics { topic_ids }))
             }
+            98 => state.topics.partitions().next().map(|partition| {
+                Command::RecordRecovery(highwater_proto::internal::RecordRecovery {
+                    group_id: partition.group,
+                    leader_epoch: random.random_range(1_000..5_000),
+                    end_offset: random.random_range(0..100),
+                })
+            }),
             _ => None,
         };
         drawn.unwrap_or_else(|| {
@@ -356,6 +363,7 @@ impl Subject for Users {
             Command::RaiseFeatureLevel(_) => "feature levels raised",
             Command::ChangeAccess(_) => "users or rights changed",
             Command::ForgetTopics(_) => "deleted topics forgotten",
+            Command::RecordRecovery(_) => "recoveries recorded",
         }
     }
 }

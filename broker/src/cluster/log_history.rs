@@ -1,0 +1,186 @@
+//! What the metadata remembers of logs that lost events: deleted topics and recovered partitions.
+//!
+//! Clients outlive both. A producer continues its sequence numbers in a log that has forgotten it,
+//! and a consumer group holds committed offsets that now belong to other events.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::internal::{LogHistoryImage, RecordRecovery};
+
+use super::GroupId;
+
+/// The feature level from which the history is recorded.
+pub(super) const LOG_HISTORY_LEVEL: u32 = 6;
+
+/// Topic names with a floor of their own. The lowest one beyond that applies to every topic.
+const FLOORS_MAX: usize = 1_024;
+/// Recoveries kept for each partition. The two oldest ones beyond that are merged.
+const RECOVERIES_MAX: usize = 8;
+
+/// Deletions and recoveries, in bounded space. Part of the metadata state machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogHistory {
+    recoveries: BTreeMap<GroupId, Vec<Recovery>>,
+    /// The next producer id at the time of a topic name's last deletion or recovery.
+    floors: BTreeMap<String, i64>,
+    floor_of_all: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Recovery {
+    leader_epoch: u64,
+    end_offset: u64,
+}
+
+impl LogHistory {
+    /// Whether a partition of `topic` may have lost the state of this producer.
+    pub(super) fn may_have_lost(&self, topic: &str, producer_id: i64) -> bool {
+        producer_id < self.floor_of_all
+            || self.floors.get(topic).is_some_and(|floor| producer_id < *floor)
+    }
+
+    /// The lowest producer id that no log has lost.
+    pub(super) fn highest_floor(&self) -> i64 {
+        self.floors.values().copied().fold(self.floor_of_all, i64::max)
+    }
+
+    /// The leader epoch of a partition's last recovery; 0 if it had none.
+    pub(crate) fn recovery_epoch(&self, raft_group: GroupId) -> u64 {
+        let last = self.recoveries.get(&raft_group).and_then(|all| all.last());
+        last.map_or(0, |recovery| recovery.leader_epoch)
+    }
+
+    /// The lowest offset to which a partition was truncated after the recovery in `recovery_epoch`.
+    pub(crate) fn truncated_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Option<u64> {
+        let all = self.recoveries.get(&raft_group)?.iter();
+        all.filter(|it| it.leader_epoch > recovery_epoch).map(|it| it.end_offset).min()
+    }
+
+    /// Whether both know of the same recoveries.
+    pub(crate) fn has_same_recoveries(&self, other: &Self) -> bool {
+        self.recoveries == other.recoveries
+    }
+
+    /// Starts the history of an upgraded cluster, where any topic may have been deleted before.
+    pub(super) fn begin(&mut self, next_producer_id: i64) {
+        self.floor_of_all = next_producer_id;
+    }
+
+    pub(super) fn topic_deleted(
+        &mut self,
+        topic: &str,
+        raft_groups: impl Iterator<Item = GroupId>,
+        next_producer_id: i64,
+    ) {
+        for raft_group in raft_groups {
+            self.recoveries.remove(&raft_group);
+        }
+        self.raise_floor(topic, next_producer_id);
+    }
+
+    pub(super) fn recovered(
+        &mut self,
+        topic: &str,
+        record: &RecordRecovery,
+        next_producer_id: i64,
+    ) {
+        let RecordRecovery { group_id, leader_epoch, end_offset } = *record;
+        let all = self.recoveries.entry(group_id).or_default();
+        if all.last() == Some(&Recovery { leader_epoch, end_offset }) {
+            return;
+        }
+        // A recovery that failed may be repeated from another copy with the same epoch.
+        let after_last = all.last().map_or(0, |last| last.leader_epoch.saturating_add(1));
+        all.push(Recovery { leader_epoch: leader_epoch.max(after_last), end_offset });
+        if all.len() > RECOVERIES_MAX {
+            let oldest = all.remove(0);
+            all[0].end_offset = all[0].end_offset.min(oldest.end_offset);
+        }
+        self.raise_floor(topic, next_producer_id);
+    }
+
+    fn raise_floor(&mut self, topic: &str, floor: i64) {
+        self.floors.insert(topic.to_owned(), floor);
+        if self.floors.len() > FLOORS_MAX {
+            let lowest = self.floors.values().copied().min().unwrap_or(floor);
+            self.floor_of_all = self.floor_of_all.max(lowest);
+            self.floors.retain(|_, floor| *floor > lowest);
+        }
+    }
+
+    /// The snapshot form; `None` while empty, so that older nodes write the same bytes.
+    pub(super) fn to_image(&self) -> Option<LogHistoryImage> {
+        let recoveries = self.recoveries.iter().flat_map(|(group_id, all)| {
+            all.iter().map(|&Recovery { leader_epoch, end_offset }| RecordRecovery {
+                group_id: *group_id,
+                leader_epoch,
+                end_offset,
+            })
+        });
+        (*self != Self::default()).then(|| LogHistoryImage {
+            recoveries: recoveries.collect(),
+            producer_id_floors: self.floors.clone(),
+            producer_id_floor: self.floor_of_all,
+        })
+    }
+
+    pub(super) fn from_image(image: LogHistoryImage) -> Self {
+        let mut recoveries: BTreeMap<GroupId, Vec<Recovery>> = BTreeMap::new();
+        for RecordRecovery { group_id, leader_epoch, end_offset } in image.recoveries {
+            recoveries.entry(group_id).or_default().push(Recovery { leader_epoch, end_offset });
+        }
+        Self { recoveries, floors: image.producer_id_floors, floor_of_all: image.producer_id_floor }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn recover(history: &mut LogHistory, leader_epoch: u64, end_offset: u64) {
+        history.recovered("orders", &RecordRecovery { group_id: 7, leader_epoch, end_offset }, 50);
+    }
+
+    #[test]
+    fn only_producers_older_than_a_deletion_may_be_lost_and_only_under_that_name() {
+        let mut history = LogHistory::default();
+        history.topic_deleted("orders", [7].into_iter(), 1_001);
+        assert!(history.may_have_lost("orders", 1_000));
+        assert!(!history.may_have_lost("orders", 1_001));
+        assert!(!history.may_have_lost("bills", 1_000));
+    }
+
+    #[test]
+    fn a_deletion_still_counts_after_its_name_was_evicted() {
+        let mut history = LogHistory::default();
+        for number in 0..=i64::try_from(FLOORS_MAX).unwrap() {
+            history.topic_deleted(&format!("t{number}"), [].into_iter(), 10 + number);
+        }
+        assert_eq!(history.floors.len(), FLOORS_MAX);
+        assert!(history.may_have_lost("t0", 9) && !history.may_have_lost("t0", 10));
+    }
+
+    #[test]
+    fn an_offset_is_truncated_by_every_recovery_that_it_has_not_seen() {
+        let mut history = LogHistory::default();
+        recover(&mut history, 1_000, 30);
+        recover(&mut history, 2_000, 80);
+        let once = history.clone();
+        recover(&mut history, 2_000, 80);
+        assert_eq!(history, once);
+        assert_eq!(history.truncated_since(7, 0), Some(30));
+        assert_eq!(history.truncated_since(7, 1_000), Some(80));
+        assert_eq!(history.truncated_since(7, history.recovery_epoch(7)), None);
+        // A second attempt from a shorter copy is a new recovery.
+        recover(&mut history, 2_000, 60);
+        assert_eq!(history.truncated_since(7, 2_000), Some(60));
+        for number in 3..20 {
+            recover(&mut history, number * 1_000, number * 100);
+        }
+        assert_eq!(history.recoveries[&7].len(), RECOVERIES_MAX);
+        assert_eq!(history.truncated_since(7, 0), Some(30));
+        assert_eq!(LogHistory::from_image(history.to_image().unwrap()), history);
+        history.topic_deleted("orders", [7].into_iter(), 50);
+        assert_eq!(history.truncated_since(7, 0), None);
+    }
+}

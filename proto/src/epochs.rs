@@ -1,0 +1,21 @@
+//! The rule by which brokers and clients tell a recovery from an election.
+//!
+//! An election raises a partition's leader epoch by one and keeps every committed event. A
+//! recovery may lose events, and raises the epoch by [`RECOVERY_STEP`]. Readers therefore validate
+//! their position only after a large step, and an ordinary failover costs them no extra request.
+
+/// How far a recovery raises a partition's leader epoch above the highest one that is known.
+pub const RECOVERY_STEP: u64 = 1_000;
+
+/// The highest epoch that certainly belongs to the same log as `epoch`.
+///
+/// Half a step leaves room on both sides: for elections that the reader has not seen, and for
+/// elections among the lost replicas that the recovery has not seen.
+pub fn last_before_recovery(epoch: u64) -> u64 {
+    epoch.saturating_add(RECOVERY_STEP / 2 - 1)
+}
+
+/// Whether the partition may have been recovered between an `earlier` and a `later` epoch.
+pub fn may_span_recovery(earlier: u64, later: u64) -> bool {
+    later > last_before_recovery(earlier)
+}

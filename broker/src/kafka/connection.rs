@@ -66,7 +66,7 @@ impl Connection {
                 ..(*kafka).clone()
             }),
             login: Login::default(),
-            client: Arc::new(Client { host, seat, in_flight }),
+            client: Arc::new(Client { host, seat, in_flight, sequences: Default::default() }),
             socket,
             arrived: BytesMut::new(),
             answers: VecDeque::new(),
@@ -262,7 +262,7 @@ fn begin(
     let began = clock.monotonic();
     async move {
         let answer = match request.api.key {
-            PRODUCE => super::produce::begin(kafka, &client, request).await?,
+            PRODUCE => super::produce::begin(kafka, client, request).await?,
             _ => async move { answer(&kafka, &client, request).await }.boxed(),
         };
         let counted = async move {

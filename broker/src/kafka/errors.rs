@@ -103,7 +103,8 @@ fn of_reason(reason: &str) -> i16 {
         "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
         "INVALID_BATCH" => INVALID_RECORD,
         "TOO_LARGE" => MESSAGE_TOO_LARGE,
-        "OUT_OF_ORDER_SEQUENCE" => OUT_OF_ORDER_SEQUENCE_NUMBER,
+        // An unknown producer has skipped its first batches. This code makes it send them again.
+        "OUT_OF_ORDER_SEQUENCE" | "UNKNOWN_PRODUCER" => OUT_OF_ORDER_SEQUENCE_NUMBER,
         "PRODUCER_FENCED" => INVALID_PRODUCER_EPOCH,
         "OFFSET_OUT_OF_RANGE" => OFFSET_OUT_OF_RANGE,
         "NOT_COORDINATOR" => NOT_COORDINATOR,

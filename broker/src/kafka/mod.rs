@@ -20,6 +20,7 @@ mod offsets;
 mod produce;
 mod progress;
 mod request;
+mod sequences;
 mod topics;
 mod users;
 mod wire;
@@ -70,6 +71,7 @@ struct Client {
     seat: Arc<Seat>,
     /// Bounds what it publishes.
     in_flight: Arc<InFlight>,
+    sequences: sequences::Sequences,
 }
 
 /// Serves clients that come through this listener, until closing.

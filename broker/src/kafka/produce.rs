@@ -12,6 +12,7 @@ use highwater_proto::v1;
 
 use super::names::Named;
 use super::request::{Answer, Request};
+use super::sequences::Received;
 use super::wire::Malformed;
 use super::{Client, Kafka, errors};
 use crate::access::rights::Operation;
@@ -49,6 +50,7 @@ type Taken = Result<Enqueued, Refused>;
 struct TakenPart {
     index: i32,
     log_start_offset: i64,
+    received: Option<Received>,
     taken: Taken,
 }
 
@@ -62,7 +64,7 @@ struct Outcome {
 /// Puts the batches of a request into their partitions' queues, in order. What is left is to wait for them.
 pub(super) async fn begin(
     kafka: Arc<Kafka>,
-    client: &Client,
+    client: Arc<Client>,
     mut request: Request,
 ) -> Result<BoxFuture<'static, Answer>, Malformed> {
     let version = request.version;
@@ -87,11 +89,14 @@ pub(super) async fn begin(
     };
     let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
     let throttle_ms = kafka.charge(Charge::Publish, || bytes.map(|it| it.len() as u64).sum());
+    let now = kafka.service.clock.monotonic();
     let mut seen = BTreeSet::new();
     let mut taken = Vec::with_capacity(topics.len());
     for (topic, parts) in topics {
         let mut taken_parts = Vec::with_capacity(parts.len());
         for Part { index, records } in parts {
+            let records = records.unwrap_or_default();
+            let received = client.sequences.receive(&topic.name, index, &records, now);
             let allowed = kafka.may(Operation::WRITE, Right::Publish, Resource::Topic(&topic.name));
             let outcome = match (&level, allowed) {
                 (Err(refusal), _) => Err(refusal.clone()),
@@ -108,11 +113,13 @@ pub(super) async fn begin(
                         topic: topic.name.clone(),
                         partition: u32::try_from(index).unwrap_or(u32::MAX),
                         acks: (*level).into(),
-                        batch: records.unwrap_or_default(),
+                        batch: records,
                         timeout_ms: u32::try_from(timeout_ms).unwrap_or(0).max(1),
                         ..v1::ProduceBatch::default()
                     };
-                    let appended = kafka.service.append(&client.in_flight, batch, Customs::Kafkas);
+                    let may_resume = received.is_some_and(|batch| batch.is_oldest);
+                    let customs = Customs::Kafkas { may_resume };
+                    let appended = kafka.service.append(&client.in_flight, batch, customs);
                     appended.await.map_err(|error| {
                         let refused = kafka.refused(&error);
                         Refused { code: topic.code(refused.code), ..refused }
@@ -120,7 +127,7 @@ pub(super) async fn begin(
                 }
             };
             let log_start_offset = kafka.log_start(&topic.name, index);
-            taken_parts.push(TakenPart { index, log_start_offset, taken: outcome });
+            taken_parts.push(TakenPart { index, log_start_offset, received, taken: outcome });
         }
         taken.push((topic, taken_parts));
     }
@@ -130,11 +137,12 @@ pub(super) async fn begin(
         // publisher that always has one ready keeps them waiting for long.
         tokio::task::yield_now().await;
     }
-    Ok(async move { finish(&kafka, &request, acks, throttle_ms, taken).await }.boxed())
+    Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, taken).await }.boxed())
 }
 
 async fn finish(
     kafka: &Kafka,
+    client: &Client,
     request: &Request,
     acks: i16,
     throttle_ms: i32,
@@ -153,6 +161,9 @@ async fn finish(
                         ack.map(|ack| ack.base_offset).map_err(|error| kafka.refused(&error))
                     }
                 };
+                if let (Ok(_), Some(batch)) = (&written, part.received) {
+                    client.sequences.acknowledge(batch, kafka.service.clock.monotonic());
+                }
                 Outcome { index: part.index, log_start_offset: part.log_start_offset, written }
             }
         });

@@ -55,7 +55,7 @@ use rand::rngs::SmallRng;
 
 pub(crate) use discard::{Discard, Discardable, Discarded};
 pub(crate) use open::{CoreConfig, NewCore, OpenError, durable_floor};
-pub(crate) use proposal::{Conditions, Proposal, ProposalBody};
+pub(crate) use proposal::{Conditions, FirstSequence, Proposal, ProposalBody};
 pub(crate) use quiesce::Alarm;
 pub(crate) use waiters::Answer;
 pub use waiters::Appended;

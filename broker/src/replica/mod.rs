@@ -55,8 +55,8 @@ mod syncer;
 mod wall_clock;
 mod worker;
 
-pub(crate) use self::core::Conditions;
 pub use self::core::{Appended, Quarantine, StateMachine};
+pub(crate) use self::core::{Conditions, FirstSequence};
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

@@ -26,6 +26,8 @@ pub(crate) struct Producers {
     staged: BTreeMap<i64, Producer>,
     /// Index of each producer's last batch, to find the one that was silent longest.
     by_last_index: BTreeMap<u64, i64>,
+    /// Ids are issued in roughly ascending order, so a new producer's id is above this one.
+    evicted_id_max: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -116,10 +118,25 @@ impl Producers {
         }
         producer.push(header.producer_epoch, produced);
         self.by_last_index.insert(produced.index, id);
+        if self.by_id.len() >= PRODUCERS_MAX {
+            // Present once the table is full, which tells a checkpoint from one of an older release.
+            self.evicted_id_max.get_or_insert(-1);
+        }
         while self.by_id.len() > PRODUCERS_MAX {
             let Some((_, silent)) = self.by_last_index.pop_first() else { break };
             self.by_id.remove(&silent);
+            self.evicted_id_max = self.evicted_id_max.max(Some(silent));
         }
+    }
+
+    /// Whether this producer may have been in the table before.
+    pub(crate) fn may_have_evicted(&self, producer_id: i64) -> bool {
+        Some(producer_id) <= self.evicted_id_max
+    }
+
+    /// The highest evicted id, for a checkpoint or snapshot.
+    pub(crate) fn evicted_id_max(&self) -> Option<i64> {
+        self.evicted_id_max
     }
 
     /// The state for a checkpoint or snapshot, by producer id.
@@ -135,7 +152,7 @@ impl Producers {
     }
 
     /// The state that a checkpoint or snapshot holds.
-    pub(crate) fn from_images(images: &[ProducerImage]) -> Self {
+    pub(crate) fn from_images(images: &[ProducerImage], evicted_id_max: Option<i64>) -> Self {
         let mut producers = Self::default();
         for image in images {
             let batches: VecDeque<_> = image.batches.iter().map(Produced::from_image).collect();
@@ -144,6 +161,10 @@ impl Producers {
             let epoch = i16::try_from(image.epoch).unwrap_or(i16::MAX);
             producers.by_id.insert(image.producer_id, Producer { epoch, batches });
         }
+        // Older releases did not record evictions, but only a full table can have had any.
+        let is_full = producers.by_id.len() >= PRODUCERS_MAX;
+        let highest = producers.by_id.keys().next_back().copied().filter(|_| is_full);
+        producers.evicted_id_max = evicted_id_max.or(highest);
         producers
     }
 }
@@ -297,6 +318,12 @@ mod tests {
         }
         assert_eq!(producers.by_id.len(), PRODUCERS_MAX);
         assert!(!producers.by_id.contains_key(&0));
-        assert_eq!(Producers::from_images(&producers.to_images()), producers);
+        let new = i64::try_from(PRODUCERS_MAX).unwrap() + 1;
+        assert!(producers.may_have_evicted(0) && !producers.may_have_evicted(1));
+        let images = producers.to_images();
+        assert_eq!(Producers::from_images(&images, producers.evicted_id_max()), producers);
+        let upgraded = Producers::from_images(&images, None);
+        assert!(upgraded.may_have_evicted(0) && !upgraded.may_have_evicted(new));
+        assert!(!Producers::from_images(&images[1..], None).may_have_evicted(0));
     }
 }

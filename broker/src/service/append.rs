@@ -16,7 +16,7 @@ use super::{Service, acks, batch_limits, reject_internal_topic, wire_offset};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
-use crate::replica::{AppendTicket, Appended, Conditions, MaySync, PartitionHandle};
+use crate::replica::{AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle};
 use crate::traces;
 
 /// Wait for durability when the client does not say, in milliseconds.
@@ -36,8 +36,9 @@ const CHECK_INLINE_BYTES_MAX: usize = 16 << 10;
 pub(crate) enum Customs {
     /// Those of our clients: each field is what it says.
     Ours,
-    /// Those of Kafka's clients: some fields are put right, limits are of batches, and producers go on where they were forgotten.
-    Kafkas,
+    /// Those of Kafka's clients: some fields are corrected, and limits apply to batches. With
+    /// `may_resume`, a producer that the partition may have forgotten continues its sequence.
+    Kafkas { may_resume: bool },
     /// As ours; what the broker writes on its own account, into topics that are closed to everybody else.
     Brokers,
 }
@@ -86,8 +87,8 @@ impl Service {
         // thread would sync each by itself, while the answers, and the readers that it has woken, wait for their turn.
         let stay = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
         let permit = in_flight.acquire(bytes).await;
-        let conditions =
-            Conditions { may_go_on: customs == Customs::Kafkas, ..Conditions::default() };
+        let first_sequence = self.first_sequence(&produce.topic, &header, customs);
+        let conditions = Conditions { first_sequence, ..Conditions::default() };
         let ticket = handle.append_on(batch, &header, acks, conditions, stay)?;
         Ok(Enqueued {
             ticket,
@@ -98,6 +99,16 @@ impl Service {
             _permit: permit,
             handle,
         })
+    }
+
+    fn first_sequence(&self, topic: &str, header: &BatchHeader, customs: Customs) -> FirstSequence {
+        if customs != (Customs::Kafkas { may_resume: true }) {
+            FirstSequence::Zero
+        } else if self.node.may_have_lost_producer(topic, header.producer_id) {
+            FirstSequence::Any
+        } else {
+            FirstSequence::AnyIfEvicted
+        }
     }
 
     /// Waits until a batch is as durable as asked for, or its time is up.
@@ -139,7 +150,7 @@ impl Service {
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let limits = match customs {
             Customs::Ours | Customs::Brokers => batch_limits(config),
-            Customs::Kafkas => BatchLimits {
+            Customs::Kafkas { .. } => BatchLimits {
                 batch_bytes_max: batch_limits(config).record_bytes_max + KAFKA_OVERHEAD_BYTES,
                 record_bytes_max: ADOPTED_RECORD_BYTES_MAX,
                 ..batch_limits(config)
@@ -163,7 +174,7 @@ fn check(
     customs: Customs,
 ) -> Result<(Bytes, BatchHeader), BrokerError> {
     let (batch, header) = match customs {
-        Customs::Kafkas => batch::adopt(batch, limits)?,
+        Customs::Kafkas { .. } => batch::adopt(batch, limits)?,
         Customs::Ours | Customs::Brokers => {
             let header = batch::validate(&batch, ValidateDepth::Structure, limits)?;
             (batch, header)

@@ -20,13 +20,27 @@ pub(crate) struct Proposal {
 /// come as entries.
 const COMPACTED_BATCHES_LEVEL: u32 = 5;
 
+/// The sequence number at which a producer that the partition does not know may start.
+///
+/// Kafka clients continue their sequence after a partition has forgotten them. But a client also
+/// counts earlier batches as delivered once a later one is acknowledged, so accepting a gap from a
+/// producer that is merely new would lose its first batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FirstSequence {
+    #[default]
+    Zero,
+    /// Any, if the partition may have evicted the producer from its table.
+    AnyIfEvicted,
+    /// Any: the log that the producer wrote to may be gone.
+    Any,
+}
+
 /// On what conditions a batch is appended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Conditions {
     /// Only while this is the leader epoch.
     pub(crate) only_in: Option<u64>,
-    /// Also if nothing is known of its producer and it does not begin at sequence 0: clients of Kafka go on where they were forgotten.
-    pub(crate) may_go_on: bool,
+    pub(crate) first_sequence: FirstSequence,
     /// Only if the partition ends at this offset: what is put back is to be where it was.
     pub(crate) at: Option<u64>,
 }

@@ -12,8 +12,8 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use super::ready::RoomFor;
 use super::waiters::Waiter;
 use super::{
-    AHEAD_BYTES_MAX, Answer, Appended, COMMAND_BYTES_MAX, Conditions, Core, Effects, Proposal,
-    ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
+    AHEAD_BYTES_MAX, Answer, Appended, COMMAND_BYTES_MAX, Conditions, Core, Effects, FirstSequence,
+    Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
 use crate::error::BrokerError;
 use crate::replica::envelope::{EntryKind, Envelope};
@@ -108,7 +108,8 @@ impl Core {
             ProposalBody::Batch { batch, header, acks, conditions } => {
                 match self.answer_duplicate(token, &header, acks, draft, effects) {
                     Ok(true) => return Ok(()),
-                    Err(BrokerError::UnknownProducer { .. }) if conditions.may_go_on => {}
+                    Err(BrokerError::UnknownProducer { producer_id })
+                        if self.may_resume(producer_id, conditions.first_sequence) => {}
                     outcome => _ = outcome?,
                 }
                 if !self.reserve.is_whole() {
@@ -173,6 +174,15 @@ impl Core {
             applies: true,
         });
         Ok(())
+    }
+
+    /// Whether an unknown producer may start at a sequence number other than 0.
+    fn may_resume(&self, producer_id: i64, first_sequence: FirstSequence) -> bool {
+        match first_sequence {
+            FirstSequence::Zero => false,
+            FirstSequence::AnyIfEvicted => self.derived.producers.may_have_evicted(producer_id),
+            FirstSequence::Any => true,
+        }
     }
 
     fn stage(&mut self, header: &BatchHeader, draft: &Draft) {

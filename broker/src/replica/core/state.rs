@@ -59,6 +59,7 @@ impl PartitionState {
     fn write(&self) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
             producers: self.producers.to_images(),
+            evicted_producer_id_max: self.producers.evicted_id_max(),
             append_time_ms: self.append_time_ms,
             ..ReplicaCheckpoint::default()
         }
@@ -67,7 +68,10 @@ impl PartitionState {
     /// The state that a checkpoint holds.
     pub(super) fn restore(checkpoint: &ReplicaCheckpoint) -> Self {
         Self {
-            producers: Producers::from_images(&checkpoint.producers),
+            producers: Producers::from_images(
+                &checkpoint.producers,
+                checkpoint.evicted_producer_id_max,
+            ),
             append_time_ms: checkpoint.append_time_ms,
         }
     }

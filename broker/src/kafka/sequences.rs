@@ -1,0 +1,135 @@
+//! The next unacknowledged sequence number of each producer and partition on one connection.
+//!
+//! A partition that may have forgotten a producer accepts any first sequence number. If it
+//! accepted a batch that was pipelined behind a rejected one, the client would count both as
+//! delivered. Only the connection sees both batches, so it vetoes the second one.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use highwater_proto::batch::{BatchHeader, sequence_add};
+use parking_lot::Mutex;
+
+/// How long a batch counts as unacknowledged. The client may have delivered it through another
+/// node since, which this connection never learns.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
+/// Producer and partition pairs tracked for one connection. Further ones get no veto.
+const TRACKED_MAX: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct Sequences {
+    hasher: RandomState,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By a hash of producer id, producer epoch, topic and partition.
+    expected: HashMap<u64, Expected>,
+    /// When a full table may be searched for expired entries again.
+    prune_at: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Expected {
+    sequence: i32,
+    expires_at: Duration,
+}
+
+/// A batch of an idempotent producer that the connection has received.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Received {
+    key: u64,
+    next_sequence: i32,
+    /// No earlier batch on this connection is in flight or was rejected.
+    pub(super) is_oldest: bool,
+}
+
+impl Sequences {
+    /// Notes a batch before anything can reject it; `None` if its producer is not idempotent.
+    pub(super) fn receive(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: &[u8],
+        now: Duration,
+    ) -> Option<Received> {
+        let header = BatchHeader::read(batch).ok().filter(BatchHeader::is_idempotent)?;
+        let key =
+            self.hasher.hash_one((header.producer_id, header.producer_epoch, topic, partition));
+        let mut state = self.state.lock();
+        let is_oldest = state.expected.get(&key).is_none_or(|expected| {
+            expected.expires_at <= now || !is_after(header.base_sequence, expected.sequence)
+        });
+        if is_oldest {
+            state.expect(key, header.base_sequence, now);
+        }
+        Some(Received { key, next_sequence: sequence_add(header.last_sequence(), 1), is_oldest })
+    }
+
+    pub(super) fn acknowledge(&self, batch: Received, now: Duration) {
+        self.state.lock().expect(batch.key, batch.next_sequence, now);
+    }
+}
+
+impl State {
+    fn expect(&mut self, key: u64, sequence: i32, now: Duration) {
+        let expected = Expected { sequence, expires_at: now + UNACKNOWLEDGED_MAX };
+        if let Some(known) = self.expected.get_mut(&key) {
+            *known = expected;
+            return;
+        }
+        if self.expected.len() >= TRACKED_MAX && now >= self.prune_at {
+            self.expected.retain(|_, expected| expected.expires_at > now);
+            self.prune_at = now + Duration::from_secs(1);
+        }
+        if self.expected.len() < TRACKED_MAX {
+            self.expected.insert(key, expected);
+        }
+    }
+}
+
+/// Compares sequence numbers, which wrap from `i32::MAX` to 0.
+fn is_after(sequence: i32, other: i32) -> bool {
+    (1..1 << 30).contains(&(sequence.wrapping_sub(other) & i32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::batch::{BatchBuilder, Compression};
+
+    use super::*;
+
+    fn receive(sequences: &Sequences, partition: i32, sequence: i32, now: Duration) -> Received {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_producer(7, 0, sequence);
+        builder.push(0, None, Some(b"v"), &[]).unwrap();
+        sequences.receive("orders", partition, &builder.build().unwrap(), now).unwrap()
+    }
+
+    #[test]
+    fn a_batch_behind_an_unacknowledged_one_is_not_the_oldest() {
+        let (sequences, now) = (Sequences::default(), Duration::ZERO);
+        assert!(receive(&sequences, 0, i32::MAX, now).is_oldest);
+        assert!(!receive(&sequences, 0, 0, now).is_oldest);
+        assert!(receive(&sequences, 1, 0, now).is_oldest, "another partition");
+        let retry = receive(&sequences, 0, i32::MAX, now);
+        assert!(retry.is_oldest);
+        sequences.acknowledge(retry, now);
+        assert!(receive(&sequences, 0, 0, now).is_oldest);
+        assert!(!receive(&sequences, 0, 9, now).is_oldest);
+        assert!(receive(&sequences, 0, 9, now + UNACKNOWLEDGED_MAX).is_oldest);
+    }
+
+    #[test]
+    fn the_table_is_bounded_and_makes_room_as_entries_expire() {
+        let sequences = Sequences::default();
+        for partition in 0..=i32::try_from(TRACKED_MAX).unwrap() {
+            receive(&sequences, partition, 0, Duration::ZERO);
+        }
+        assert_eq!(sequences.state.lock().expected.len(), TRACKED_MAX);
+        receive(&sequences, -1, 0, UNACKNOWLEDGED_MAX);
+        assert_eq!(sequences.state.lock().expected.len(), 1);
+    }
+}

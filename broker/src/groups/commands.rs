@@ -33,6 +33,17 @@ pub(crate) struct Assigned {
     pub(crate) is_wanted_back: bool,
 }
 
+/// An offset that a member commits for a partition that it owns.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberOffset {
+    pub(crate) owned: Owned,
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
+    pub(crate) leader_epoch: Option<i32>,
+    /// Whether it replaces a higher offset. Kafka clients seek backwards, also after a truncation.
+    pub(crate) may_rewind: bool,
+}
+
 /// What a member does with a partition, in its own words.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Activity(pub(crate) i32);
@@ -149,7 +160,7 @@ pub(super) enum Command {
     Commit {
         ticket: Ticket,
         request_id: u64,
-        offsets: Vec<(Owned, i64, String)>,
+        offsets: Vec<MemberOffset>,
     },
     /// Retention has deleted what comes before these offsets.
     Pass(Ticket, Vec<(Owned, i64)>),

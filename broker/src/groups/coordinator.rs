@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::classic::{JoinRequest, Refusal, Reply};
 use super::commands::{
-    Answer, ClassicCall, Command, Described, Heartbeat, Listed, MemberName, NotStored, Observed,
-    Ticket, ToMember,
+    Answer, ClassicCall, Command, Described, Heartbeat, Listed, MemberName, MemberOffset,
+    NotStored, Observed, Ticket, ToMember,
 };
 use super::engine::{JoinSpec, Owned, Place};
 use super::offsets::{NewOffset, Progress};
@@ -398,7 +398,7 @@ impl MemberLine {
     }
 
     /// Passes progress on; the answer comes with what the member is told.
-    pub(crate) async fn commit(&self, request_id: u64, offsets: Vec<(Owned, i64, String)>) {
+    pub(crate) async fn commit(&self, request_id: u64, offsets: Vec<MemberOffset>) {
         let ticket = self.ticket.clone();
         self.say(Command::Commit { ticket, request_id, offsets }).await;
     }

@@ -17,8 +17,8 @@ mod shard;
 mod state;
 
 pub(crate) use commands::{
-    Activity, Assigned, Described, DescribedMember, Heartbeat, MemberName, NotStored, Observed,
-    Report, Standing, ToMember,
+    Activity, Assigned, Described, DescribedMember, Heartbeat, MemberName, MemberOffset, NotStored,
+    Observed, Report, Standing, ToMember,
 };
 pub(crate) use coordinator::{Groups, MemberLine, check_count};
 pub(crate) use dead_letters::{holds_dead_letters, returns_of};

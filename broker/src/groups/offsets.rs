@@ -24,13 +24,22 @@ pub(crate) struct Progress {
     pub(crate) committed_at_ms: i64,
     /// The leader epoch of what was read last, where the committer says it; clients of Kafka find out by it whether a log was truncated.
     pub(crate) leader_epoch: Option<i32>,
+    /// The leader epoch of the partition's last recovery that the offset accounts for; 0 if none.
+    pub(crate) recovery_epoch: u64,
 }
 
 impl Progress {
     /// Before the first event.
     fn none(topic_id: &str, now_ms: i64) -> Self {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
-        Self { offset: 0, topic_id, metadata, committed_at_ms: now_ms, leader_epoch: None }
+        Self {
+            offset: 0,
+            topic_id,
+            metadata,
+            committed_at_ms: now_ms,
+            leader_epoch: None,
+            recovery_epoch: 0,
+        }
     }
 
     fn is_somewhere(&self) -> bool {
@@ -144,7 +153,14 @@ mod tests {
 
     fn progress(offset: i64, topic_id: &str) -> Progress {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
-        Progress { offset, topic_id, metadata, committed_at_ms: 0, leader_epoch: None }
+        Progress {
+            offset,
+            topic_id,
+            metadata,
+            committed_at_ms: 0,
+            leader_epoch: None,
+            recovery_epoch: 0,
+        }
     }
 
     #[test]

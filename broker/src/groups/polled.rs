@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::commands::{Assigned, Heartbeat, NotStored, ToMember};
+use super::commands::{Assigned, Heartbeat, MemberOffset, NotStored, ToMember};
 use super::coordinator::{Groups, MemberLine};
 use super::engine::{Gone, JoinSpec, Owned, Place};
 use super::offsets::NewOffset;
@@ -207,7 +207,13 @@ impl Session {
             let is_it =
                 |it: &&Assigned| it.owned.topic == new.topic && it.owned.partition == new.partition;
             match self.owned.iter().find(is_it) {
-                Some(it) => own.push((it.owned.clone(), new.offset, new.metadata)),
+                Some(it) => own.push(MemberOffset {
+                    owned: it.owned.clone(),
+                    offset: new.offset,
+                    metadata: new.metadata,
+                    leader_epoch: new.leader_epoch,
+                    may_rewind: true,
+                }),
                 None => not_stored.push(((new.topic, new.partition), NotStored::NotOwned)),
             }
         }

@@ -89,6 +89,7 @@ pub(super) fn offset(group: &str, place: &Place, progress: Option<&Progress>) ->
         metadata: progress.metadata.clone(),
         committed_at_ms: progress.committed_at_ms,
         leader_epoch: progress.leader_epoch,
+        recovery_epoch: progress.recovery_epoch,
     });
     (key(Subject::Offset(name)), value.map(|value| value.encode_to_vec().into()))
 }
@@ -183,10 +184,22 @@ pub(super) fn read(record: &RecordView) -> Read {
             match record.value.clone().map(OffsetValue::decode) {
                 None => Read::Offset(group, place, None),
                 Some(Ok(value)) => {
-                    let OffsetValue { offset, topic_id, metadata, committed_at_ms, leader_epoch } =
-                        value;
-                    let progress =
-                        Progress { offset, topic_id, metadata, committed_at_ms, leader_epoch };
+                    let OffsetValue {
+                        offset,
+                        topic_id,
+                        metadata,
+                        committed_at_ms,
+                        leader_epoch,
+                        recovery_epoch,
+                    } = value;
+                    let progress = Progress {
+                        offset,
+                        topic_id,
+                        metadata,
+                        committed_at_ms,
+                        leader_epoch,
+                        recovery_epoch,
+                    };
                     Read::Offset(group, place, Some(progress))
                 }
                 Some(Err(_)) => Read::Other,

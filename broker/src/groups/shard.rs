@@ -5,6 +5,7 @@
 //! with everything it knows: the next coordinator, here or elsewhere, reads the log.
 
 mod classic;
+mod truncation;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use std::time::Duration;
 use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use tokio::sync::mpsc;
 
-use super::commands::{Answer, Command, Heartbeat, Listed, Report, Ticket, ToMember};
+use self::truncation::recovery_epoch;
+use super::commands::{Answer, Command, Heartbeat, Listed, MemberOffset, Report, Ticket, ToMember};
 use super::dead_letters::outlives;
 use super::engine::{Group, JoinSpec, Owned, Place};
 use super::offsets::{NewOffset, Progress};
@@ -288,6 +290,9 @@ impl Shard {
             state.follow_topics(name, &seen, &self.view, now_ms, &mut self.outcome);
             state.settle(name, now, &mut self.outcome);
         }
+        if is_new && !self.view.log_history.has_same_recoveries(&seen.log_history) {
+            self.rewind_truncated();
+        }
     }
 
     /// What time brings.
@@ -490,7 +495,7 @@ impl Shard {
         state.say(&ticket.member_id, ToMember::Heartbeat { sequence }, &mut self.outcome);
     }
 
-    fn commit(&mut self, ticket: &Ticket, request_id: u64, offsets: Vec<(Owned, i64, String)>) {
+    fn commit(&mut self, ticket: &Ticket, request_id: u64, offsets: Vec<MemberOffset>) {
         let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if !state.is_current(&ticket.member_id, ticket.session) {
@@ -498,13 +503,12 @@ impl Shard {
         }
         state.group.heard(now, &ticket.member_id, true, Duration::ZERO);
         let mut fenced = Vec::new();
-        let wrong =
-            offsets.iter().find_map(|(_, offset, metadata)| check_offset(*offset, metadata));
+        let wrong = offsets.iter().find_map(|new| check_offset(new.offset, &new.metadata));
         if let Some(error) = wrong {
             let body = ToMember::Committed { request_id, outcome: Err(error) };
             return state.say(&ticket.member_id, body, &mut self.outcome);
         }
-        for (owned, offset, metadata) in offsets {
+        for MemberOffset { owned, offset, metadata, leader_epoch, may_rewind } in offsets {
             let topic = state.group.topics().get(&owned.topic);
             let (true, Some(topic)) = (state.group.owns(&ticket.member_id, &owned), topic) else {
                 fenced.push(owned);
@@ -517,10 +521,12 @@ impl Shard {
                 topic_id,
                 metadata,
                 committed_at_ms: wall_ms,
-                leader_epoch: None,
+                leader_epoch,
+                recovery_epoch: recovery_epoch(&self.view, &owned.topic, owned.partition),
             };
             let place = (owned.topic, owned.partition);
-            state.advance(&ticket.group, place, progress, &mut self.outcome);
+            let store = if may_rewind { GroupState::reset } else { GroupState::advance };
+            store(state, &ticket.group, place, progress, &mut self.outcome);
         }
         self.surroundings.metrics.group_committed();
         let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
@@ -597,8 +603,15 @@ impl Shard {
         for new in offsets {
             let NewOffset { topic, partition, offset, metadata, leader_epoch, topic_id: _ } = new;
             let topic_id = view.topics.get(&topic).map(|it| it.id.clone()).unwrap_or_default();
-            let progress =
-                Progress { offset, topic_id, metadata, committed_at_ms: wall_ms, leader_epoch };
+            let recovery_epoch = recovery_epoch(&view, &topic, partition);
+            let progress = Progress {
+                offset,
+                topic_id,
+                metadata,
+                committed_at_ms: wall_ms,
+                leader_epoch,
+                recovery_epoch,
+            };
             store(state, group, (topic, partition), progress, &mut outcome);
         }
         self.outcome = outcome;

@@ -86,11 +86,13 @@ impl GroupState {
         self.empty_before + since
     }
 
-    /// How long it has been empty counts from now on.
+    /// Restarts the retention period of the group's committed offsets, as every commit does.
     pub(super) fn touch(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
         self.empty_since = Some(now);
         self.empty_before = Duration::ZERO;
-        self.store(name, now, outcome);
+        if self.offsets.is_empty() || !self.empty_stored.is_zero() {
+            self.store(name, now, outcome);
+        }
     }
 
     fn store(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
@@ -98,9 +100,10 @@ impl GroupState {
         outcome.records.push(records::group(name, &self.group, self.empty_stored));
     }
 
-    /// Stores how long it has been empty if that has grown by so much, so that the next coordinator counts on from there.
+    /// Stores how long it has been empty if that has grown by `step`, or if members have reset it,
+    /// so that the next coordinator continues from there.
     pub(super) fn age(&mut self, name: &str, now: Duration, step: Duration, outcome: &mut Outcome) {
-        if self.empty_for(now) >= self.empty_stored + step {
+        if !(self.empty_stored..self.empty_stored + step).contains(&self.empty_for(now)) {
             self.store(name, now, outcome);
         }
     }
@@ -404,6 +407,7 @@ mod tests {
             metadata: String::new(),
             committed_at_ms: 0,
             leader_epoch: None,
+            recovery_epoch: 0,
         };
         state.offsets.set(("orders".into(), 0), progress);
         // Its clock began an hour ago, which says nothing of the group.
@@ -420,5 +424,19 @@ mod tests {
         state.touch("g", HOUR * 6, &mut outcome);
         assert!(!state.is_over(HOUR * 15, HOUR * 10));
         assert!(state.is_over(HOUR * 16, HOUR * 10));
+    }
+
+    #[test]
+    fn a_commit_restarts_the_retention_period_and_writes_only_to_correct_the_stored_age() {
+        let (mut state, mut outcome) = (GroupState::default(), Outcome::default());
+        let topic = Topic { id: "a".into(), partitions: 1 };
+        state.offsets.follow("orders", None, Some(&topic), 0);
+        state.restored(Duration::ZERO, Group::new(0), HOUR * 9);
+        for hour in 0..20 {
+            assert!(!state.is_over(HOUR * hour, HOUR * 10));
+            state.touch("g", HOUR * hour, &mut outcome);
+        }
+        assert_eq!(outcome.records, [records::group("g", &state.group, Duration::ZERO)]);
+        assert!(state.is_over(HOUR * 29, HOUR * 10));
     }
 }

@@ -18,7 +18,8 @@ use super::turned_on;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::{
-    Activity, Gone, Heartbeat, JoinSpec, MemberLine, Owned, Report, ToMember, check_count,
+    Activity, Gone, Heartbeat, JoinSpec, MemberLine, MemberOffset, Owned, Report, ToMember,
+    check_count,
 };
 use crate::service::{CallError, FaultPoint};
 
@@ -211,8 +212,12 @@ async fn took(
                     error,
                 })));
             }
-            let offset = |it: v1::OwnedOffset| {
-                (owned(it.partition.unwrap_or_default()), it.offset, it.metadata)
+            let offset = |it: v1::OwnedOffset| MemberOffset {
+                owned: owned(it.partition.unwrap_or_default()),
+                offset: it.offset,
+                metadata: it.metadata,
+                leader_epoch: None,
+                may_rewind: false,
             };
             let offsets = commit.offsets.into_iter().map(offset).collect();
             line.commit(commit.request_id, offsets).await;

@@ -221,6 +221,20 @@ impl Group {
         self.is_unbalanced |= self.owners.len() != before;
     }
 
+    /// Gives a partition to its owner again, at a new epoch. The owner restarts at the committed
+    /// offset, and its commits in flight are fenced.
+    pub(crate) fn renew_ownership(&mut self, place: &Place) {
+        if !self.owners.contains_key(place) {
+            return;
+        }
+        let epoch = self.new_epoch();
+        if let Some(owner) = self.owners.get_mut(place) {
+            owner.epoch = epoch;
+            self.effects.must_store = true;
+            self.effects.tell.insert(owner.member_id.clone());
+        }
+    }
+
     /// Whether a member owns a partition at this epoch. Only then what it says of it counts.
     pub(crate) fn owns(&self, member_id: &str, owned: &Owned) -> bool {
         let owner = self.owners.get(&(owned.topic.clone(), owned.partition));

@@ -9,7 +9,7 @@ use super::super::commands::{ClassicCall, MemberName, NotStored};
 use super::super::engine::Place;
 use super::super::offsets::{NewOffset, Progress};
 use super::super::options::METADATA_BYTES_MAX;
-use super::{Shard, group_full};
+use super::{Shard, group_full, recovery_epoch};
 use crate::error::BrokerError;
 
 fn speaker(member: &MemberName) -> Speaker<'_> {
@@ -88,9 +88,7 @@ impl Shard {
         }
         let mut outcome = std::mem::take(&mut self.outcome);
         let state = self.groups.entry(group.to_owned()).or_default();
-        if state.offsets.is_empty() {
-            state.touch(group, now, &mut outcome);
-        }
+        state.touch(group, now, &mut outcome);
         let mut not_stored = Vec::new();
         for new in offsets {
             let NewOffset { topic, topic_id: _, partition, offset, metadata, leader_epoch } = new;
@@ -107,8 +105,15 @@ impl Shard {
                 }
                 Some(found) => found.id.clone(),
             };
-            let progress =
-                Progress { offset, topic_id, metadata, committed_at_ms: wall_ms, leader_epoch };
+            let recovery_epoch = recovery_epoch(&view, &topic, partition);
+            let progress = Progress {
+                offset,
+                topic_id,
+                metadata,
+                committed_at_ms: wall_ms,
+                leader_epoch,
+                recovery_epoch,
+            };
             state.reset(group, (topic, partition), progress, &mut outcome);
         }
         self.outcome = outcome;

@@ -1,0 +1,60 @@
+//! Rewinds committed offsets after `cluster recover` has truncated a partition.
+//!
+//! New events take the truncated offsets, and a group that continued at its old committed offset
+//! would skip them. Each committed offset therefore names the last recovery that it accounts for.
+
+use super::super::engine::Place;
+use super::super::offsets::Progress;
+use super::Shard;
+use crate::cluster::{GroupId, SharedView};
+
+impl Shard {
+    /// Applies the recoveries in the current view. Runs before any commit under that view, which
+    /// would otherwise mark a stale offset as accounted for.
+    pub(super) fn rewind_truncated(&mut self) {
+        let (view, now) = (&*self.view, self.now());
+        for (name, state) in &mut self.groups {
+            let stale = state.offsets.iter().filter_map(|(place, progress)| {
+                Some((place.clone(), progress.offset, rewound(view, place, progress)?))
+            });
+            for (place, from, progress) in stale.collect::<Vec<_>>() {
+                if progress.offset < from {
+                    tracing::warn!(
+                        group = name,
+                        topic = place.0,
+                        partition = place.1,
+                        from,
+                        to = progress.offset,
+                        "a recovery truncated the partition; the committed offset was rewound"
+                    );
+                }
+                // The owner may have read further than it committed.
+                state.group.renew_ownership(&place);
+                state.reset(name, place, progress, &mut self.outcome);
+            }
+            state.settle(name, now, &mut self.outcome);
+        }
+    }
+}
+
+/// The value for [`Progress::recovery_epoch`] of an offset that is committed now.
+pub(super) fn recovery_epoch(view: &SharedView, topic: &str, partition: u32) -> u64 {
+    raft_group(view, topic, partition).map_or(0, |it| view.log_history.recovery_epoch(it))
+}
+
+/// The committed offset after the recoveries that it does not account for; `None` without any.
+fn rewound(view: &SharedView, place: &Place, progress: &Progress) -> Option<Progress> {
+    let raft_group = raft_group(view, &place.0, place.1)?;
+    let end = view.log_history.truncated_since(raft_group, progress.recovery_epoch)?;
+    let offset = progress.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
+    Some(Progress {
+        offset,
+        leader_epoch: progress.leader_epoch.filter(|_| offset == progress.offset),
+        recovery_epoch: view.log_history.recovery_epoch(raft_group),
+        ..progress.clone()
+    })
+}
+
+fn raft_group(view: &SharedView, topic: &str, partition: u32) -> Option<GroupId> {
+    Some(view.topics.get(topic)?.partitions.get(partition as usize)?.group)
+}

@@ -104,6 +104,16 @@ pub enum BrokerError {
         /// First offset that cannot be read yet.
         high_watermark: u64,
     },
+    /// The client's leader epoch predates a recovery of the partition.
+    #[error(
+        "leader epoch {known} is outdated: the partition is at epoch {current}; refresh the metadata and validate the position"
+    )]
+    FencedLeaderEpoch {
+        /// The epoch that the client sent.
+        known: u64,
+        /// The partition's epoch.
+        current: u64,
+    },
     /// Another node coordinates the consumer group, or none does at the moment.
     #[error("this node does not coordinate the group; coordinator: {}", .leader.map_or("none known".to_owned(), |id| format!("node {id}")))]
     NotCoordinator {
@@ -258,6 +268,7 @@ impl BrokerError {
             Self::ProducerFenced { .. } => "PRODUCER_FENCED",
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
+            Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
             Self::NotCoordinator { .. } => "NOT_COORDINATOR",
             Self::UnknownGroup { .. } => "UNKNOWN_GROUP",
             Self::GroupNotEmpty { .. } => "GROUP_NOT_EMPTY",

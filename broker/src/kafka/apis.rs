@@ -57,6 +57,7 @@ pub(super) const APIS: &[Api] = &[
     api(20, "Kafka/DeleteTopics", 1, 6, 4),
     api(21, "Kafka/DeleteRecords", 0, 2, 2),
     api(22, "Kafka/InitProducerId", 0, 5, 2),
+    api(23, "Kafka/OffsetForLeaderEpoch", 2, 4, 4),
     api(29, "Kafka/DescribeAcls", 1, 3, 2),
     api(30, "Kafka/CreateAcls", 1, 3, 2),
     api(31, "Kafka/DeleteAcls", 1, 3, 2),

@@ -301,6 +301,7 @@ async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Answer 
         20 => kafka.delete_topics(version, body, out_ref).await?,
         21 => kafka.delete_records(body, out_ref).await?,
         22 => kafka.init_producer_id(version, body, out_ref).await?,
+        23 => kafka.offset_for_leader_epoch(version, body, out_ref).await?,
         29 => kafka.describe_acls(version, body, out_ref)?,
         30 => kafka.create_acls(body, out_ref).await?,
         31 => kafka.delete_acls(version, body, out_ref).await?,

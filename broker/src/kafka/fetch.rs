@@ -11,12 +11,14 @@ use super::{Kafka, errors, wire_id};
 use crate::access::rights::Operation;
 use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::{Charge, Place, PollBounds, Polled};
+use crate::service::{Charge, EpochEnd, Place, PollBounds, Polled, wire_offset};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
 /// Most bytes of an answer, as with Kafka.
 const BYTES_MAX: u64 = 55 << 20;
+/// The tagged field that reports where the client's log diverges from ours (KIP-595).
+const DIVERGING_EPOCH_TAG: u32 = 0;
 /// Longest wait.
 const WAIT_MS_MAX: i32 = 60_000;
 
@@ -125,7 +127,7 @@ impl Kafka {
         if rack.is_empty() {
             return None;
         }
-        let node = self.service.nearest_to(&place.topic, place.partition, rack)?;
+        let node = self.service.nearest_to(place, rack)?;
         let view = self.service.node.shared_view();
         self.address_of(view.nodes.get(&node)?).and(wire_id(node))
     }
@@ -140,15 +142,14 @@ impl Kafka {
             let partition = u32::try_from(body.i32()?).unwrap_or(u32::MAX);
             let known_epoch = if version >= 9 { body.i32()? } else { -1 };
             let from = body.i64()?;
-            if version >= 12 {
-                body.i32()?;
-            }
+            let last_fetched_epoch = if version >= 12 { body.i32()? } else { -1 };
             if version >= 5 {
                 body.i64()?;
             }
             let bytes_max = u64::try_from(body.i32()?).unwrap_or(0);
             body.tags()?;
-            Ok(Place { topic: topic.name.clone(), partition, from, known_epoch, bytes_max })
+            let topic = topic.name.clone();
+            Ok(Place { topic, partition, from, known_epoch, last_fetched_epoch, bytes_max })
         })?;
         body.tags()?;
         Ok((topic, each_once(places)))
@@ -198,6 +199,14 @@ fn write_partition(
     if version >= 11 {
         out.i32(elsewhere);
     }
-    out.records(polled.map(|it| it.batches).unwrap_or_default());
-    out.tags();
+    let Polled { batches, diverging, .. } = polled.unwrap_or_default();
+    out.records(batches);
+    match diverging {
+        Some(EpochEnd { leader_epoch, end_offset }) => out.tagged(DIVERGING_EPOCH_TAG, |out| {
+            out.i32(i32::try_from(leader_epoch).unwrap_or(-1));
+            out.i64(wire_offset(end_offset));
+            out.tags();
+        }),
+        None => out.tags(),
+    }
 }

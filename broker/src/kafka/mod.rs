@@ -12,6 +12,7 @@ mod consumer_groups;
 mod errors;
 mod fetch;
 mod groups;
+mod leader_epochs;
 mod listing;
 mod login;
 mod metadata;

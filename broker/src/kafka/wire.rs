@@ -253,6 +253,20 @@ impl Writer {
         }
     }
 
+    /// Ends a structure with one tagged field. Only flexible versions have tagged fields.
+    pub(super) fn tagged(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
+        if !self.is_flexible {
+            return;
+        }
+        let mut field = Self::new(true);
+        write(&mut field);
+        debug_assert!(field.parts.is_empty(), "a tagged field holds no records");
+        self.varint(1);
+        self.varint(tag);
+        self.varint(u32::try_from(field.last.len()).unwrap_or(u32::MAX));
+        self.last.put_slice(&field.last);
+    }
+
     /// The frame: its length, and what was written.
     pub(super) fn into_frame(mut self) -> Vec<Bytes> {
         self.parts.push(self.last.freeze());

@@ -27,6 +27,7 @@ struct Partition {
     part: Compacted,
     map_bytes_max: u64,
     log_start: u64,
+    term: u64,
 }
 
 impl Partition {
@@ -36,7 +37,7 @@ impl Partition {
         let log = Log::create(Arc::clone(&disk), Path::new(DIR), START, options).unwrap();
         let part =
             Compacted::open(Arc::clone(&disk), Path::new(DIR), OpenSealed::default()).unwrap();
-        Self { disk, log, part, map_bytes_max: 1 << 20, log_start: 0 }
+        Self { disk, log, part, map_bytes_max: 1 << 20, log_start: 0, term: 5 }
     }
 
     fn reader(&self) -> PartitionReader {
@@ -53,13 +54,13 @@ impl Partition {
         let batch = builder.build().unwrap();
         let meta = EntryMeta {
             index: self.log.last_index() + 1,
-            term: 5,
+            term: self.term,
             kind: 1,
             offset_span: u32::try_from(records.len()).unwrap(),
             append_time_ms: timestamp_ms,
             max_timestamp_ms: timestamp_ms,
         };
-        let stamp = envelope::stamp(&batch, self.log.next_offset(), 5);
+        let stamp = envelope::stamp(&batch, self.log.next_offset(), self.term);
         self.log.append(&meta, &[&stamp, &batch[stamp.len()..]]).unwrap();
     }
 
@@ -278,4 +279,31 @@ fn what_is_below_the_start_of_the_log_goes_once_it_is_half_of_all() {
     partition.log.roll().unwrap();
     partition.pass(100);
     assert_eq!(partition.offsets(), [4]);
+}
+
+#[test]
+fn an_epoch_ends_at_the_first_remaining_record_of_a_later_one() {
+    let mut partition = Partition::new();
+    let written = [(5, "a"), (5, "b"), (7, "x"), (7, "c"), (9, "x"), (12, "x"), (12, "d")];
+    for (term, key) in written {
+        partition.term = term;
+        partition.append(Compression::None, 10, &[(key, Some("1"))]);
+    }
+    partition.log.roll().unwrap();
+    partition.term = 14;
+    partition.append(Compression::None, 10, &[("e", Some("1"))]);
+    let ends = |partition: &Partition| {
+        [4, 5, 6, 7, 9, 12, 13, 14, 15].map(|epoch| {
+            let end = partition.reader().epoch_end(epoch).unwrap();
+            (end.leader_epoch, end.end_offset)
+        })
+    };
+    let dense = [(4, 0), (5, 2), (5, 2), (7, 4), (9, 5), (12, 7), (12, 7), (14, 8), (14, 8)];
+    assert_eq!(ends(&partition), dense);
+    let before = |offset| partition.reader().epoch_before(offset);
+    assert_eq!([0, 2, 3, 5, 8].map(before), [5, 5, 7, 9, 14]);
+    partition.pass(100);
+    assert_eq!(partition.offsets(), [0, 1, 3, 5, 6, 7]);
+    let compacted = [(4, 0), (5, 3), (6, 3), (7, 5), (9, 5), (12, 7), (12, 7), (14, 8), (14, 8)];
+    assert_eq!(ends(&partition), compacted);
 }

@@ -16,6 +16,7 @@ use highwater_storage::{Origin, StorageError, StoredEntry};
 use tokio::sync::oneshot;
 
 use super::core::{Answer, Appended, Conditions, ProposalBody, Quarantine, Visible};
+use super::epochs::EpochEnd;
 use super::inbox::Inbox;
 use super::input::{Input, MaySync, Queue};
 use super::members::{Follower, Members, Step};
@@ -338,6 +339,21 @@ impl PartitionHandle {
     /// The leader epoch this replica is in.
     pub fn leader_epoch(&self) -> u64 {
         self.shared.visible.borrow().term
+    }
+
+    /// The next offset to be assigned.
+    pub(crate) fn log_end_offset(&self) -> u64 {
+        self.shared.visible.borrow().log_end_offset
+    }
+
+    /// The latest epoch that is not above `leader_epoch`, and where it ends. May read from disk.
+    pub(crate) fn epoch_end(&self, leader_epoch: u64) -> Result<EpochEnd, BrokerError> {
+        self.shared.reader.epoch_end(leader_epoch).map_err(|error| self.unreadable(error))
+    }
+
+    /// The epoch of the record before `offset`.
+    pub(crate) fn epoch_before(&self, offset: u64) -> u64 {
+        self.shared.reader.epoch_before(offset)
     }
 
     /// Waits until the record at `offset` is readable from that source.

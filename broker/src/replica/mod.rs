@@ -29,6 +29,7 @@ mod directories;
 mod driven;
 pub mod engine;
 mod envelope;
+mod epochs;
 mod file_tasks;
 pub mod handle;
 mod inbox;
@@ -62,6 +63,7 @@ pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,
     SegmentTransfer,
 };
+pub(crate) use epochs::EpochEnd;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
 pub use members::{Members, Step};

@@ -1,4 +1,4 @@
-//! ConsumerService of one listener. Owns nothing: the unary way is in `fetch`, the stream in `subscribe`.
+//! ConsumerService and EpochService of one listener. Owns nothing: the unary way is in `fetch`, the stream in `subscribe`.
 
 use highwater_proto::v1;
 use highwater_transport::grpc;
@@ -14,6 +14,7 @@ use crate::service::Charge;
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.ConsumerService/Fetch", door, fetch);
     calls.stream(grpc::SUBSCRIBE, door, subscribe);
+    calls.unary("/highwater.v1.EpochService/FindEpoch", door, find_epoch);
 }
 
 async fn fetch(
@@ -37,4 +38,13 @@ async fn subscribe(
     let caller = caller_of(&request)?;
     let pushed = subscribe::serve(door, caller, request.into_inner(), time_left);
     Ok(Response::new(pushed))
+}
+
+async fn find_epoch(
+    listener: ListenerContext,
+    request: Request<v1::FindEpochRequest>,
+) -> Result<Response<v1::FindEpochResponse>, Status> {
+    let caller = caller_of(&request)?;
+    listener.allow(&caller, Right::See, Resource::Topic(&request.get_ref().topic))?;
+    listener.answer(listener.find_epoch(request.get_ref()).await)
 }

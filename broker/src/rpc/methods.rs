@@ -48,6 +48,7 @@ pub(super) const METHODS: &[Method] = &[
         false,
         Needs::Inside,
     ),
+    method("/highwater.v1.EpochService/FindEpoch", "EpochService/FindEpoch", true, Needs::Inside),
     method("/highwater.v1.TopicService/Create", "TopicService/Create", true, Needs::Inside),
     method("/highwater.v1.TopicService/Update", "TopicService/Update", true, Needs::Inside),
     method("/highwater.v1.TopicService/Get", "TopicService/Get", true, Needs::Inside),

@@ -6,8 +6,8 @@ use std::pin::Pin;
 
 use futures::{Stream, StreamExt, stream};
 use highwater_proto::v1::{
-    ask_service_server, cluster_service_server, consumer_service_server, group_service_server,
-    producer_service_server, registry_service_server, topic_service_server,
+    ask_service_server, cluster_service_server, consumer_service_server, epoch_service_server,
+    group_service_server, producer_service_server, registry_service_server, topic_service_server,
 };
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -16,10 +16,11 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 /// The broker as a whole, and its services: all are in the same state.
-const SERVICES: [&str; 8] = [
+const SERVICES: [&str; 9] = [
     "",
     producer_service_server::SERVICE_NAME,
     consumer_service_server::SERVICE_NAME,
+    epoch_service_server::SERVICE_NAME,
     topic_service_server::SERVICE_NAME,
     group_service_server::SERVICE_NAME,
     cluster_service_server::SERVICE_NAME,

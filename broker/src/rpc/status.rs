@@ -26,6 +26,7 @@ pub(super) fn code(reason: &str) -> Code {
         "TOPIC_ID_MISMATCH"
         | "OUT_OF_ORDER_SEQUENCE"
         | "PRODUCER_FENCED"
+        | "FENCED_LEADER_EPOCH"
         | "UNKNOWN_PRODUCER"
         | "GROUP_NOT_EMPTY"
         | "MEMBER_FENCED" => Code::FailedPrecondition,

@@ -15,6 +15,7 @@ mod credit;
 mod cursor;
 mod deeds;
 mod describe;
+mod epochs;
 pub(crate) mod error;
 mod fault_hook;
 mod fetch;
@@ -85,6 +86,7 @@ use crate::groups::Groups;
 pub(crate) use crate::groups::{holds_dead_letters, returns_of};
 use crate::metrics::Metrics;
 use crate::net::{Seats, Seldom};
+pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
 /// Most bytes of records in one answer before the batch that fills it: with one batch on top it stays below the largest message.

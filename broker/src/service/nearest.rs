@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use highwater_proto::internal;
 
-use super::Service;
 use super::describe::DescribeFor;
+use super::{Place, Service};
 use crate::cluster::{GroupId, NodeId};
 use crate::replica::PartitionHandle;
 use crate::together::join_all;
@@ -46,10 +46,12 @@ impl Service {
         near.get(at).copied()
     }
 
-    /// The same for a partition by name, if this node leads it.
-    pub(crate) fn nearest_to(&self, topic: &str, partition: u32, rack: &str) -> Option<NodeId> {
-        let (_, handle) = self.node.route(topic, "", partition).ok()?;
-        self.nearest_node(&handle, partition, rack)
+    /// The nearest node for a poll, if this node leads the partition. A doubtful position stays
+    /// here, because only the leader can reject it.
+    pub(crate) fn nearest_to(&self, place: &Place, rack: &str) -> Option<NodeId> {
+        let (_, handle) = self.node.route(&place.topic, "", place.partition).ok()?;
+        let is_valid = !place.needs_validation(&handle);
+        self.nearest_node(&handle, place.partition, rack).filter(|_| is_valid)
     }
 
     /// Those of these groups whose leaders say that this node's replica is in sync.

@@ -1,20 +1,21 @@
-//! Reading many partitions with one wait, for doors whose clients ask again and again.
-//!
-//! Owns: how long to wait for how much, and how it is spread over the partitions. Never: where a client stands; it says so each time.
+//! Long polling of many partitions at once, for protocols whose clients send their position with
+//! every request.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::select_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use highwater_proto::v1;
 
-use super::positions::check_epoch;
+use super::positions::{check_epoch, fence_recovered};
 use super::{FaultPoint, Service};
 use crate::cluster::TopicView;
 use crate::error::BrokerError;
-use crate::replica::{PartitionHandle, Source, Stored};
+use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
+use crate::together::join_all;
 
-/// What is no further from the end than this many records is in memory. Other reads may wait for the disk.
+/// Records this close to the end are in memory. Other reads may wait for the disk.
 const WARM_RECORDS: u64 = 10_000;
 
 /// Where one partition is to be read.
@@ -23,95 +24,109 @@ pub(crate) struct Place {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) from: i64,
-    /// The leader epoch that the client has heard of; less than 0 if none.
+    /// The partition's leader epoch as far as the client knows; negative if it does not.
     pub(crate) known_epoch: i32,
-    /// About how many bytes; the first batch is there however large it is.
+    /// The epoch of the record before `from`; negative if the client does not send it.
+    pub(crate) last_fetched_epoch: i32,
+    /// Soft limit: the first batch is returned whatever its size.
     pub(crate) bytes_max: u64,
+}
+
+impl Place {
+    /// Whether the position is outside the readable range or from an earlier leader epoch.
+    pub(super) fn needs_validation(&self, handle: &PartitionHandle) -> bool {
+        let readable = handle.log_start_offset()..=handle.high_watermark();
+        let last_fetched = u64::try_from(self.last_fetched_epoch);
+        !u64::try_from(self.from).is_ok_and(|from| readable.contains(&from))
+            || last_fetched.is_ok_and(|epoch| epoch != handle.leader_epoch())
+    }
 }
 
 /// How long to wait, and for how much.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PollBounds {
     pub(crate) wait: Duration,
-    /// With this much, of all partitions together, the wait ends.
+    /// The wait ends once all partitions together have this much.
     pub(crate) bytes_min: u64,
     pub(crate) bytes_max: u64,
-    /// Whether replicas here may answer that do not lead.
+    /// Whether followers on this node may serve the request.
     pub(crate) from_replicas: bool,
 }
 
 /// What was found in one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Polled {
-    /// Whole batches as they are stored; the first may begin before the position asked for.
+    /// Whole batches as they are stored; the first may begin before the requested offset.
     pub(crate) batches: Vec<Bytes>,
-    /// Where to go on.
-    pub(crate) next_offset: u64,
     pub(crate) high_watermark: u64,
     pub(crate) log_start_offset: u64,
+    /// Set instead of batches if the client's last records are not in this log.
+    pub(crate) diverging: Option<EpochEnd>,
 }
 
 /// A partition that is being read.
-struct Open {
+struct Reading {
     handle: PartitionHandle,
     source: Source,
-    from: u64,
-    bytes_max: u64,
+    next_offset: u64,
+    bytes_left: u64,
+    polled: Polled,
 }
 
-/// Partitions in the order in which they were asked for, each with why it cannot be read where that is so.
-type Opened = Vec<Result<Open, BrokerError>>;
-/// What was found in each.
-type Reads = Vec<Result<Polled, BrokerError>>;
+/// A response in the making. Each batch is read once, however often the wait is interrupted.
+struct Poll {
+    /// In the order of the request.
+    partitions: Vec<Result<Reading, BrokerError>>,
+    bytes: u64,
+    bytes_max: u64,
+    /// Waiting cannot help: there is an error to report, or more data than the response takes.
+    is_complete: bool,
+}
 
 impl Service {
-    /// Reads what there is at these places, in their order; waits for more if that is too little. An error at one of them ends the wait.
+    /// Reads the partitions in order, and waits for more data if there is too little. An error in
+    /// any partition ends the wait.
     pub(crate) async fn poll(
         &self,
         places: &[Place],
         bounds: PollBounds,
     ) -> Vec<Result<Polled, BrokerError>> {
-        let mut open: Opened =
+        let deadline = self.clock.monotonic() + bounds.wait;
+        let mut partitions: Vec<_> =
             places.iter().map(|place| self.open(place, bounds.from_replicas)).collect();
-        let give_up_at = self.clock.monotonic() + bounds.wait;
-        loop {
-            let (tried, found) = self.read_all(open, bounds.bytes_max).await;
-            open = tried;
-            let bytes: usize =
-                found.iter().flatten().flat_map(|it| &it.batches).map(Bytes::len).sum();
-            let left = give_up_at.saturating_sub(self.clock.monotonic());
-            let is_enough = bytes as u64 >= bounds.bytes_min;
-            if is_enough || left.is_zero() || found.iter().any(Result::is_err) || places.is_empty()
+        let suspect = partitions.iter_mut().zip(places).filter(|(reading, place)| {
+            reading.as_ref().is_ok_and(|reading| place.needs_validation(&reading.handle))
+        });
+        let validations = suspect.map(|(reading, place)| async move {
+            if let Ok(open) = reading
+                && let Err(error) = self.validate(open, place).await
             {
-                self.count(&found);
-                return found;
+                *reading = Err(error);
             }
-            // Behind what there is: more of that is what the client waits for.
-            let waits = open.iter().zip(&found).enumerate().filter_map(|(at, (open, found))| {
-                let (open, found) = (open.as_ref().ok()?, found.as_ref().ok()?);
-                let next = found.next_offset.max(open.from);
-                let wait = open.handle.wait_readable(next, open.source);
-                Some(wait.map(move |outcome| (at, outcome)).boxed())
-            });
-            let failed = match tokio::time::timeout(left, select_all(waits)).await {
-                Ok(((at, Err(error)), ..)) => Some((at, error)),
-                _ => None,
-            };
-            if let Some((at, error)) = failed
-                && let Some(open) = open.get_mut(at)
-            {
-                *open = Err(error);
-            }
+        });
+        join_all(validations).await;
+        let is_complete = partitions.is_empty();
+        let poll = Poll { partitions, bytes: 0, bytes_max: bounds.bytes_max, is_complete };
+        let mut poll = self.read_all(poll).await;
+        let left = deadline.saturating_sub(self.clock.monotonic());
+        if !poll.has_enough(bounds.bytes_min) && !left.is_zero() {
+            // A timeout is no error: the response holds what has arrived.
+            _ = tokio::time::timeout(left, poll.wait_for(bounds.bytes_min)).await;
+            poll = self.read_all(poll).await;
         }
+        let found: Vec<_> =
+            poll.partitions.into_iter().map(|it| it.map(|reading| reading.polled)).collect();
+        self.count(&found);
+        found
     }
 
-    fn open(&self, place: &Place, from_replicas: bool) -> Result<Open, BrokerError> {
+    fn open(&self, place: &Place, from_replicas: bool) -> Result<Reading, BrokerError> {
         self.check(FaultPoint::Read, &place.topic)?;
         let (handle, source) = match self.node.route(&place.topic, "", place.partition) {
             Err(BrokerError::NotLeader { .. }) if from_replicas => {
                 let (_, handle) = self.node.route_to_replica(&place.topic, "", place.partition)?;
                 if !handle.knows_leader() {
-                    // It may be cut off, and would answer with less and less of what there is.
+                    // It may be cut off, and would fall further and further behind.
                     return Err(BrokerError::NotLeader { leader: None });
                 }
                 (handle, Source::Replica)
@@ -119,27 +134,72 @@ impl Service {
             routed => (routed?.1, Source::Leader),
         };
         check_epoch(&handle, place.known_epoch)?;
-        let from = u64::try_from(place.from).map_err(|_| BrokerError::OffsetOutOfRange {
+        fence_recovered(&handle, place.known_epoch)?;
+        let next_offset = u64::try_from(place.from).map_err(|_| BrokerError::OffsetOutOfRange {
             offset: place.from,
             log_start_offset: handle.log_start_offset(),
             high_watermark: handle.high_watermark(),
         })?;
-        Ok(Open { handle, source, from, bytes_max: place.bytes_max })
+        let (bytes_left, polled) = (place.bytes_max, Polled::default());
+        Ok(Reading { handle, source, next_offset, bytes_left, polled })
     }
 
-    /// Reads once, on a thread that may wait for the disk if that could be.
-    async fn read_all(&self, open: Opened, bytes_max: u64) -> (Opened, Reads) {
-        let is_cold =
-            |open: &Open| open.handle.high_watermark().saturating_sub(open.from) > WARM_RECORDS;
-        if !open.iter().flatten().any(is_cold) {
-            return read_each(open, bytes_max);
+    /// Checks a position before any data is read, so that data in other partitions cannot end the
+    /// request first. The log could otherwise grow past an invalid position unnoticed.
+    async fn validate(&self, reading: &mut Reading, place: &Place) -> Result<(), BrokerError> {
+        let (handle, from) = (&reading.handle, reading.next_offset);
+        if place.last_fetched_epoch >= 0 && from >= handle.log_start_offset() {
+            let end = self.reached_epoch_end(handle, place.last_fetched_epoch).await?;
+            let last_fetched = u64::from(place.last_fetched_epoch.unsigned_abs());
+            match end {
+                Some(end) if end.leader_epoch == last_fetched && end.end_offset >= from => {}
+                // A follower may only be lagging, and the leader decides.
+                _ if reading.source == Source::Replica => {
+                    return Err(BrokerError::NotLeader { leader: None });
+                }
+                Some(end) => {
+                    reading.polled.diverging = Some(end);
+                    return Ok(());
+                }
+                None => {
+                    return Err(BrokerError::OffsetOutOfRange {
+                        offset: place.from,
+                        log_start_offset: handle.log_start_offset(),
+                        high_watermark: handle.high_watermark(),
+                    });
+                }
+            }
         }
-        let count = open.len();
-        let read = move || Ok(read_each(open, bytes_max));
-        self.run_blocking("reading partitions", read).await.unwrap_or_else(|error| {
+        let position = v1::Position { at: Some(v1::position::At::Offset(place.from)) };
+        match reading.source {
+            Source::Leader => {
+                handle.settled().await;
+                handle.resolve(&position).await.map(drop)
+            }
+            Source::Replica if from > handle.log_end_offset() => {
+                Err(BrokerError::NotLeader { leader: None })
+            }
+            Source::Replica => handle.resolve_here(&position).map(drop),
+        }
+    }
+
+    /// Reads every partition once, on a blocking thread if that may wait for the disk.
+    async fn read_all(&self, mut poll: Poll) -> Poll {
+        let count = poll.partitions.len();
+        let is_cold = poll.partitions.iter().flatten().any(|reading| {
+            reading.handle.high_watermark().saturating_sub(reading.next_offset) > WARM_RECORDS
+        });
+        let read = move || {
+            (0..count).for_each(|index| poll.read(index));
+            poll
+        };
+        if !is_cold {
+            return read();
+        }
+        self.run_blocking("reading partitions", move || Ok(read())).await.unwrap_or_else(|error| {
             let failed = || Err(BrokerError::Internal(error.to_string()));
-            let all = std::iter::repeat_with(failed).take(count).collect();
-            (Vec::new(), all)
+            let partitions = std::iter::repeat_with(failed).take(count).collect();
+            Poll { partitions, bytes: 0, bytes_max: 0, is_complete: true }
         })
     }
 
@@ -167,47 +227,80 @@ impl Service {
     }
 }
 
-fn read_each(mut open: Opened, bytes_max: u64) -> (Opened, Reads) {
-    let mut left = bytes_max;
-    let mut is_first = true;
-    let mut found = Vec::with_capacity(open.len());
-    for it in &mut open {
-        found.push(match it {
-            Ok(open) => read_one(open, &mut left, &mut is_first),
-            // Said once: the call ends with it.
-            Err(error) => Err(std::mem::replace(error, BrokerError::NotLeader { leader: None })),
-        });
+impl Poll {
+    fn has_enough(&self, bytes_min: u64) -> bool {
+        self.is_complete || self.bytes >= bytes_min
     }
-    (open, found)
+
+    /// Reads new records as they arrive, only in the partitions where they do.
+    async fn wait_for(&mut self, bytes_min: u64) {
+        let arrival = |index: usize, reading: &Reading| {
+            let (handle, source, offset) =
+                (reading.handle.clone(), reading.source, reading.next_offset);
+            async move { (index, handle.wait_readable(offset, source).await) }
+        };
+        let open = self.partitions.iter().enumerate();
+        let mut arrivals: FuturesUnordered<_> =
+            open.filter_map(|(index, it)| Some(arrival(index, it.as_ref().ok()?))).collect();
+        while let Some((index, outcome)) = arrivals.next().await {
+            if let Err(error) = outcome {
+                self.partitions[index] = Err(error);
+            }
+            self.read(index);
+            match &self.partitions[index] {
+                Ok(reading) if !self.has_enough(bytes_min) => {
+                    arrivals.push(arrival(index, reading));
+                }
+                _ => return,
+            }
+        }
+    }
+
+    fn read(&mut self, index: usize) {
+        let partition = &mut self.partitions[index];
+        if let Ok(reading) = partition {
+            match reading.read(self.bytes_max.saturating_sub(self.bytes), self.bytes == 0) {
+                Ok(bytes) => self.bytes += bytes,
+                Err(error) => *partition = Err(error),
+            }
+        }
+        self.is_complete |= !partition.as_ref().is_ok_and(Reading::is_waiting);
+    }
 }
 
-/// The first batch of all is there however large it is, or a client would stand still before it.
-fn read_one(open: &Open, left: &mut u64, is_first: &mut bool) -> Result<Polled, BrokerError> {
-    let Open { handle, source, from, bytes_max } = open;
-    // Read before the records, so that there are never fewer than it says.
-    let high_watermark = handle.high_watermark();
-    let mut polled = Polled {
-        batches: Vec::new(),
-        next_offset: *from,
-        high_watermark,
-        log_start_offset: handle.log_start_offset(),
-    };
-    if *left == 0 && !*is_first {
-        return Ok(polled);
+impl Reading {
+    /// Whether everything was read. A read stops short at a size limit and at the end of the
+    /// compacted part; the client then fetches again at once.
+    fn is_waiting(&self) -> bool {
+        self.polled.diverging.is_none() && self.next_offset >= self.polled.high_watermark
     }
-    let Stored { entries, next_offset } = handle.read(*from, (*bytes_max).min(*left), *source)?;
-    let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
-    if entries.is_empty() {
-        polled.next_offset = next_offset;
-        return Ok(polled);
+
+    /// Adds what is readable now and returns its size. `room` is what the response still takes; its
+    /// first batch may exceed that, or the client could never get past it.
+    fn read(&mut self, room: u64, is_response_empty: bool) -> Result<u64, BrokerError> {
+        // Taken before the records, so that a read that ends below it was cut short.
+        self.polled.high_watermark = self.handle.high_watermark();
+        self.polled.log_start_offset = self.handle.log_start_offset();
+        let wanted = room.min(self.bytes_left);
+        let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
+            (true, _) => u64::MAX,
+            (false, true) => room,
+            (false, false) => wanted,
+        };
+        if allowed == 0 || self.polled.diverging.is_some() {
+            return Ok(0);
+        }
+        let Stored { entries, next_offset } =
+            self.handle.read(self.next_offset, wanted, self.source)?;
+        let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
+        if bytes > allowed {
+            // Proof that there is more, even if it arrived after the high watermark was taken.
+            self.polled.high_watermark = self.polled.high_watermark.max(next_offset);
+            return Ok(0);
+        }
+        self.next_offset = next_offset;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.polled.batches.extend(entries.into_iter().map(|entry| entry.payload));
+        Ok(bytes)
     }
-    if bytes > *left && !*is_first {
-        *left = 0;
-        return Ok(polled);
-    }
-    *left = left.saturating_sub(bytes);
-    *is_first = false;
-    polled.next_offset = next_offset;
-    polled.batches = entries.into_iter().map(|entry| entry.payload).collect();
-    Ok(polled)
 }

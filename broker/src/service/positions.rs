@@ -2,6 +2,8 @@
 //!
 //! Owns: the question for an offset, with the time that goes with it. Never: reads records for anybody.
 
+use highwater_proto::epochs::may_span_recovery;
+
 use super::{Service, wire_offset};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
@@ -34,6 +36,21 @@ pub(super) fn check_epoch(handle: &PartitionHandle, known_epoch: i32) -> Result<
     match u64::try_from(known_epoch).is_ok_and(|known| known > handle.leader_epoch()) {
         true => Err(BrokerError::NotLeader { leader: None }),
         false => Ok(()),
+    }
+}
+
+/// Rejects a client that has not learned of a recovery yet. It then refreshes its metadata and
+/// validates its position (KIP-320). Kafka rejects every older epoch, but elections lose nothing.
+pub(super) fn fence_recovered(
+    handle: &PartitionHandle,
+    known_epoch: i32,
+) -> Result<(), BrokerError> {
+    let current = handle.leader_epoch();
+    match u64::try_from(known_epoch) {
+        Ok(known) if may_span_recovery(known, current) => {
+            Err(BrokerError::FencedLeaderEpoch { known, current })
+        }
+        _ => Ok(()),
     }
 }
 

@@ -16,6 +16,7 @@ node_methods! {
     GET_PARTITIONS = "GetPartitions",
     FORWARD_PRODUCE = "ForwardProduce",
     FORWARD_FETCH = "ForwardFetch",
+    FORWARD_FIND_EPOCH = "ForwardFindEpoch",
     FORWARD_TRIM = "ForwardTrim",
     FORWARD_RESTORE = "ForwardRestore",
     FORWARD_RENEW = "ForwardRenew",

@@ -57,6 +57,7 @@ impl Nodes {
         calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
         calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
         calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
+        calls.unary(node_methods::FORWARD_FIND_EPOCH, &service, Self::forward_find_epoch);
         calls.unary(node_methods::FORWARD_TRIM, &service, Self::forward_trim);
         calls.unary(node_methods::FORWARD_RESTORE, &service, Self::forward_restore);
         calls.unary(node_methods::FORWARD_RENEW, &service, Self::forward_renew);
@@ -248,6 +249,14 @@ impl Nodes {
     ) -> Result<Response<v1::AskResponse>, Status> {
         self.check(&request)?;
         answer(self.door.ask_here(request.into_inner()).await)
+    }
+
+    async fn forward_find_epoch(
+        self: Arc<Self>,
+        request: Request<v1::FindEpochRequest>,
+    ) -> Result<Response<v1::FindEpochResponse>, Status> {
+        self.check(&request)?;
+        answer(self.door.find_epoch_here(request.get_ref()).await)
     }
 
     async fn forward_trim(

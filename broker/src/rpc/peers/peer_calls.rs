@@ -297,6 +297,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call_that_waits(address, node_methods::FORWARD_FETCH, request, wait).await
     }
 
+    async fn forward_find_epoch(
+        &self,
+        address: &str,
+        request: v1::FindEpochRequest,
+    ) -> Result<v1::FindEpochResponse, PeerError> {
+        self.call(address, node_methods::FORWARD_FIND_EPOCH, request).await
+    }
+
     async fn forward_trim(
         &self,
         address: &str,

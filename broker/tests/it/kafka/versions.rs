@@ -26,6 +26,9 @@ use kafka_protocol::messages::offset_delete_request::{
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use kafka_protocol::messages::*;
 use uuid::Uuid;
 
@@ -72,6 +75,13 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
             let topic =
                 ListOffsetsTopic::default().with_name(orders()).with_partitions(partitions.into());
             RequestKind::ListOffsets(ListOffsetsRequest::default().with_topics(vec![topic]))
+        }
+        ApiKey::OffsetForLeaderEpoch => {
+            let partitions = vec![OffsetForLeaderPartition::default()];
+            let topic =
+                OffsetForLeaderTopic::default().with_topic(orders()).with_partitions(partitions);
+            let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+            RequestKind::OffsetForLeaderEpoch(request)
         }
         ApiKey::Metadata => {
             let topic = match version {
@@ -317,6 +327,7 @@ fn check(version: i16, response: &ResponseKind) {
             assert_eq!((it.brokers.len(), it.topics[0].partitions[0].leader_id), (1, BrokerId(1)));
             it.topics[0].error_code
         }
+        ResponseKind::OffsetForLeaderEpoch(it) => it.topics[0].partitions[0].error_code,
         ResponseKind::OffsetCommit(it) => it.topics[0].partitions[0].error_code,
         ResponseKind::OffsetFetch(it) => {
             let offset = match version {

@@ -1,0 +1,91 @@
+//! OffsetForLeaderEpoch (KIP-320): a consumer validates its position after a leader change.
+
+use super::wire::{Malformed, Reader, Writer};
+use super::{Kafka, errors};
+use crate::access::rights::Operation;
+use crate::access::{Resource, Right};
+use crate::service::{EpochEnd, wire_offset};
+
+struct PartitionRequest {
+    index: i32,
+    /// The partition's epoch as far as the client knows; -1 if it does not.
+    current_leader_epoch: i32,
+    /// The epoch to look up.
+    leader_epoch: i32,
+}
+
+struct PartitionResponse {
+    error_code: i16,
+    index: i32,
+    leader_epoch: i32,
+    end_offset: i64,
+}
+
+impl Kafka {
+    pub(super) async fn offset_for_leader_epoch(
+        &self,
+        version: i16,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), Malformed> {
+        if version >= 3 {
+            let _replica_id = body.i32()?;
+        }
+        let topics = body.list(|body| {
+            let topic = body.string()?;
+            let partitions = body.list(|body| {
+                let (index, current_leader_epoch) = (body.i32()?, body.i32()?);
+                let request =
+                    PartitionRequest { index, current_leader_epoch, leader_epoch: body.i32()? };
+                body.tags().map(|()| request)
+            })?;
+            body.tags().map(|()| (topic, partitions))
+        })?;
+        let mut responses = Vec::with_capacity(topics.len());
+        for (topic, requests) in topics {
+            let mut partitions = Vec::with_capacity(requests.len());
+            for request in requests {
+                partitions.push(self.epoch_end(&topic, request).await);
+            }
+            responses.push((topic, partitions));
+        }
+        let throttle_time_ms = 0;
+        out.i32(throttle_time_ms);
+        out.list(responses, |out, (topic, partitions)| {
+            out.string(&topic);
+            out.list(partitions, |out, response| {
+                out.i16(response.error_code);
+                out.i32(response.index);
+                out.i32(response.leader_epoch);
+                out.i64(response.end_offset);
+                out.tags();
+            });
+            out.tags();
+        });
+        Ok(())
+    }
+
+    async fn epoch_end(&self, topic: &str, request: PartitionRequest) -> PartitionResponse {
+        let PartitionRequest { index, current_leader_epoch, leader_epoch } = request;
+        let undefined =
+            |error_code| PartitionResponse { error_code, index, leader_epoch: -1, end_offset: -1 };
+        let denied = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Topic(topic));
+        if denied != errors::NONE {
+            return undefined(denied);
+        }
+        let partition = u32::try_from(index).unwrap_or(u32::MAX);
+        match self
+            .service
+            .epoch_end_here(topic, partition, leader_epoch, current_leader_epoch)
+            .await
+        {
+            Ok(Some(EpochEnd { leader_epoch, end_offset })) => PartitionResponse {
+                leader_epoch: i32::try_from(leader_epoch).unwrap_or(-1),
+                end_offset: wire_offset(end_offset),
+                ..undefined(errors::NONE)
+            },
+            Ok(None) => undefined(errors::NONE),
+            Err(error) => undefined(errors::of(&error)),
+        }
+    }
+}

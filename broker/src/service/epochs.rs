@@ -1,0 +1,127 @@
+//! Leader epoch lookups, by which readers detect that a recovery truncated the log under them.
+//!
+//! [`highwater_proto::epochs`] has the rule. Nodes below feature level 6 cannot respond, so look
+//! up an epoch only when [`may_span_recovery`](highwater_proto::epochs::may_span_recovery) holds.
+
+use highwater_proto::epochs::last_before_recovery;
+use highwater_proto::v1;
+use highwater_proto::v1::find_epoch_request::Target;
+
+use super::error::{CallError, from_peer};
+use super::positions::check_epoch;
+use super::{Service, wire_offset};
+use crate::error::BrokerError;
+use crate::replica::{EpochEnd, PartitionHandle};
+
+impl Service {
+    /// Where a reader must continue if a recovery has truncated the log before its `position`.
+    ///
+    /// `leader_epoch` is an epoch in which the position was valid: that of the last batch read, or
+    /// that of the leader that served it.
+    pub(crate) async fn truncated_to(
+        &self,
+        topic: &str,
+        topic_id: &str,
+        partition: u32,
+        position: i64,
+        leader_epoch: u64,
+    ) -> Result<Option<i64>, CallError> {
+        let last = last_before_recovery(leader_epoch);
+        let found = self.epoch_end(topic, topic_id, partition, last).await?;
+        let is_truncated = found.current_leader_epoch > last && found.end_offset < position;
+        Ok(is_truncated.then_some(found.end_offset))
+    }
+
+    /// The latest epoch that is not above `leader_epoch`, and where it ends.
+    pub(crate) async fn epoch_end(
+        &self,
+        topic: &str,
+        topic_id: &str,
+        partition: u32,
+        leader_epoch: u64,
+    ) -> Result<v1::FindEpochResponse, CallError> {
+        let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
+        let target = Some(Target::LeaderEpoch(leader_epoch));
+        self.find_epoch(&v1::FindEpochRequest { topic, topic_id, partition, target }).await
+    }
+
+    /// Finds an epoch at the partition's leader, wherever that is.
+    pub(crate) async fn find_epoch(
+        &self,
+        request: &v1::FindEpochRequest,
+    ) -> Result<v1::FindEpochResponse, CallError> {
+        self.retry_until_leader(|| async {
+            let leader = match self.find_epoch_here(request).await {
+                Err(BrokerError::NotLeader { leader: Some(leader) })
+                    if leader != self.node.id() =>
+                {
+                    leader
+                }
+                outcome => return Ok(outcome?),
+            };
+            let address = self.internal_address_of(leader)?;
+            self.calls.forward_find_epoch(&address, request.clone()).await.map_err(from_peer)
+        })
+        .await
+    }
+
+    /// Finds an epoch in a partition that this node leads.
+    pub(crate) async fn find_epoch_here(
+        &self,
+        request: &v1::FindEpochRequest,
+    ) -> Result<v1::FindEpochResponse, BrokerError> {
+        let (_, handle) = self.node.route(&request.topic, &request.topic_id, request.partition)?;
+        let invalid = |field: &str, why: &str| BrokerError::InvalidArgument {
+            field: field.to_owned(),
+            why: why.to_owned(),
+        };
+        let leader_epoch = match request.target {
+            Some(Target::LeaderEpoch(leader_epoch)) => leader_epoch,
+            Some(Target::BeforeOffset(offset)) => match u64::try_from(offset) {
+                Ok(offset) => handle.epoch_before(offset),
+                Err(_) => return Err(invalid("before_offset", "must not be negative")),
+            },
+            None => return Err(invalid("target", "set leader_epoch or before_offset")),
+        };
+        let current_leader_epoch = handle.leader_epoch();
+        let EpochEnd { leader_epoch, end_offset } = self.look_up(&handle, leader_epoch).await?;
+        let end_offset = wire_offset(end_offset);
+        Ok(v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch })
+    }
+
+    /// Where an epoch ends in a partition that this node leads; `None` if the partition has not
+    /// reached it. `known_epoch` is the current epoch as far as the client knows.
+    pub(crate) async fn epoch_end_here(
+        &self,
+        topic: &str,
+        partition: u32,
+        leader_epoch: i32,
+        known_epoch: i32,
+    ) -> Result<Option<EpochEnd>, BrokerError> {
+        let (_, handle) = self.node.route(topic, "", partition)?;
+        check_epoch(&handle, known_epoch)?;
+        self.reached_epoch_end(&handle, leader_epoch).await
+    }
+
+    pub(super) async fn reached_epoch_end(
+        &self,
+        handle: &PartitionHandle,
+        leader_epoch: i32,
+    ) -> Result<Option<EpochEnd>, BrokerError> {
+        match u64::try_from(leader_epoch) {
+            Ok(epoch) if epoch <= handle.leader_epoch() => {
+                self.look_up(handle, epoch).await.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn look_up(
+        &self,
+        handle: &PartitionHandle,
+        leader_epoch: u64,
+    ) -> Result<EpochEnd, BrokerError> {
+        let handle = handle.clone();
+        self.run_blocking("finding a leader epoch", move || handle.epoch_end(leader_epoch)).await
+    }
+}

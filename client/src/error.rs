@@ -40,6 +40,8 @@ pub mod reason {
     pub const UNKNOWN_PRODUCER: &str = "UNKNOWN_PRODUCER";
     /// The offset is not in the log.
     pub const OFFSET_OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
+    /// A recovery truncated the log before the reader's position.
+    pub const LOG_TRUNCATED: &str = "LOG_TRUNCATED";
     /// The node does not coordinate the consumer group.
     pub const NOT_COORDINATOR: &str = "NOT_COORDINATOR";
     /// No consumer group has this name.
@@ -545,6 +547,22 @@ pub enum ConsumeError {
         /// The last obstacle.
         last: Refusal,
     },
+    /// `cluster recover` truncated the log before the position. Reading continues at
+    /// `truncated_to`, so the offsets from there on come again, with other events.
+    #[error(
+        "partition {partition} of '{topic}' was truncated by a recovery: offsets {truncated_to} to {position} (exclusive) were lost; reading continues at {truncated_to}"
+    )]
+    #[non_exhaustive]
+    Truncated {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The next offset before the truncation was detected.
+        position: i64,
+        /// The next offset now.
+        truncated_to: i64,
+    },
     /// A batch arrived damaged. The partition stops; `seek` revives it.
     #[error("partition {partition} of '{topic}': damaged batch at offset {offset}: {source}")]
     Damaged {
@@ -610,7 +628,7 @@ impl ConsumeError {
     /// Whether reading on may succeed without doing anything else.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Stalled { .. } | Self::MembershipLost { .. } => true,
+            Self::Stalled { .. } | Self::MembershipLost { .. } | Self::Truncated { .. } => true,
             Self::CannotSubscribe { refusal, .. } | Self::NotCommitted { refusal } => {
                 refusal.is_retriable()
             }
@@ -637,6 +655,7 @@ impl ConsumeError {
             | Self::CannotSubscribe { refusal, .. } => refusal.reason(),
             Self::Stalled { last, .. } | Self::MembershipLost { last, .. } => last.reason(),
             Self::Damaged { .. } => reason::INVALID_BATCH,
+            Self::Truncated { .. } => reason::LOG_TRUNCATED,
             Self::NoSuchPartition { .. } => reason::UNKNOWN_PARTITION,
         }
     }

@@ -89,6 +89,7 @@ mod config;
 mod connections;
 mod consumer;
 mod env;
+mod epochs;
 mod error;
 pub mod event;
 mod group;
@@ -115,6 +116,7 @@ pub use client::Client;
 pub use config::{ClientBuilder, DEFAULT_PORT, RetryPolicy, SERVERS_VARIABLE};
 pub use connections::ConnectionState;
 pub use consumer::{ConsumerBuilder, EventBatch, Events};
+pub use epochs::EpochEnd;
 pub use error::{AdminError, ConnectError, ConsumeError, LeaderHint, Refusal, SendError, reason};
 pub use group::{
     Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::epochs::may_span_recovery;
 use highwater_proto::v1;
 use tokio::time::Instant;
 
@@ -19,6 +20,10 @@ use crate::types::Start;
 pub(crate) struct Cursor {
     /// Where to go on: the start asked for, then an offset as soon as the broker has said which one that is.
     pub(crate) next: Start,
+    /// The latest leader epoch in which `next` is known to be valid.
+    pub(crate) leader_epoch: Option<u64>,
+    /// The lookup that must finish before the partition is read again.
+    pub(crate) validation: Option<u64>,
     /// Counts seeks.
     pub(crate) generation: u64,
     /// The stream that reads it.
@@ -42,6 +47,8 @@ impl Cursor {
     pub(crate) fn new(next: Start, now: Instant) -> Self {
         Self {
             next,
+            leader_epoch: None,
+            validation: None,
             generation: 0,
             stream: None,
             awaiting: 0,
@@ -62,6 +69,17 @@ impl Cursor {
             self.near_again_at = Some(until);
         }
         was_near
+    }
+
+    /// Whether it may be put on a stream.
+    pub(crate) fn is_readable(&self) -> bool {
+        !self.ended && self.validation.is_none()
+    }
+
+    /// The epoch of the message's first batch, if a recovery may lie between the position and it.
+    pub(crate) fn suspect_epoch(&self, message: &v1::FetchedBatch) -> Option<u64> {
+        let epoch = epoch_of(&BatchHeader::read(message.batches.first()?).ok()?)?;
+        may_span_recovery(self.leader_epoch?, epoch).then_some(epoch)
     }
 
     /// Whether the place is fixed.
@@ -106,7 +124,7 @@ impl Cursor {
         let Start::Offset(from) = self.next else {
             return Err(Gap { expected: 0, found: message.next_offset });
         };
-        let mut end = from;
+        let (mut end, mut leader_epoch) = (from, self.leader_epoch);
         for batch in &message.batches {
             let unreadable = |_| Gap { expected: end, found: -1 };
             let header = BatchHeader::read(batch).map_err(unreadable)?;
@@ -119,13 +137,18 @@ impl Cursor {
                 Some(last) if follows => end = last.max(end),
                 _ => return Err(Gap { expected: end, found: header.base_offset }),
             }
+            leader_epoch = leader_epoch.max(epoch_of(&header));
         }
         if message.next_offset != end && !(message.has_gaps && message.next_offset > end) {
             return Err(Gap { expected: end, found: message.next_offset });
         }
-        self.next = Start::Offset(message.next_offset);
+        (self.next, self.leader_epoch) = (Start::Offset(message.next_offset), leader_epoch);
         Ok(from)
     }
+}
+
+fn epoch_of(header: &BatchHeader) -> Option<u64> {
+    u64::try_from(header.leader_epoch).ok()
 }
 
 /// What arrived does not follow what came before.

@@ -7,10 +7,13 @@
 //! more than the bound, except that each broker's last message may exceed it, and that a stream which got its share when there
 //! were fewer streams keeps that until it has used it up: twice the bound at the worst.
 
+mod validation;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use highwater_proto::v1;
 use highwater_proto::v1::subscribe_request::Message as Request;
 use highwater_proto::v1::subscribe_response::Message as Response;
@@ -18,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Code;
 
+use self::validation::{Trigger, Validations};
 use crate::alarm::Alarm;
 use crate::client::Client;
 use crate::config::Backoff;
@@ -89,6 +93,13 @@ fn wanted(
     }
 }
 
+/// Whether the broker rejected the position because the log ends before it.
+fn is_beyond_end(position: Start, refusal: &Refusal) -> bool {
+    let end = refusal.metadata.get("high_watermark").and_then(|end| end.parse::<i64>().ok());
+    refusal.reason() == reason::OFFSET_OUT_OF_RANGE
+        && matches!((position, end), (Start::Offset(position), Some(end)) if position > end)
+}
+
 /// See the module.
 pub(crate) struct Driver {
     client: Client,
@@ -103,6 +114,7 @@ pub(crate) struct Driver {
     next_stream: u64,
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
     refresher: Refresher,
+    validations: Validations,
     account: Arc<Account>,
     places: Places,
     items: mpsc::UnboundedSender<Item>,
@@ -148,6 +160,7 @@ impl Driver {
             next_stream: 0,
             avoided: HashMap::new(),
             refresher,
+            validations: Validations::default(),
             account: ends.account,
             places: ends.places,
             items: ends.items,
@@ -182,6 +195,7 @@ impl Driver {
                     None => return,
                 },
                 answer = self.refresher.answer() => self.on_metadata(answer),
+                Some(validated) = self.validations.in_flight.next() => self.on_validated(validated),
                 () = account.wake.notified() => {}
                 () = alarm.until(wake) => {}
             }
@@ -280,7 +294,7 @@ impl Driver {
         let mut wake = None;
         let mut wanting: BTreeSet<Arc<str>> = BTreeSet::new();
         for (number, cursor) in &self.cursors {
-            if cursor.ended || cursor.stream.is_some() {
+            if !cursor.is_readable() || cursor.stream.is_some() {
                 continue;
             }
             if let Some(retry_at) = cursor.retry_at.filter(|at| *at > now) {
@@ -319,7 +333,7 @@ impl Driver {
             let is_there = source(&self.leaders, *number, cursor) == Some(&address);
             let free = cursor.stream.is_none_or(|stream| !self.lines.contains_key(&stream));
             let waits = cursor.retry_at.is_some_and(|at| at > now);
-            if cursor.ended || !is_there || !free || waits {
+            if !cursor.is_readable() || !is_there || !free || waits {
                 continue;
             }
             cursor.stream = Some(id);
@@ -428,10 +442,14 @@ impl Driver {
 
     fn on_assigned(&mut self, stream: u64, assigned: &v1::Assigned) {
         let number = assigned.partition;
+        let leader = self.leaders.get(number as usize).and_then(Option::as_ref);
+        // 0 stands for a leader that is known only from a hint.
+        let leader_epoch = leader.map(|leader| leader.epoch).filter(|epoch| *epoch > 0);
         let Some(cursor) = self.cursor(stream, number) else { return };
         let generation = cursor.generation;
         match cursor.on_assigned(assigned) {
             Ok(true) => {
+                cursor.leader_epoch = cursor.leader_epoch.or(leader_epoch);
                 let next = cursor.next;
                 self.update_place(number, generation, |place| {
                     place.high_watermark = Some(assigned.high_watermark);
@@ -464,6 +482,10 @@ impl Driver {
         }
         let Some(cursor) = self.cursor(stream, number) else { return };
         if cursor.awaiting > 0 {
+            return;
+        }
+        if let Some(epoch) = cursor.suspect_epoch(&batch) {
+            self.validate(number, Trigger::Epoch(epoch));
             return;
         }
         let generation = cursor.generation;
@@ -518,6 +540,8 @@ impl Driver {
                 self.follow(number, hint.node_id, hint.address);
             }
             self.refresher.want();
+        } else if is_beyond_end(cursor.next, &refusal) {
+            self.validate(number, Trigger::BeyondEnd(refusal));
         } else {
             self.end(number, refusal);
         }
@@ -593,6 +617,7 @@ impl Driver {
     fn end(&mut self, number: u32, refusal: Refusal) {
         let Some(cursor) = self.cursors.get_mut(&number) else { return };
         cursor.ended = true;
+        cursor.validation = None;
         cursor.stream = None;
         let generation = cursor.generation;
         let topic = self.settings.topic.clone();
@@ -667,7 +692,7 @@ impl Driver {
         }
         let Some(cursor) = self.cursors.get_mut(&seek.partition) else { return };
         cursor.generation = seek.generation;
-        cursor.next = seek.to;
+        (cursor.next, cursor.leader_epoch, cursor.validation) = (seek.to, None, None);
         if std::mem::take(&mut cursor.ended) {
             cursor.detach(now, None);
             if self.settings.group.is_none() {

@@ -208,6 +208,9 @@ impl Events {
                     if let Some(place) = place.filter(|it| it.generation == generation && !it.ended)
                     {
                         place.ended = ends;
+                        if let ConsumeError::Truncated { truncated_to, .. } = error {
+                            place.position = Some(truncated_to);
+                        }
                         return Poll::Ready(Some(Err(error)));
                     }
                 }

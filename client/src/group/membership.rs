@@ -309,17 +309,29 @@ impl Membership {
 
     /// Begins a partition anew at its first event: where the group had come to is not in the log any more.
     pub(super) fn begin_anew(&self, partition: u32) {
+        self.restart(partition, |_| Start::Earliest);
+    }
+
+    /// Restarts a truncated partition at `truncated_to`, or at an earlier event that is not done.
+    pub(super) fn rewind(&self, partition: u32, truncated_to: i64) {
+        self.restart(partition, |held| {
+            Start::Offset(held.tracker.committable().unwrap_or(i64::MAX).min(truncated_to))
+        });
+    }
+
+    fn restart(&self, partition: u32, start: impl FnOnce(&Held) -> Start) {
         let mut state = self.state.lock();
         state.generations += 1;
         let generation = state.generations;
         let Some(held) = state.held.get_mut(&partition).filter(|held| held.is_open) else { return };
-        held.generation = generation;
+        let start = start(held);
+        // Offsets may come again, so acknowledgements of earlier events must not count for them.
+        (held.id, held.generation, held.start) = (generation, generation, start);
         let forgotten = std::mem::take(&mut held.tracker).undone();
-        held.start = Start::Earliest;
         let topic_id = held.topic_id.clone();
         state.undone -= forgotten;
         self.stop(partition);
-        self.begin(partition, topic_id, Start::Earliest, generation);
+        self.begin(partition, topic_id, start, generation);
     }
 
     /// What the service is to be given; `done` is what it had last, if that is done with it. It is woken when there is something else.

@@ -332,6 +332,9 @@ impl GroupEvents {
                         self.membership.begin_anew(*partition);
                         continue;
                     }
+                    if let ConsumeError::Truncated { partition, truncated_to, .. } = error {
+                        self.membership.rewind(partition, truncated_to);
+                    }
                     return Poll::Ready(Some(Err(error)));
                 }
                 Poll::Ready(None) if self.events.has_stopped() => return Poll::Ready(None),

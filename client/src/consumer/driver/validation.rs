@@ -1,0 +1,113 @@
+//! Validates a partition's position when `cluster recover` may have truncated the log under it.
+//!
+//! The partition is not read while the lookup is in flight. [`highwater_proto::epochs`] has the
+//! rule for when a lookup is needed.
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use highwater_proto::epochs::last_before_recovery;
+use tonic::Code;
+
+use super::Driver;
+use crate::consumer::queue::Item;
+use crate::epochs::EpochEnd;
+use crate::error::{AdminError, ConsumeError, Refusal};
+use crate::types::Start;
+
+/// The lookups in flight.
+#[derive(Default)]
+pub(super) struct Validations {
+    pub(super) in_flight: FuturesUnordered<BoxFuture<'static, Validated>>,
+    last_id: u64,
+}
+
+/// Why a position is in doubt.
+pub(super) enum Trigger {
+    /// A batch of this much later epoch arrived.
+    Epoch(u64),
+    /// The log ends before the position.
+    BeyondEnd(Refusal),
+}
+
+/// A finished lookup.
+pub(super) struct Validated {
+    id: u64,
+    partition: u32,
+    position: i64,
+    leader_epoch: u64,
+    trigger: Trigger,
+    found: Result<EpochEnd, AdminError>,
+}
+
+impl Driver {
+    /// Stops reading a partition and looks up whether its position is still in the log.
+    pub(super) fn validate(&mut self, partition: u32, trigger: Trigger) {
+        let Some(cursor) = self.cursors.get_mut(&partition) else { return };
+        let (Start::Offset(position), Some(leader_epoch)) = (cursor.next, cursor.leader_epoch)
+        else {
+            if let Trigger::BeyondEnd(refusal) = trigger {
+                self.end(partition, refusal);
+            }
+            return;
+        };
+        if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
+            line.stop(&self.settings.topic, partition);
+        }
+        cursor.detach(self.client.shared.env.now(), None);
+        self.validations.last_id += 1;
+        let id = self.validations.last_id;
+        cursor.validation = Some(id);
+        let (admin, topic) = (self.client.admin(), self.settings.topic.clone());
+        let lookup = async move {
+            let found =
+                admin.epoch_end(&topic, partition, last_before_recovery(leader_epoch)).await;
+            Validated { id, partition, position, leader_epoch, trigger, found }
+        };
+        self.validations.in_flight.push(lookup.boxed());
+    }
+
+    pub(super) fn on_validated(&mut self, validated: Validated) {
+        let Validated { id, partition, position, leader_epoch, trigger, found } = validated;
+        let shared = &self.client.shared;
+        // A seek has made the lookup obsolete unless the ids match.
+        let cursor = self.cursors.get_mut(&partition);
+        let Some(cursor) = cursor.filter(|cursor| cursor.validation == Some(id)) else { return };
+        cursor.validation = None;
+        if let Ok(end) = &found
+            && let Some(truncated_to) = end.truncates(position, leader_epoch)
+        {
+            cursor.next = Start::Offset(truncated_to);
+            cursor.leader_epoch = Some(end.current_leader_epoch);
+            let topic = self.settings.topic.clone();
+            let error = ConsumeError::Truncated { topic, partition, position, truncated_to };
+            let generation = cursor.generation;
+            _ = self.items.send(Item::Trouble { partition, generation, ends: false, error });
+            return;
+        }
+        match (trigger, found) {
+            (Trigger::BeyondEnd(refusal), _) => self.end(partition, refusal),
+            (Trigger::Epoch(seen), Ok(end)) if end.current_leader_epoch >= seen => {
+                cursor.leader_epoch = Some(seen);
+            }
+            (Trigger::Epoch(seen), Err(AdminError::Refused(refusal)))
+                if refusal.code == Code::Unimplemented =>
+            {
+                tracing::warn!(
+                    topic = self.settings.topic,
+                    partition,
+                    position,
+                    "the partition may have been recovered, and the broker is too old to report whether that truncated it"
+                );
+                cursor.leader_epoch = Some(seen);
+            }
+            // The lookup failed, or a deposed leader served it. The same batch triggers another.
+            (Trigger::Epoch(_), found) => {
+                if let Err(AdminError::Refused(refusal)) = found {
+                    cursor.obstacle = Some(refusal);
+                }
+                cursor.retry_at = Some(cursor.backoff.failed(&shared.config.retry, &shared.env));
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Leader epoch lookups, by which a reader detects that `cluster recover` truncated a log.
+
+use highwater_proto::epochs::last_before_recovery;
+use highwater_proto::v1;
+use highwater_proto::v1::epoch_service_client::EpochServiceClient;
+use highwater_proto::v1::find_epoch_request::Target;
+
+use crate::admin::{Admin, Repeat};
+use crate::error::AdminError;
+
+/// Where a leader epoch ends in a partition; from [`Admin::epoch_end`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EpochEnd {
+    /// The latest epoch in the log that is not above the requested one.
+    pub leader_epoch: u64,
+    /// The first offset of a later epoch, or the log end offset if there is none.
+    pub end_offset: i64,
+    /// The epoch of the partition's leader.
+    pub current_leader_epoch: u64,
+}
+
+impl EpochEnd {
+    /// Reads the result of a lookup of [`last_before_recovery`]`(leader_epoch)`.
+    pub(crate) fn truncates(&self, position: i64, leader_epoch: u64) -> Option<i64> {
+        let was_recovered = self.current_leader_epoch > last_before_recovery(leader_epoch);
+        (was_recovered && self.end_offset < position).then_some(self.end_offset)
+    }
+}
+
+impl Admin {
+    /// Finds where a leader epoch ends in a partition, as Kafka's OffsetForLeaderEpoch does.
+    ///
+    /// Brokers below feature level 6 fail with [`Code::Unimplemented`](crate::Code).
+    pub async fn epoch_end(
+        &self,
+        topic: &str,
+        partition: u32,
+        leader_epoch: u64,
+    ) -> Result<EpochEnd, AdminError> {
+        let request = v1::FindEpochRequest {
+            topic: topic.to_owned(),
+            topic_id: String::new(),
+            partition,
+            target: Some(Target::LeaderEpoch(leader_epoch)),
+        };
+        let found = self.call(Repeat::Freely, request, async |channel, request| {
+            EpochServiceClient::new(channel).find_epoch(request).await
+        });
+        let v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch } =
+            found.await?;
+        Ok(EpochEnd { leader_epoch, end_offset, current_leader_epoch })
+    }
+
+    /// The offset to which a recovery has truncated a partition, if that is before `position`.
+    ///
+    /// `leader_epoch` is an epoch in which the position was valid, such as
+    /// [`Fetched::leader_epoch`](crate::Fetched::leader_epoch). Subscriptions check this by
+    /// themselves; it is for programs that store their own positions.
+    pub async fn truncated_to(
+        &self,
+        topic: &str,
+        partition: u32,
+        position: i64,
+        leader_epoch: u64,
+    ) -> Result<Option<i64>, AdminError> {
+        let end = self.epoch_end(topic, partition, last_before_recovery(leader_epoch)).await?;
+        Ok(end.truncates(position, leader_epoch))
+    }
+}

@@ -86,10 +86,11 @@ impl LogHistory {
     ) {
         let RecordRecovery { group_id, leader_epoch, end_offset } = *record;
         let all = self.recoveries.entry(group_id).or_default();
-        if all.last() == Some(&Recovery { leader_epoch, end_offset }) {
+        // The same command may be proposed again.
+        if all.iter().any(|it| it.leader_epoch >= leader_epoch && it.end_offset <= end_offset) {
             return;
         }
-        // A recovery that failed may be repeated from another copy with the same epoch.
+        // Two operators may recover from different copies at once, and choose the same epoch.
         let after_last = all.last().map_or(0, |last| last.leader_epoch.saturating_add(1));
         all.push(Recovery { leader_epoch: leader_epoch.max(after_last), end_offset });
         if all.len() > RECOVERIES_MAX {

@@ -33,6 +33,7 @@ mod secured;
 mod services;
 mod tls;
 mod topic_life;
+mod truncation;
 mod upgrade;
 
 use std::collections::BTreeSet;

@@ -2,6 +2,8 @@
 
 mod answers;
 mod damaged;
+pub(crate) mod fetching;
+mod idempotence;
 mod polled;
 pub(crate) mod versions;
 
@@ -11,6 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_proto::batch::{BatchView, stamped_prefix};
 use highwater_proto::v1;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -53,7 +56,7 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    async fn connect(address: SocketAddr) -> Self {
+    pub(crate) async fn connect(address: SocketAddr) -> Self {
         Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0 }
     }
 
@@ -240,7 +243,7 @@ async fn a_fetch_waits_for_records_and_says_what_is_out_of_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_goes_on_where_it_was_forgotten_and_a_batch_sent_twice_is_there_once() {
+async fn a_producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written_once() {
     use highwater_proto::batch::{BatchBuilder, Compression};
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;

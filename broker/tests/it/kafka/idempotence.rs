@@ -1,0 +1,70 @@
+//! Where an idempotent producer that a partition does not know may start.
+
+use kafka_protocol::messages::InitProducerIdRequest;
+
+use super::*;
+
+const OUT_OF_ORDER: i16 = 45;
+
+impl Wire {
+    pub(crate) async fn producer_id(&mut self) -> i64 {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        let response = self.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request));
+        let ResponseKind::InitProducerId(response) = response.await else { unreachable!() };
+        assert_eq!(response.error_code, 0);
+        response.producer_id.0
+    }
+
+    /// Publishes one record to "orders"; returns the error code and the offset.
+    pub(crate) async fn produce_as(&mut self, producer_id: i64, sequence: i32) -> (i16, i64) {
+        self.produce("orders", -1, batch_of(&["v"], Some((producer_id, sequence)))).await
+    }
+}
+
+async fn delete_orders(broker: &TestBroker) {
+    let request = v1::TopicServiceDeleteRequest { name: "orders".into() };
+    broker.clients().topics().delete(request).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_producer_must_start_at_sequence_zero() {
+    let broker = start().await;
+    let mut wire = Wire::to(&broker).await;
+    let older_than_the_topic = wire.producer_id().await;
+    broker.clients().create_topic("orders", 1).await;
+    let younger = wire.producer_id().await;
+    for (producer, offset) in [(older_than_the_topic, 0), (younger, 2)] {
+        assert_eq!(wire.produce_as(producer, 1).await.0, OUT_OF_ORDER);
+        assert_eq!(wire.produce_as(producer, 0).await, (0, offset));
+        assert_eq!(wire.produce_as(producer, 1).await, (0, offset + 1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_producers_from_before_a_deletion_continue_in_the_new_topic() {
+    let broker = start().await;
+    broker.clients().create_topic("orders", 1).await;
+    let mut wire = Wire::to(&broker).await;
+    let old = wire.producer_id().await;
+    assert_eq!(wire.produce_as(old, 0).await, (0, 0));
+    delete_orders(&broker).await;
+    let new = wire.producer_id().await;
+    broker.clients().create_topic("orders", 1).await;
+    assert_eq!(wire.produce_as(new, 1).await.0, OUT_OF_ORDER);
+    assert_eq!(wire.produce_as(old, 1).await, (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forgotten_producer_cannot_skip_a_batch_that_was_rejected() {
+    let broker = start().await;
+    broker.clients().create_topic("orders", 1).await;
+    let mut wire = Wire::to(&broker).await;
+    let producer = wire.producer_id().await;
+    assert_eq!(wire.produce_as(producer, 0).await, (0, 0));
+    delete_orders(&broker).await;
+    assert_eq!(wire.produce_as(producer, 1).await.0, 3, "the topic does not exist");
+    broker.clients().create_topic("orders", 1).await;
+    assert_eq!(wire.produce_as(producer, 2).await.0, OUT_OF_ORDER);
+    assert_eq!(wire.produce_as(producer, 1).await, (0, 0));
+    assert_eq!(wire.produce_as(producer, 2).await, (0, 1));
+}

@@ -1,0 +1,1 @@
+"""Copies topics, events and committed offsets between clusters that serve the Kafka protocol."""

@@ -1,0 +1,129 @@
+"""Creates topics at the target, and keeps their retention in step with the source."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import confluent_kafka as kafka
+from confluent_kafka.admin import (  # type: ignore[attr-defined]
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    ResourceType,
+)
+from confluent_kafka.cimpl import NewPartitions, NewTopic
+
+from .cluster import Cluster, CopyError, Topic, explain, log, only
+
+# These decide which events are deleted, so the target's defaults must never replace them.
+RETENTION = (
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+)
+# Kafka reports these as defaults even if the broker sets them in another unit, as with
+# log.retention.hours and log.roll.hours.
+ALWAYS_COPIED = (*RETENTION, "segment.ms")
+
+
+def effective_settings(source: Topic) -> dict[str, str]:
+    settings = {
+        key: value
+        for key, value in source.settings.items()
+        if key in ALWAYS_COPIED or key in source.configured
+    }
+    # Kafka has more ways than Highwater to write "no limit" and "as little as possible".
+    for key in ("retention.ms", "retention.bytes"):
+        if key in settings and int(settings[key]) <= 0:
+            settings[key] = "-1" if int(settings[key]) < 0 else "1"
+    policies = [policy for policy in ("compact", "delete") if source.has_policy(policy)]
+    settings["cleanup.policy"] = ",".join(policies) or "delete"
+    if not policies:
+        settings.update({"retention.ms": "-1", "retention.bytes": "-1"})
+    # The copy keeps the source's timestamps, which LogAppendTime would overwrite.
+    settings.pop("message.timestamp.type", None)
+    return settings
+
+
+def create(target: Cluster, source: Topic) -> Topic:
+    replicas = min(source.replicas, len(target.metadata().brokers))
+
+    def rejection(settings: dict[str, str], validate_only: bool) -> str | None:
+        new = NewTopic(source.name, len(source.leaders), replicas, config=settings)
+        try:
+            only(
+                target.admin.create_topics(
+                    [new], validate_only=validate_only, request_timeout=target.timeout_s
+                )
+            )
+        except kafka.KafkaException as error:
+            if error.args[0].code() != kafka.KafkaError.INVALID_CONFIG:
+                raise
+            return explain(error)
+        return None
+
+    settings = effective_settings(source)
+    if source.settings.get("message.timestamp.type") == "LogAppendTime":
+        log(f"{source.name}: without message.timestamp.type=LogAppendTime, to keep the timestamps")
+    if rejection(settings, validate_only=False) is not None:
+        for key in sorted(settings.keys() - set(RETENTION)):
+            reason = rejection({key: settings[key]}, validate_only=True)
+            if reason is not None:
+                log(f"{source.name}: without {key}={settings.pop(key)}: {reason}")
+        reason = rejection(settings, validate_only=False)
+        if reason is not None:
+            raise CopyError(f"the target rejects its settings: {reason}")
+    return target.await_topic(source.name, len(source.leaders))
+
+
+def add_partitions(target: Cluster, source: Topic) -> Topic:
+    new = NewPartitions(source.name, len(source.leaders))
+    only(target.admin.create_partitions([new], request_timeout=target.timeout_s))
+    return target.await_topic(source.name, len(source.leaders))
+
+
+def check_compatible(source: Topic, copy: Topic) -> None:
+    if len(copy.leaders) > len(source.leaders):
+        raise CopyError(
+            f"it has {len(source.leaders)} partitions at the source and {len(copy.leaders)} at "
+            "the target, so keys would change partitions; delete it at the target to copy it again"
+        )
+    if copy.has_policy("compact") and not source.has_policy("compact"):
+        raise CopyError(
+            "the target compacts it and the source does not; delete it at the target to copy it again"
+        )
+
+
+def update_retention(
+    target: Cluster, source: Topic, copy: Topic, last_seen: Mapping[str, str]
+) -> dict[str, str]:
+    """Applies the source's retention settings, and returns them for the next call.
+
+    A value that was set at the target stays until the source's value changes.
+    """
+    wanted = {key: value for key, value in effective_settings(source).items() if key in RETENTION}
+    if source.has_policy("compact") and not copy.has_policy("compact"):
+        # Highwater cannot start compacting an existing topic, so keep every event instead.
+        wanted["cleanup.policy"] = "delete"
+        if not source.has_policy("delete"):
+            wanted.update({"retention.ms": "-1", "retention.bytes": "-1"})
+    changes = {}
+    for key, value in wanted.items():
+        if copy.settings.get(key) == value:
+            continue
+        if key not in copy.configured or last_seen.get(key, value) != value:
+            changes[key] = value
+        elif key not in last_seen:
+            log(f"{source.name}: keeping {key}={copy.settings[key]}; the source has {value}")
+    if changes:
+        entries = [
+            ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
+            for key, value in changes.items()
+        ]
+        resource = ConfigResource(ResourceType.TOPIC, source.name, incremental_configs=entries)
+        only(target.admin.incremental_alter_configs([resource], request_timeout=target.timeout_s))
+        for key, value in changes.items():
+            log(f"{source.name}: set {key}={value}")
+    return wanted

@@ -46,7 +46,7 @@ install_kafka_clients() {
 kafka_cli() { "${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout 60s "$@"; }
 
 kafka_client_failed() {
-    tail -n 20 "$kafka_round/$1.out" >&2
+    tail -n 20 "$kafka_round/$1.out" | cut -c 1-300 >&2
     die "round $round: the $1 clients $2"
 }
 
@@ -94,11 +94,26 @@ read_kafka_log() {
         die "round $round: cannot read $kafka_topic: $(cat "$kafka_round/log.err")"
 }
 
+# If leadership returns to a broker while librdkafka is still moving the partition away from it,
+# the producer stays on the follower until the leader changes again (rd_kafka_toppar_broker_update
+# ignores the pending move). That is a stall in the client, and loses nothing.
+unblock_librdkafka() {
+    local partition
+    say "  a librdkafka producer is stalled; transferring each leader once more"
+    for ((partition = 0; partition < partitions; partition++)); do
+        kafka_cli cluster transfer-leader "$kafka_topic" -p "$partition" >/dev/null 2>&1 || true
+    done
+}
+
 # Stops the producers, lets the consumers reach the end of the log, and runs the oracle.
 end_kafka_load() {
     local name deadline late='' failed='' status=0
     touch "$kafka_round/stop"
-    await_kafka_clients flushed 90 || true
+    if ! await_kafka_clients flushed 20; then
+        [ "$late" != librdkafka ] || unblock_librdkafka
+        late=''
+        await_kafka_clients flushed 60 || true
+    fi
     read_kafka_log
     awk -F '\t' -v count="$partitions" '{ end[$1] = $2 + 1 } END { for (p = 0; p < count; p++) print end[p] + 0 }' \
         "$kafka_round/log" >"$kafka_round/ends.new"

@@ -29,7 +29,6 @@ class Kind(Enum):
     UNACKNOWLEDGED = "not acknowledged although the cluster recovered"
     PHANTOM_READ = "read but not in the final log"
     SKIPPED = "skipped by a consumer"
-    REWOUND = "read again without a rebalance"
     UNREAD = "never read by a subscription"
     NO_LOAD = "nothing was acknowledged"
 
@@ -90,18 +89,20 @@ def check_log(history: History, log: Sequence[Record]) -> Iterator[Violation]:
 
 
 def check_assignments(history: History, log: Sequence[Record]) -> Iterator[Violation]:
+    """Reading an event again is not a violation: librdkafka does so even without a rebalance."""
     # Compare positions in the log, not offsets: a gap in the offsets is not a skipped event.
     positions = {record: position for position, record in enumerate(log)}
     for assignment in history.assignments:
-        previous: int | None = None
+        highest: int | None = None
         for record in assignment.records:
             position = positions.get(record)
             if position is None:
                 yield Violation(Kind.PHANTOM_READ, f"{assignment.consumer}: {record}")
-            elif previous is not None and position != previous + 1:
-                kind = Kind.SKIPPED if position > previous else Kind.REWOUND
-                yield Violation(kind, f"{assignment.consumer}: {record} follows {log[previous]}")
-            previous = position
+                continue
+            if highest is not None and position > highest + 1:
+                detail = f"{assignment.consumer}: {record} follows {log[highest]}"
+                yield Violation(Kind.SKIPPED, detail)
+            highest = max(position, highest or 0)
 
 
 def check_coverage(

@@ -275,7 +275,7 @@ def oversized_event(move):
     move.source.create(config={"max.message.bytes": "5000000"})
     writer = Producer({**move.source.config, "message.max.bytes": 5_000_000})
     move.source.write(["before", random.randbytes(2_000_000).hex(), "after"], producer=writer)
-    for _ in range(2):
+    for _ in range(5):
         move.fails("cannot write")
     assert b"after" not in [event.value for event in move.target.events()]
 

@@ -44,6 +44,8 @@ class Pump:
         self._stored: dict[Partition, Commit] = {}
         self._reader = source.consumer()
         self._writer = producer(target)
+        # The partitions that have acknowledged a batch of this producer.
+        self._started: set[Partition] = set()
 
     def add(self, copies: list[PartitionCopy]) -> None:
         if not copies:
@@ -52,6 +54,7 @@ class Pump:
         # A producer caches partition counts and sequence numbers, which a new or re-created
         # partition invalidates. Nothing is in flight between two steps.
         self._writer = producer(self.target)
+        self._started.clear()
         self.copies.update((copy.partition, copy) for copy in copies)
         self._reader.incremental_assign([it.partition.at(it.position.source) for it in copies])
 
@@ -82,8 +85,12 @@ class Pump:
         try:
             while pending:
                 pending = self._write(pending)
-        except kafka.KafkaException as error:
-            raise WriteError(f"cannot write to the target: {explain(error)}") from error
+        except (kafka.KafkaException, SystemError) as error:
+            # The client wraps a fatal error in a SystemError if delivery reports are pending.
+            cause = error.__cause__ if isinstance(error, SystemError) else error
+            if not isinstance(cause, kafka.KafkaException):
+                raise
+            raise WriteError(f"cannot write to the target: {explain(cause)}") from error
         for partition, end in ends.items():
             # Transaction markers and aborted events can follow the last event.
             copy = self.copies[partition]
@@ -127,7 +134,12 @@ class Pump:
 
     def _write(self, pending: dict[Partition, list[Event]]) -> dict[Partition, list[Event]]:
         """Writes as many events as the progress has room for, and returns the others."""
-        plans = {key: plan(self.copies[key], events) for key, events in pending.items()}
+        # A producer's first event goes alone. A broker may accept any sequence from a producer that
+        # it does not know, and would then write the second batch after rejecting the first.
+        plans = {
+            key: plan(self.copies[key], events if key in self._started else events[:1])
+            for key, events in pending.items()
+        }
         self._commit({key: commit for key, (_, _, commit) in plans.items()})
         for partition, (count, _, commit) in plans.items():
             for index, event in enumerate(pending[partition][:count]):
@@ -136,6 +148,7 @@ class Pump:
             pass
         if self._failure is not None:
             raise WriteError(self._failure)
+        self._started.update(plans)
         rest = {}
         for partition, (count, offsets, _) in plans.items():
             offsets.thin()
@@ -172,7 +185,9 @@ class Pump:
         # A retried batch may be acknowledged without an offset. The next check covers that case.
         written = message.offset()
         if self._failure is None and error is not None:
-            self._failure = f"{partition}: cannot write source offset {offset}: {error.str()}"
+            self._failure = (
+                f"cannot write to the target: {partition}, offset {offset}: {error.str()}"
+            )
         elif self._failure is None and written is not None and 0 <= written != expected:
             self._failure = f"{partition}: another producer is writing to the target"
 

@@ -177,6 +177,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: internal::DescribeGroupsRequest,
     ) -> Result<internal::DescribeGroupsResponse, PeerError>;
+    /// NodeService.PreviewRetention. By default it fails, as it does on an older node.
+    async fn preview_retention(
+        &self,
+        address: &str,
+        _request: internal::PreviewRetentionRequest,
+    ) -> Result<internal::PreviewRetentionResponse, PeerError> {
+        let why = "PreviewRetention is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardResetOffsets.
     async fn forward_reset_offsets(
         &self,

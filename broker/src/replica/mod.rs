@@ -48,6 +48,7 @@ mod published;
 mod raft_log;
 mod recovery;
 mod retention;
+mod retention_preview;
 mod scrubber;
 #[cfg(test)]
 pub(crate) mod simulation;

@@ -345,6 +345,39 @@ pub struct DescribeGroupsResponse {
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<super::super::v1::GroupServiceDescribeResponse>,
 }
+/// Proposed retention limits for some partitions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewRetentionRequest {
+    /// The partitions' Raft groups.
+    #[prost(uint64, repeated, tag = "1")]
+    pub group_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The age limit, if it is lowered.
+    #[prost(uint64, optional, tag = "2")]
+    pub retention_ms: ::core::option::Option<u64>,
+    /// The size limit of each partition, if it is lowered.
+    #[prost(uint64, optional, tag = "3")]
+    pub retention_bytes: ::core::option::Option<u64>,
+}
+/// What the limits would delete.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewRetentionResponse {
+    /// The requested partitions that the node has proved to lead.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<RetentionPreview>,
+}
+/// What the limits would delete in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetentionPreview {
+    /// The partition's Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// The number of retained offsets.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// How many of them lie beyond the limits.
+    #[prost(uint64, tag = "3")]
+    pub records_deleted: u64,
+}
 /// Asks where the node stands.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetFoundingStateRequest {
@@ -1835,6 +1868,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Counts the records beyond proposed retention limits. Older nodes do not implement it.
+        pub async fn preview_retention(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewRetentionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/PreviewRetention",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "PreviewRetention",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's ResetOffsets, for a group that this node coordinates. Nodes below feature level 4 do not know it.
         pub async fn forward_reset_offsets(
             &mut self,
@@ -2131,6 +2194,14 @@ pub mod node_service_server {
             request: tonic::Request<super::DescribeGroupsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Counts the records beyond proposed retention limits. Older nodes do not implement it.
+        async fn preview_retention(
+            &self,
+            request: tonic::Request<super::PreviewRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewRetentionResponse>,
             tonic::Status,
         >;
         /// A client's ResetOffsets, for a group that this node coordinates. Nodes below feature level 4 do not know it.
@@ -3150,6 +3221,51 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeGroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/PreviewRetention" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewRetentionSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::PreviewRetentionRequest>
+                    for PreviewRetentionSvc<T> {
+                        type Response = super::PreviewRetentionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewRetentionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::preview_retention(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewRetentionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

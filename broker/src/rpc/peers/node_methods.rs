@@ -27,6 +27,7 @@ node_methods! {
     GET_MEMBERS = "GetMembers",
     LIST_GROUPS = "ListGroups",
     DESCRIBE_GROUPS = "DescribeGroups",
+    PREVIEW_RETENTION = "PreviewRetention",
     FORWARD_RESET_OFFSETS = "ForwardResetOffsets",
     FORWARD_COMMIT_OFFSETS = "ForwardCommitOffsets",
     FORWARD_FETCH_OFFSETS = "ForwardFetchOffsets",

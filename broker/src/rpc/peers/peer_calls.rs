@@ -346,6 +346,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::DESCRIBE_GROUPS, request).await
     }
 
+    async fn preview_retention(
+        &self,
+        address: &str,
+        request: internal::PreviewRetentionRequest,
+    ) -> Result<internal::PreviewRetentionResponse, PeerError> {
+        self.call(address, node_methods::PREVIEW_RETENTION, request).await
+    }
+
     async fn forward_reset_offsets(
         &self,
         address: &str,

@@ -1,0 +1,92 @@
+//! Computes which records lie beyond proposed retention limits, without deleting anything.
+//!
+//! It follows the rules of [`super::retention`], except that age is judged per record. A segment
+//! is deleted only once its last record has expired, but a user must be warned about all of them.
+
+use highwater_storage::{LogReader, SegmentInfo, StorageError};
+
+use super::PartitionHandle;
+use crate::error::BrokerError;
+
+/// A segment of either the compacted part or the log.
+struct Segment {
+    end_offset: u64,
+    bytes: u64,
+}
+
+impl PartitionHandle {
+    /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`.
+    /// The result may lie outside the readable offsets. Reads from the disk.
+    pub(crate) fn first_retained_offset(
+        &self,
+        cutoff_ms: Option<i64>,
+        bytes_max: Option<u64>,
+    ) -> Result<u64, BrokerError> {
+        let reader = &self.shared.reader;
+        let log_start = self.log_start_offset();
+        let manifest = reader.compacted.manifest();
+        let compacted_to = manifest.as_ref().map_or(0, |manifest| manifest.end.first_index);
+        let mut compacted = manifest.map(|manifest| manifest.segments).unwrap_or_default();
+        compacted.retain(|segment| segment.end_offset > log_start);
+        let mut log = reader.log.segments();
+        log.retain(|segment| segment.end_index > compacted_to);
+
+        let by_size = bytes_max.map_or(0, |bytes_max| {
+            let compacted = compacted.iter().map(|it| (it.end_offset, it.bytes));
+            let all = compacted.chain(log.iter().map(|it| (it.end_offset, it.bytes)));
+            let all: Vec<_> =
+                all.map(|(end_offset, bytes)| Segment { end_offset, bytes }).collect();
+            first_within_size(&all, bytes_max)
+        });
+        let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
+        let mut by_age = 0;
+        // Compacted segments keep no append times, so retention uses their records' timestamps.
+        for segment in &compacted {
+            if !(0..cutoff_ms).contains(&segment.max_timestamp_ms) {
+                return Ok(by_size.max(by_age));
+            }
+            by_age = segment.end_offset;
+        }
+        for segment in &log {
+            if segment.last_append_time_ms >= cutoff_ms {
+                let first = first_appended_since(&reader.log, segment, cutoff_ms);
+                by_age = first.map_err(|error| BrokerError::Internal(error.to_string()))?;
+                break;
+            }
+            by_age = segment.end_offset;
+        }
+        Ok(by_size.max(by_age))
+    }
+}
+
+/// A sealed segment is deleted only if the rest still holds at least `bytes_max`.
+fn first_within_size(segments: &[Segment], bytes_max: u64) -> u64 {
+    let mut rest: u64 = segments.iter().map(|segment| segment.bytes).sum();
+    let sealed = segments.iter().take(segments.len().saturating_sub(1));
+    let deleted = sealed.take_while(|segment| {
+        rest -= segment.bytes;
+        rest >= bytes_max
+    });
+    deleted.last().map_or(0, |segment| segment.end_offset)
+}
+
+/// Finds the offset of a segment's first entry appended at or after `cutoff_ms`. Append times never
+/// decrease, which allows a binary search.
+fn first_appended_since(
+    log: &LogReader,
+    segment: &SegmentInfo,
+    cutoff_ms: i64,
+) -> Result<u64, StorageError> {
+    let (mut low, mut high) = (segment.first_index, segment.end_index);
+    let mut offset = segment.base_offset;
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match log.entries_verified_if(middle, middle + 1, 0, |_| false)?.first() {
+            Some(entry) if entry.meta.append_time_ms < cutoff_ms => {
+                (low, offset) = (middle + 1, entry.end_offset());
+            }
+            _ => high = middle,
+        }
+    }
+    Ok(offset)
+}

@@ -795,6 +795,8 @@ fn is_from_secret_file(key: &str, origin: &Origin) -> bool {
 fn read_text(path: &Path, place: &Origin) -> Result<String, ConfigError> {
     let unreadable =
         |source| ConfigError::Unreadable { path: path.to_owned(), place: place.clone(), source };
-    let content = std::fs::read(path).map_err(unreadable)?;
+    let content = std::fs::File::open(path)
+        .and_then(highwater_proto::bounded::read_config)
+        .map_err(unreadable)?;
     typed::text(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
 }

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use highwater_client::{Client, ClientBuilder};
+use highwater_proto::bounded;
 use serde::{Deserialize, Serialize};
 
 use crate::args;
@@ -125,7 +126,7 @@ impl From<String> for Profile {
 impl Profiles {
     /// Reads the file; one that does not exist is empty.
     pub(crate) fn load(path: &Path) -> Result<Self, Failure> {
-        match fs::read_to_string(path) {
+        match fs::File::open(path).and_then(bounded::read_config_text) {
             // Windows' editors begin a file with a byte order mark.
             Ok(text) => toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
                 Failure::error(format!("{}: {}", path.display(), error.message()))
@@ -159,7 +160,8 @@ impl Profiles {
 
 /// A secret in a file, as editors leave it: without a byte order mark and the last line end.
 pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
-    let text = fs::read_to_string(path)
+    let text = fs::File::open(path)
+        .and_then(bounded::read_config_text)
         .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
     let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
     match text.is_empty() {

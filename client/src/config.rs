@@ -327,10 +327,12 @@ fn together(blocks: &[pem::Block]) -> String {
 
 /// Reads a file as it is named, or else as a shell would have understood that name.
 fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
-    std::fs::read(path).or_else(|error| {
+    let read =
+        |path: &Path| std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
+    read(path).or_else(|error| {
         let home = std::env::var_os("HOME");
         let meant = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());
-        let meant = meant.filter(|meant| meant != path).and_then(|meant| std::fs::read(meant).ok());
+        let meant = meant.filter(|meant| meant != path).and_then(|meant| read(&meant).ok());
         meant.ok_or_else(|| {
             unusable_file(path, format!("{error}; name a PEM file that can be read"))
         })

@@ -40,7 +40,8 @@ impl Proof {
             // Files end with a line end, and `docker --env-file` keeps quotes.
             Self::Key(key) => ("API key", format!("Bearer {}", typed::value(key))),
             Self::KeyFile(path) => {
-                let text = std::fs::read_to_string(path);
+                let text =
+                    std::fs::File::open(path).and_then(highwater_proto::bounded::read_config_text);
                 let text = text.map_err(|error| ConnectError::InvalidOption {
                     what: "API key file",
                     value: path.display().to_string(),

@@ -4,6 +4,7 @@
 //! anything of the broker's or the client's state.
 
 pub mod batch;
+pub mod bounded;
 mod convert;
 pub mod coverage;
 pub mod epochs;

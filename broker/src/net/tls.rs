@@ -68,11 +68,13 @@ impl NamedFile {
     }
 
     fn read(&self) -> Result<Vec<u8>, Unusable> {
-        std::fs::read(&self.path).map_err(|error| {
-            self.unusable(format_args!(
-                "cannot be read: {error}; name a PEM file that this user may read"
-            ))
-        })
+        std::fs::File::open(&self.path).and_then(highwater_proto::bounded::read_config).map_err(
+            |error| {
+                self.unusable(format_args!(
+                    "cannot be read: {error}; name a PEM file that this user may read"
+                ))
+            },
+        )
     }
 
     /// The certificates in this content of the file, at least one.

@@ -141,7 +141,8 @@ impl Provider {
 
 fn read_file(path: &std::path::Path) -> Result<KeySet, String> {
     let named = path.display();
-    let document = std::fs::read(path).map_err(|error| format!("{named}: {error}"))?;
+    let document = std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
+    let document = document.map_err(|error| format!("{named}: {error}"))?;
     KeySet::read(&document).map_err(|why| format!("{named} {why}"))
 }
 

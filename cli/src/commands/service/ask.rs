@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use highwater_client::ask::{AskError, Payload};
 use highwater_client::reason;
-use tokio::io::AsyncReadExt;
+use highwater_proto::bounded;
 
 use crate::args::Ask;
 use crate::commands::Session;
@@ -15,16 +15,16 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::shapes::AnswerShape;
 
+/// The size limit of standard input, in MiB. The broker enforces its own, lower limit.
+const QUESTION_MIB_MAX: u32 = 16;
+
 pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     let Ask { name, question, all, idempotent, out } = ask;
     let format = session.format(out);
     let question = match question {
         Some(question) => question.into_bytes(),
-        None => {
-            let mut text = Vec::new();
-            tokio::io::stdin().read_to_end(&mut text).await?;
-            text
-        }
+        None => bounded::read(std::io::stdin(), QUESTION_MIB_MAX)
+            .map_err(|error| Failure::usage(format!("standard input: {error}")))?,
     };
     let failed = |error: AskError| failed(&name, session.timeout, error);
     let mut service = session.connect().await?.service(&name).timeout(session.timeout);

@@ -2,12 +2,15 @@
 //!
 //! Owns: their form, and making one of several. Never: what the cluster holds ([`crate::plan`] compares).
 
+mod limits;
+
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::{self, Read};
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use highwater_client::Right;
+use highwater_proto::bounded;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;
@@ -17,6 +20,9 @@ use crate::input;
 
 /// What files of these ends hold; a folder may hold others.
 const ENDS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// The size limit of one file, in MiB: enough for tens of thousands of topics.
+const FILE_MIB_MAX: u32 = 8;
 
 const STANDARD_INPUT: &str = "-";
 
@@ -150,8 +156,8 @@ impl Manifest {
         for path in files(paths)? {
             let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
             let raw = match path.as_os_str() == STANDARD_INPUT {
-                true => io::stdin().lock().bytes().collect(),
-                false => fs::read(&path),
+                true => bounded::read(io::stdin(), FILE_MIB_MAX),
+                false => File::open(&path).and_then(|file| bounded::read(file, FILE_MIB_MAX)),
             };
             let raw = raw.map_err(|error| wrong(error.to_string()))?;
             let text = input::text(raw).map_err(|error| wrong(error.to_string()))?;
@@ -176,6 +182,7 @@ impl Manifest {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
+        limits::check(text)?;
         // Refuses a key that is there twice, which maps would not.
         let value: Value = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
         if value.is_null() {

@@ -70,6 +70,22 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
 }
 
 #[test]
+fn a_file_beyond_a_limit_is_rejected_with_the_name_of_the_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("shop.yaml");
+    let server = crate::nobody();
+    let apply = |path: &str| crate::cli(folder.path(), &["--server", &server, "apply", path]);
+    fs::write(&file, format!("topics: {}{}", "[".repeat(200_000), "]".repeat(200_000))).unwrap();
+    for (path, limit) in
+        [(file.to_str().unwrap(), "nesting depth limit"), ("/dev/zero", "file size limit")]
+    {
+        let rejected = apply(path);
+        assert_eq!(rejected.status.code(), Some(2), "{}", stderr(&rejected));
+        assert!(stderr(&rejected).contains(limit), "{}", stderr(&rejected));
+    }
+}
+
+#[test]
 fn what_cannot_be_is_said_before_anything_is_done() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();

@@ -1,0 +1,298 @@
+//! Rejects YAML that would take unreasonable time or memory to load.
+//!
+//! The YAML library tokenizes a whole document before it checks any limit, and its cost per token
+//! grows with the depth of `[` and `{`. So nesting is bounded on the raw text first. The exact
+//! depth and the size after alias expansion are then measured without building any value.
+
+use std::fmt;
+
+use serde::de::{
+    self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
+};
+
+/// Deepest nesting of lists and maps. A manifest needs five levels.
+const DEPTH_MAX: usize = 64;
+/// Most keys and values, with aliases expanded.
+const VALUES_MAX: usize = 1_000_000;
+/// Most bytes of text in them.
+const TEXT_BYTES_MAX: usize = 32 << 20;
+
+/// Checks the limits and the syntax of a document. The error names the limit and the line.
+pub(super) fn check(text: &str) -> Result<(), String> {
+    check_line_starts(text)?;
+    check_flow_depth(text)?;
+    let mut budget = Budget { values: VALUES_MAX, text_bytes: TEXT_BYTES_MAX };
+    let measure = Measure { budget: &mut budget, depth: 0 };
+    measure.deserialize(serde_yaml_ng::Deserializer::from_str(text)).map_err(|error| {
+        // The library's message includes the path of the value, which may be enormous here.
+        let line = error.location().map_or(0, |location| location.line());
+        match budget {
+            Budget { values: 0, .. } => too_large(line, &format!("{VALUES_MAX} values")),
+            Budget { text_bytes: 0, .. } => {
+                too_large(line, &format!("{} MiB of text", TEXT_BYTES_MAX >> 20))
+            }
+            _ => error.to_string(),
+        }
+    })
+}
+
+fn too_large(line: usize, limit: &str) -> String {
+    format!("line {line}: exceeds the alias expansion limit of {limit}")
+}
+
+fn too_deep() -> String {
+    format!("exceeds the nesting depth limit of {DEPTH_MAX} levels")
+}
+
+fn is_break(c: char) -> bool {
+    matches!(c, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}')
+}
+
+/// Bounds block collections that open on one line (`- - - x`), and rejects `%TAG` directives,
+/// whose prefixes the library copies into every tagged value.
+fn check_line_starts(text: &str) -> Result<(), String> {
+    for (line, number) in text.lines().zip(1..) {
+        for line in line.split(is_break) {
+            if line.starts_with("%TAG") {
+                return Err(format!("line {number}: %TAG directives are not supported"));
+            }
+            let indicators =
+                line.split_whitespace().take_while(|it| matches!(*it, "-" | "?" | ":"));
+            if indicators.take(DEPTH_MAX + 1).count() > DEPTH_MAX {
+                return Err(format!("line {number}: {}", too_deep()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Where the tokenizer is inside a flow collection.
+#[derive(Clone, Copy)]
+enum State {
+    BetweenTokens,
+    Plain,
+    PlainAfterSpace,
+    PlainAfterColon,
+    SingleQuoted,
+    DoubleQuoted,
+    Escape,
+    Comment,
+    Anchor,
+    Tag,
+}
+
+impl State {
+    const ALL: [Self; 10] = [
+        Self::BetweenTokens,
+        Self::Plain,
+        Self::PlainAfterSpace,
+        Self::PlainAfterColon,
+        Self::SingleQuoted,
+        Self::DoubleQuoted,
+        Self::Escape,
+        Self::Comment,
+        Self::Anchor,
+        Self::Tag,
+    ];
+
+    /// The states that may follow a character, and the change in depth.
+    fn next(self, c: char) -> (&'static [Self], isize) {
+        let is_space = c == ' ' || c == '\t' || is_break(c);
+        let states: &[Self] = match (self, c) {
+            (Self::SingleQuoted, '\'') | (Self::DoubleQuoted, '"') => &[Self::BetweenTokens],
+            (Self::SingleQuoted, _) => &[Self::SingleQuoted],
+            (Self::DoubleQuoted, '\\') => &[Self::Escape],
+            (Self::DoubleQuoted | Self::Escape, _) => &[Self::DoubleQuoted],
+            (Self::Comment, _) if is_break(c) => &[Self::BetweenTokens],
+            (Self::Comment, _) => &[Self::Comment],
+            (Self::Tag, _) if is_space => &[Self::BetweenTokens],
+            (Self::Tag, ',') => &[Self::Tag, Self::BetweenTokens],
+            (Self::Tag, _) => &[Self::Tag],
+            (Self::Anchor, 'a'..='z' | 'A'..='Z' | '0'..='9' | '_' | '-') => &[Self::Anchor],
+            (_, '[' | '{') => return (&[Self::BetweenTokens], 1),
+            (_, ']' | '}') => return (&[Self::BetweenTokens], -1),
+            (_, ',') => &[Self::BetweenTokens],
+            (Self::BetweenTokens | Self::Anchor, _) => match c {
+                '\'' => &[Self::SingleQuoted],
+                '"' => &[Self::DoubleQuoted],
+                '#' => &[Self::Comment],
+                '&' | '*' => &[Self::Anchor],
+                '!' => &[Self::Tag],
+                '\u{feff}' => &[Self::BetweenTokens, Self::Plain],
+                _ if is_space || c == '?' || c == ':' => &[Self::BetweenTokens],
+                _ => &[Self::Plain],
+            },
+            (Self::PlainAfterColon, _) if is_space => &[Self::BetweenTokens],
+            (Self::PlainAfterSpace, '#') => &[Self::Comment],
+            (_, ':') => &[Self::PlainAfterColon],
+            _ if is_space => &[Self::PlainAfterSpace],
+            _ => &[Self::Plain],
+        };
+        (states, 0)
+    }
+}
+
+/// Bounds the depth of flow collections from above.
+///
+/// Only a full parser knows whether a bracket in block context opens a collection, so every one is
+/// assumed to. Inside a collection the tokens are simple. All readings are followed at once by
+/// keeping the greatest depth for each state, so quoted or commented brackets cannot hide nesting.
+fn check_flow_depth(text: &str) -> Result<(), String> {
+    let mut depths = [0_usize; State::ALL.len()];
+    for (at, c) in text.char_indices() {
+        let mut next = [0; State::ALL.len()];
+        next[State::BetweenTokens as usize] = usize::from(c == '[' || c == '{');
+        for (state, depth) in State::ALL.into_iter().zip(depths).filter(|(_, it)| *it > 0) {
+            let (states, change) = state.next(c);
+            for &state in states {
+                let known = &mut next[state as usize];
+                *known = depth.saturating_add_signed(change).max(*known);
+            }
+        }
+        if next[State::BetweenTokens as usize] > DEPTH_MAX {
+            return Err(format!("line {}: {}", text[..=at].lines().count(), too_deep()));
+        }
+        depths = next;
+    }
+    Ok(())
+}
+
+/// What the rest of the document may still expand to. Zero once a limit is exceeded.
+struct Budget {
+    values: usize,
+    text_bytes: usize,
+}
+
+/// Visits a value and charges it to the budget.
+struct Measure<'a> {
+    budget: &'a mut Budget,
+    depth: usize,
+}
+
+impl Measure<'_> {
+    fn child(&mut self) -> Measure<'_> {
+        Measure { budget: self.budget, depth: self.depth + 1 }
+    }
+}
+
+fn charge<E: de::Error>(left: &mut usize, cost: usize) -> Result<(), E> {
+    *left = left.saturating_sub(cost);
+    if *left == 0 { Err(E::custom("the document is too large")) } else { Ok(()) }
+}
+
+impl<'de> DeserializeSeed<'de> for Measure<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        if self.depth > DEPTH_MAX {
+            return Err(de::Error::custom(too_deep()));
+        }
+        charge::<D::Error>(&mut self.budget.values, 1)?;
+        deserializer.deserialize_any(self)
+    }
+}
+
+/// Implements visits of scalars that hold no text.
+macro_rules! accept {
+    ($($visit:ident($($scalar:ty)?)),*) => {
+        $(fn $visit<E>(self $(, _: $scalar)?) -> Result<(), E> { Ok(()) })*
+    };
+}
+
+impl<'de> Visitor<'de> for Measure<'_> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("any YAML value")
+    }
+
+    accept!(visit_unit(), visit_none(), visit_bool(bool), visit_f64(f64));
+    accept!(visit_i64(i64), visit_u64(u64), visit_i128(i128), visit_u128(u128));
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
+        charge(&mut self.budget.text_bytes, text.len())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(self.child())?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
+        while entries.next_key_seed(self.child())?.is_some() {
+            entries.next_value_seed(self.child())?;
+        }
+        Ok(())
+    }
+
+    /// A value with a tag.
+    fn visit_enum<A: EnumAccess<'de>>(mut self, tagged: A) -> Result<(), A::Error> {
+        let ((), value) = tagged.variant_seed(self.child())?;
+        value.newtype_variant_seed(self.child())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flow_nesting_is_rejected_before_parsing_however_it_is_disguised() {
+        for level in [
+            "[",
+            "{a: ",
+            "[\n",
+            "[']', ",
+            "[\"\\\"]\", ",
+            "[ # ]\n",
+            "[it's, ",
+            "[a: ']', ",
+            "[&a ']', ",
+            "[!t ']', ",
+            "[a #]\n, ",
+            "[?']', ",
+            "['a''] ', ",
+            "[a#b, ",
+        ] {
+            for head in ["topics: ", "a: it's\nb: ", "a: |\n  \"[\nb: "] {
+                let error = check_flow_depth(&(head.to_owned() + &level.repeat(1_000)));
+                assert!(error.unwrap_err().contains("nesting depth limit"), "{head}{level}");
+            }
+        }
+    }
+
+    #[test]
+    fn block_nesting_is_rejected() {
+        let indented: String = (0..100).map(|depth| " ".repeat(depth) + "a:\n").collect();
+        for text in ["- ".repeat(100_000), "? ".repeat(100_000), indented, "&a [*a]".to_owned()] {
+            let error = check(&text).unwrap_err();
+            assert!(error.contains("nesting depth limit"), "{error}");
+        }
+    }
+
+    #[test]
+    fn alias_expansion_is_bounded() {
+        let wide = format!("a: &a [{}]\nb: [{}]", "x,".repeat(2_000), "*a,".repeat(2_000));
+        assert!(check(&wide).unwrap_err().contains("limit of 1000000 values"));
+        let long = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a,".repeat(2_000));
+        assert!(check(&long).unwrap_err().contains("limit of 32 MiB"));
+        let mut laughs = "a0: &a0 [x]\n".to_owned();
+        for level in 1..30 {
+            laughs += &format!("a{level}: &a{level} [{}]\n", format!("*a{},", level - 1).repeat(9));
+        }
+        assert!(check(&laughs).unwrap_err().contains("limit"));
+        assert!(check("%TAG ! tag:a\n---\na: 1").unwrap_err().contains("%TAG"));
+    }
+
+    #[test]
+    fn long_ordinary_documents_pass() {
+        let entry = |n| {
+            format!(
+                "# [{n}] isn't used, see {{docs}}\nk{n}: {{may: ['a b', \"c [d]\"], to: *base}} # ok\n"
+            )
+        };
+        let entries: String = (0..2_000).map(entry).collect();
+        assert_eq!(check(&format!("base: &base {{a: !t 1}}\n{entries}")), Ok(()));
+        assert_eq!(check(""), Ok(()));
+    }
+}

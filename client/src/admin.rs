@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::deletion::{DELETION_KEY, Deletion};
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use tonic::{Code, Request};
@@ -20,7 +21,7 @@ use crate::metadata::{Order, within};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
-    Start, TopicDescription, TopicListing, TopicOption, numbered, required,
+    Start, TopicDescription, TopicListing, TopicOption, TopicPlan, numbered, required,
 };
 
 /// Longest wait for records of one fetch.
@@ -194,7 +195,7 @@ impl Admin {
 
     /// What a new topic would be, or why there cannot be one. Creates nothing.
     pub async fn plan_topic(&self, topic: NewTopic) -> Result<TopicListing, AdminError> {
-        self.plan(Change::Create(topic.into())).await
+        Ok(self.plan(Change::Create(topic.into())).await?.topic)
     }
 
     /// What a topic would be with these keys set, those in `unset` at their defaults, and so many partitions (0: as many as now), or why
@@ -206,6 +207,18 @@ impl Admin {
         unset: impl IntoIterator<Item = String>,
         partitions: u32,
     ) -> Result<TopicListing, AdminError> {
+        Ok(self.preview_topic_update(name, set, unset, partitions).await?.topic)
+    }
+
+    /// Plans a change like [`Admin::plan_topic_update`], and also returns how many records it would
+    /// delete. Changes nothing.
+    pub async fn preview_topic_update(
+        &self,
+        name: &str,
+        set: impl IntoIterator<Item = (String, String)>,
+        unset: impl IntoIterator<Item = String>,
+        partitions: u32,
+    ) -> Result<TopicPlan, AdminError> {
         self.plan(Change::Update(v1::TopicServiceUpdateRequest {
             name: name.to_owned(),
             set: set.into_iter().collect(),
@@ -215,14 +228,17 @@ impl Admin {
         .await
     }
 
-    async fn plan(&self, change: Change) -> Result<TopicListing, AdminError> {
+    async fn plan(&self, change: Change) -> Result<TopicPlan, AdminError> {
         let request = v1::TopicServicePlanRequest { change: Some(change) };
-        let answer = self
+        let (topic, deletion) = self
             .call(Repeat::Freely, request, async |channel, request| {
-                topic_service(channel).plan(request).await
+                let response = topic_service(channel).plan(request).await?;
+                let deletion = response.metadata().get(DELETION_KEY);
+                let deletion = deletion.and_then(|value| Deletion::parse(value.to_str().ok()?));
+                Ok(response.map(|planned| (planned.topic, deletion)))
             })
             .await?;
-        Ok(required(answer.topic, "topic")?.into())
+        Ok(TopicPlan { topic: required(topic, "topic")?.into(), deletion })
     }
 
     /// Every topic configuration key with its default and bounds.

@@ -122,6 +122,7 @@ pub use group::{
     Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
     GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
 };
+pub use highwater_proto::deletion::Deletion;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
@@ -133,5 +134,5 @@ pub use types::{
     BrokerDescription, ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched,
     NewTopic, NodeDescription, NodeState, PartitionDescription, PartitionRouting, PartitionState,
     PlannedMove, QuarantinedReplica, RebalancePlan, Start, TopicDescription, TopicListing,
-    TopicOption, TopicRouting,
+    TopicOption, TopicPlan, TopicRouting,
 };

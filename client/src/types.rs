@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use highwater_proto::deletion::Deletion;
 use highwater_proto::v1;
 
 use crate::error::AdminError;
@@ -89,6 +90,16 @@ pub struct TopicListing {
     pub replication_factor: u32,
     /// Configuration that differs from the defaults.
     pub config: BTreeMap<String, String>,
+}
+
+/// The effect that a change of a topic would have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicPlan {
+    /// The topic after the change.
+    pub topic: TopicListing,
+    /// The records that the change would delete; `None` if the broker is too old to count them.
+    pub deletion: Option<Deletion>,
 }
 
 /// A topic with the state of its partitions.

@@ -7,6 +7,7 @@ pub mod batch;
 pub mod bounded;
 mod convert;
 pub mod coverage;
+pub mod deletion;
 pub mod epochs;
 pub mod partitioner;
 pub mod pem;

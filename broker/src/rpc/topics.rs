@@ -1,5 +1,6 @@
 //! TopicService of one listener. Owns nothing: the rules are in [`crate::service`].
 
+use highwater_proto::deletion::DELETION_KEY;
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use tonic::{Request, Response, Status};
@@ -122,8 +123,15 @@ async fn plan(
         field: "change".to_owned(),
         why: "say what is to change".to_owned(),
     });
-    let planned = change.map_err(CallError::from).and_then(|it| door.plan_topic(it));
-    door.answer(planned.map(|topic| v1::TopicServicePlanResponse { topic: Some(topic) }))
+    let planned = match change {
+        Ok(change) => door.plan_topic(change).await,
+        Err(error) => Err(CallError::from(error)),
+    };
+    let (topic, deletion) = planned.map_err(|error| door.status(&error))?;
+    let mut response = Response::new(v1::TopicServicePlanResponse { topic: Some(topic) });
+    let deletion = deletion.to_string().parse().expect("names and digits are valid metadata");
+    response.metadata_mut().insert(DELETION_KEY, deletion);
+    Ok(response)
 }
 
 async fn list_options(

@@ -14,6 +14,7 @@ mod coordinators;
 mod credit;
 mod cursor;
 mod deeds;
+mod deletion;
 mod describe;
 mod epochs;
 pub(crate) mod error;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_proto::deletion::Deletion;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use highwater_proto::{internal, v1};
 
@@ -89,15 +90,19 @@ impl Service {
         Ok(topic)
     }
 
-    /// What a topic would be after a change, or why that cannot be.
-    pub(crate) fn plan_topic(&self, change: Change) -> Result<v1::TopicSummary, CallError> {
+    /// Validates a change, and returns the resulting topic and the records that it would delete.
+    pub(crate) async fn plan_topic(
+        &self,
+        change: Change,
+    ) -> Result<(v1::TopicSummary, Deletion), CallError> {
         match change {
             Change::Create(request) => {
                 let new = self.check_new_topic(request)?;
                 let v1::TopicServiceCreateRequest { name, partitions, replication_factor, config } =
                     new;
                 let id = String::new();
-                Ok(v1::TopicSummary { name, id, partitions, replication_factor, config })
+                let planned = v1::TopicSummary { name, id, partitions, replication_factor, config };
+                Ok((planned, Deletion::default()))
             }
             Change::Update(mut request) => {
                 let topic = self.check_update(&mut request)?;
@@ -105,7 +110,8 @@ impl Service {
                 planned.partitions = planned.partitions.max(request.partitions);
                 planned.config.retain(|key, _| !request.unset.contains(key));
                 planned.config.extend(request.set);
-                Ok(planned)
+                let deletion = self.preview_deletion(&topic, &planned.config).await;
+                Ok((planned, deletion))
             }
         }
     }

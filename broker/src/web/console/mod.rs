@@ -13,6 +13,7 @@ mod live;
 mod nodes;
 mod overview;
 mod rates;
+mod retention;
 mod search;
 mod text;
 mod topic;
@@ -43,6 +44,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/topics/{topic}", get(topic::show))
         .route("/topics/{topic}/live", get(live::show))
         .route("/topics/{topic}/publish", post(event::publish))
+        .route("/topics/{topic}/retention", get(retention::preview).merge(post(retention::change)))
         .route("/topics/{topic}/return", post(dead_letters::put_all_back))
         .route("/topics/{topic}/{partition}/{offset}", get(event::show))
         .route("/topics/{topic}/{partition}/{offset}/value", get(event::download))

@@ -15,7 +15,7 @@ use super::events::Shown as Rows;
 use super::search::Search;
 use super::text::{UNKNOWN, count, duration, escaped, number, number_if_known, size};
 use super::topics::Sum;
-use super::{Shown, dead_letters, event, field, groups, head, table};
+use super::{Shown, dead_letters, event, field, groups, head, retention, table};
 use crate::access::{Resource, Right};
 use crate::service::{
     Cursor, DescribeFor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of,
@@ -173,6 +173,7 @@ pub(super) async fn show(
         section id="configuration" {
             h2 { "Configuration" }
             (table("Configuration", configuration(&view.config, &described.config)))
+            @if !web.is_read_only() && !is_internal(&topic) { (retention::form(&topic, &view.config)) }
         }
     };
     Ok(web.page("/topics", &topic, main))

@@ -11,9 +11,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::text::{escaped, number, partial_sum, size};
-use super::{Shown, command, field, go_to, pages, table};
+use super::{Shown, command, field, go_to, pages, retention, table};
 use crate::access::{Resource, Right};
-use crate::maps::IntoMap;
 use crate::service::{DescribeFor, TopicView, is_internal, offsets_of, replication_factor};
 use crate::sorting::sort_by_key;
 use crate::web::Web;
@@ -179,7 +178,7 @@ fn new_topic() -> Markup {
                 (field(
                     "Kept for",
                     html! { input name="retention" placeholder="7d" autocomplete="off"; },
-                    "12h, 30d, or -1 for ever.",
+                    "With a unit, such as 12h or 30d; -1 for no limit.",
                 ))
                 button { "Create" }
             }
@@ -198,15 +197,13 @@ pub(super) async fn create(
     let fields = Parameters::read(&body.bytes, &["name", "partitions", "policy", "retention"])?;
     let name = fields.said("name").unwrap_or_default().to_owned();
     caller.may(Right::Admin, Resource::Topic(&name))?;
-    let settings = [("cleanup.policy", "policy"), ("retention.ms", "retention")];
-    let config = settings.into_iter().filter_map(|(key, field)| {
-        let value = fields.said(field).filter(|value| *value != "delete")?;
-        Some((key.to_owned(), value.to_owned()))
-    });
+    let mut config = retention::settings(&fields)?;
+    // The form always sends a policy; the default is not stored.
+    config.retain(|_, value| value != "delete");
     let request = v1::TopicServiceCreateRequest {
         name: name.clone(),
         partitions: fields.number("partitions")?.unwrap_or(0),
-        config: config.into_map(),
+        config,
         ..Default::default()
     };
     web.service.create_topic(request).await?;

@@ -65,3 +65,28 @@ async fn stored(three: &Three, commit: &v1::CommitOffsetsRequest) -> bool {
     }
     false
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_console_does_not_show_unavailable_partitions_and_coordinators_as_empty() {
+    let mut three =
+        Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    three.clients(0).create_topic("orders", 1).await;
+    three.clients(0).publish("orders", 0, &["a", "b"]).await;
+    let offset = v1::CommittedOffset { topic: "orders".into(), offset: 1, ..Default::default() };
+    let commit = v1::CommitOffsetsRequest { group: "billing".into(), offsets: vec![offset] };
+    until("the commit", || stored(&three, &commit)).await;
+    while three.brokers.len() > 1 {
+        three.brokers.pop().unwrap().stop().await;
+    }
+    for (path, shown, hidden) in [
+        ("/topics/orders", "<dt>Events</dt><dd>unknown</dd>", "No consumer group reads"),
+        ("/groups", "no coordinator responded", "There are none"),
+    ] {
+        until(path, || async {
+            let page = ask(&three, 0, "GET", path, "").await;
+            page.contains(shown) && !page.contains(hidden)
+        })
+        .await;
+    }
+    three.stop().await;
+}

@@ -36,6 +36,29 @@ async fn publish(client: &Client, topic: &str, record: Record) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
+    let site = Site::start().await;
+    let post = async |path: &str, form: &str| site.ask("POST", path, "", form).await;
+    let bare = post("/topics", "name=orders&retention=30").await;
+    assert!(bare.code == 400 && bare.body.contains("needs a unit"), "{bare:?}");
+    site.submit("/topics", "name=orders&retention=-1").await;
+    publish(&site.rust_client().await, "orders", Record::from(("o-1", "placed"))).await;
+    let path = "/topics/orders/retention";
+    for form in ["retention=30", "retention=3_0+", "size=10", "retention=30&confirmed=delete"] {
+        assert_eq!(post(path, form).await.code, 400, "{form}");
+    }
+    let harmless = text(&site.page(&format!("{path}?retention=30d&size=")).await);
+    assert!(harmless.contains("deletes 0 of 1 records"), "{harmless}");
+    for form in ["retention=30s", "retention=30s&confirmed=keep"] {
+        let asked = post(path, form).await;
+        assert!(asked.code == 200 && asked.body.contains("deletes 1 of 1 records"), "{asked:?}");
+        assert!(text(&site.page("/topics/orders").await).contains("retention.ms -1"));
+    }
+    site.submit(path, "retention=30s&confirmed=delete").await;
+    assert!(text(&site.page("/topics/orders").await).contains("retention.ms 30000"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn somebody_without_a_command_line_makes_a_topic_and_publishes_an_event_twice() {
     let site = Site::start().await;
     assert!(text(&site.page("/").await).contains("The cluster is healthy"));

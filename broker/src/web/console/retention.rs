@@ -1,0 +1,177 @@
+//! The form that changes a topic's retention, and the page that confirms what it deletes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::{Html, IntoResponse, Response};
+use highwater_proto::deletion::Deletion;
+use highwater_proto::v1;
+use highwater_proto::v1::topic_service_plan_request::Change;
+use maud::{Markup, html};
+
+use super::Column::Text;
+use super::text::{escaped, word};
+use super::{Shown, command, field, go_to, head, table};
+use crate::access::{Resource, Right};
+use crate::service::topic_config::{self, TopicConfig};
+use crate::web::Web;
+use crate::web::caller::{Caller, Named};
+use crate::web::parameters::Parameters;
+use crate::web::refusal::Refusal;
+
+/// The form's fields, with the configuration keys that they set.
+const FIELDS: [(&str, &str); 3] =
+    [("retention", "retention.ms"), ("size", "retention.bytes"), ("policy", "cleanup.policy")];
+/// The field that holds the effect which the user has confirmed.
+const CONFIRMED: &str = "confirmed";
+
+/// Reads the retention fields of a form as configuration. Empty fields are left out.
+///
+/// Limits need a unit: a user who types `30` means days, not milliseconds.
+pub(super) fn settings(fields: &Parameters) -> Result<BTreeMap<String, String>, Refusal> {
+    for (name, example) in [("retention", "12h or 30d"), ("size", "500MiB or 10GiB")] {
+        let has_unit = |value: &str| value.ends_with(char::is_alphabetic);
+        if fields.said(name).is_some_and(|value| value != "-1" && !has_unit(value)) {
+            let why = format!("needs a unit, as in {example}; -1 means no limit");
+            return Err(Refusal::invalid(name, why));
+        }
+    }
+    let setting = |(name, key): (&str, &str)| Some((key.to_owned(), fields.said(name)?.to_owned()));
+    Ok(FIELDS.into_iter().filter_map(setting).collect())
+}
+
+pub(super) fn form(topic: &str, config: &BTreeMap<String, String>) -> Markup {
+    let config = TopicConfig::read(config);
+    html! {
+        h3 { "Change retention" }
+        form method="get" action={ "/topics/" (escaped(topic)) "/retention" } {
+            (field(
+                "Keep events for",
+                html! { input name="retention" autocomplete="off"; },
+                "With a unit, such as 12h or 30d; -1 for no limit. Leave empty to keep the current value.",
+            ))
+            (field(
+                "Size of each partition",
+                html! { input name="size" autocomplete="off"; },
+                "With a unit, such as 10GiB; -1 for no limit. Leave empty to keep the current value.",
+            ))
+            @if config.compact {
+                label { "Cleanup policy"
+                    select name="policy" {
+                        option value="compact" selected[!config.delete] { "compact: these limits do not apply" }
+                        option value="compact,delete" selected[config.delete] { "compact,delete: these limits apply" }
+                    }
+                }
+            }
+            button { "Preview the change" }
+        }
+    }
+}
+
+/// A validated change and its effect.
+struct Plan {
+    request: v1::TopicServiceUpdateRequest,
+    current: BTreeMap<String, String>,
+    planned: BTreeMap<String, String>,
+    deletion: Deletion,
+}
+
+impl Plan {
+    async fn new(web: &Web, topic: &str, fields: &Parameters) -> Result<Self, Refusal> {
+        let set = settings(fields)?;
+        if set.is_empty() {
+            return Err(Refusal::invalid("retention", "enter a time or a size"));
+        }
+        let request =
+            v1::TopicServiceUpdateRequest { name: topic.to_owned(), set, ..Default::default() };
+        let view = web.service.known_topic(topic)?;
+        let (planned, deletion) = web.service.plan_topic(Change::Update(request.clone())).await?;
+        let planned = planned.config;
+        Ok(Self { request, current: topic_config::complete(&view.config), planned, deletion })
+    }
+
+    /// What the user agrees to. Not the count itself, which grows while a topic is written.
+    fn effect(&self) -> &'static str {
+        if self.deletion.is_destructive() { "delete" } else { "keep" }
+    }
+
+    fn page(&self, web: &Web) -> Html<String> {
+        let (topic, set) = (&self.request.name, &self.request.set);
+        let path = format!("/topics/{}", escaped(topic));
+        let is_destructive = self.deletion.is_destructive();
+        let summary = self.deletion.summary().unwrap_or_else(|| "deletes no records".to_owned());
+        let options: Vec<String> = set
+            .iter()
+            .map(|(key, value)| format!("-c {}", word(&format!("{key}={value}"))))
+            .collect();
+        let main = html! {
+            p.crumbs { a href=(path) { (topic) } }
+            h1 { "Change the retention of " (topic) "?" }
+            p.notice .bad[is_destructive] role="status" {
+                "This change " strong { (summary) } "."
+                @if is_destructive { " Deleted records cannot be recovered." }
+            }
+            (table("Changes", html! {
+                table {
+                    (head(&[Text("Setting"), Text("From"), Text("To")]))
+                    tbody {
+                        @for (key, typed) in set {
+                            @let value = self.planned.get(key).unwrap_or(typed);
+                            tr {
+                                th scope="row" { code { (key) } }
+                                td { (self.current.get(key).map_or("", String::as_str)) }
+                                td { (value) @if value != typed { " (" (typed) ")" } }
+                            }
+                        }
+                    }
+                }
+            }))
+            @if !web.is_read_only() {
+                form method="post" action={ (path) "/retention" } {
+                    @for (name, key) in FIELDS {
+                        @if let Some(value) = set.get(key) { input type="hidden" name=(name) value=(value); }
+                    }
+                    input type="hidden" name=(CONFIRMED) value=(self.effect());
+                    div.actions {
+                        button { @if is_destructive { "Change and delete records" } @else { "Change retention" } }
+                        a.button href=(path) { "Cancel" }
+                    }
+                }
+                (command(&format!("broker-cli topic alter {} {}", word(topic), options.join(" "))))
+            }
+        };
+        web.page("/topics", &format!("Retention of {topic}"), main)
+    }
+}
+
+pub(super) async fn preview(
+    State(web): State<Arc<Web>>,
+    Named(topic): Named<String>,
+    caller: Caller,
+    request: Request,
+) -> Shown {
+    caller.may(Right::Admin, Resource::Topic(&topic))?;
+    let query = request.uri().query().unwrap_or_default();
+    let fields = Parameters::read(query.as_bytes(), &FIELDS.map(|(name, _)| name))?;
+    Ok(Plan::new(&web, &topic, &fields).await?.page(&web))
+}
+
+pub(super) async fn change(
+    State(web): State<Arc<Web>>,
+    Named(topic): Named<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Refusal> {
+    web.may_change()?;
+    caller.may(Right::Admin, Resource::Topic(&topic))?;
+    let body = web.read(request.into_body()).await?;
+    let fields = Parameters::read(&body.bytes, &["retention", "size", "policy", CONFIRMED])?;
+    let plan = Plan::new(&web, &topic, &fields).await?;
+    // The preview may have been skipped, or have been harmless when it was shown.
+    if plan.deletion.is_destructive() && fields.said(CONFIRMED) != Some(plan.effect()) {
+        return Ok(plan.page(&web).into_response());
+    }
+    web.service.update_topic(&caller.principal, plan.request).await?;
+    Ok(go_to(&format!("/topics/{}#configuration", escaped(&topic))))
+}

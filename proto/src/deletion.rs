@@ -1,0 +1,103 @@
+//! What a change of a topic's configuration would delete, as `TopicService.Plan` reports it.
+
+use std::fmt;
+
+/// The response metadata key that carries a [`Deletion`]. Older brokers do not send it.
+pub const DELETION_KEY: &str = "highwater-deletion";
+
+/// The records that a change of a topic's configuration would delete.
+///
+/// On the wire it is a list of `name=number` pairs, separated by commas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Deletion {
+    /// Whether the change lowers `retention.ms` or `retention.bytes`, or puts them into effect.
+    /// If not, nothing is counted.
+    pub lowers_retention: bool,
+    /// Records that exceed the lowered limits now or within a minute.
+    pub records: u64,
+    /// Records that the topic holds.
+    pub records_total: u64,
+    /// Partitions whose leaders did not respond. Neither count includes their records.
+    pub unknown_partitions: u32,
+    /// Whether the topic is compacted. The counts are then upper bounds: they include the offsets
+    /// of records that compaction has already removed.
+    pub is_compacted: bool,
+    /// Whether compaction may remove superseded records or tombstones sooner. They are not counted.
+    pub compacts_sooner: bool,
+}
+
+impl Deletion {
+    /// Whether the change deletes records, or may do so.
+    pub fn is_destructive(&self) -> bool {
+        self.records > 0 || self.unknown_partitions > 0 || self.compacts_sooner
+    }
+
+    /// Describes the effect for users, starting with a verb; `None` if no limit is lowered.
+    pub fn summary(&self) -> Option<String> {
+        let Self { records, records_total, unknown_partitions, .. } = *self;
+        let up_to = if self.is_compacted && records > 0 { "up to " } else { "" };
+        let counted = format!("{up_to}{records} of {records_total} records");
+        let plural = if unknown_partitions == 1 { "" } else { "s" };
+        let unknown = format!(
+            "an unknown number of records in {unknown_partitions} partition{plural} that could not be checked"
+        );
+        let retention = self.lowers_retention.then(|| match (records, unknown_partitions) {
+            (_, 0) => format!("deletes {counted}"),
+            (0, _) => format!("deletes {unknown}"),
+            _ => format!("deletes {counted}, plus {unknown}"),
+        });
+        let compaction = "lets compaction delete superseded records or tombstones sooner";
+        let compaction = self.compacts_sooner.then(|| compaction.to_owned());
+        [retention, compaction].into_iter().flatten().reduce(|a, b| format!("{a} and {b}"))
+    }
+
+    /// Parses the wire form, skipping names that later versions add; `None` if it is malformed.
+    pub fn parse(text: &str) -> Option<Self> {
+        let number = |name: &str| {
+            let mut pairs = text.split(',').filter_map(|pair| pair.split_once('='));
+            pairs.find(|(key, _)| *key == name)?.1.parse::<u64>().ok()
+        };
+        Some(Self {
+            lowers_retention: number("lowers_retention")? != 0,
+            records: number("records")?,
+            records_total: number("records_total")?,
+            unknown_partitions: number("unknown_partitions")?.try_into().ok()?,
+            is_compacted: number("is_compacted")? != 0,
+            compacts_sooner: number("compacts_sooner")? != 0,
+        })
+    }
+}
+
+impl fmt::Display for Deletion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pairs = [
+            ("lowers_retention", self.lowers_retention.into()),
+            ("records", self.records),
+            ("records_total", self.records_total),
+            ("unknown_partitions", self.unknown_partitions.into()),
+            ("is_compacted", self.is_compacted.into()),
+            ("compacts_sooner", self.compacts_sooner.into()),
+        ];
+        f.write_str(&pairs.map(|(name, number)| format!("{name}={number}")).join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wire_form_round_trips_and_a_missing_count_is_not_zero() {
+        let deletion = Deletion {
+            lowers_retention: true,
+            records: 3,
+            records_total: 9,
+            unknown_partitions: 2,
+            is_compacted: true,
+            compacts_sooner: false,
+        };
+        assert_eq!(Deletion::parse(&format!("{deletion},later=x")), Some(deletion));
+        assert_eq!(Deletion::parse("lowers_retention=1"), None);
+    }
+}

@@ -68,6 +68,7 @@ impl Nodes {
         calls.unary(node_methods::GET_MEMBERS, &service, Self::get_members);
         calls.unary(node_methods::LIST_GROUPS, &service, Self::list_groups);
         calls.unary(node_methods::DESCRIBE_GROUPS, &service, Self::describe_groups);
+        calls.unary(node_methods::PREVIEW_RETENTION, &service, Self::preview_retention);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
         calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
         calls.unary(node_methods::FORWARD_FETCH_OFFSETS, &service, Self::forward_fetch_offsets);
@@ -307,6 +308,14 @@ impl Nodes {
     ) -> Result<Response<internal::DescribeGroupsResponse>, Status> {
         self.check(&request)?;
         answer(self.door.describe_groups_here(request.get_ref()).await)
+    }
+
+    async fn preview_retention(
+        self: Arc<Self>,
+        request: Request<internal::PreviewRetentionRequest>,
+    ) -> Result<Response<internal::PreviewRetentionResponse>, Status> {
+        self.check(&request)?;
+        Ok(Response::new(self.door.preview_retention_here(request.get_ref()).await))
     }
 
     async fn forward_reset_offsets(

@@ -6,6 +6,7 @@
 mod args;
 mod backup;
 mod commands;
+mod deletion;
 mod env;
 mod failure;
 mod input;

@@ -247,23 +247,27 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| format!("cannot read '{text}' as a size: write 500, 64KiB or 10MB"))
 }
 
+/// Whether a user can be asked for confirmation.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks on a terminal before something is lost; elsewhere `--yes` must have been given.
 pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
     if yes {
         return Ok(());
     }
-    let stdin = io::stdin();
-    if !stdin.is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         let what = format!(
             "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
         );
         return Err(Failure::usage(what).mend("add --yes if that is what you want"));
     }
     let mut stderr = io::stderr();
-    write!(stderr, "This {loss}. Go on? [y/N] ")?;
+    write!(stderr, "This {loss}. Continue? [y/N] ")?;
     stderr.flush()?;
     let mut answer = String::new();
-    stdin.lock().read_line(&mut answer)?;
+    io::stdin().lock().read_line(&mut answer)?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::error("nothing was done")),

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use highwater_client::{NewTopic, Quota, Right, TopicListing, User};
+use highwater_client::{Deletion, NewTopic, Quota, Right, TopicListing, User};
 use serde::Serialize;
 
+use crate::deletion::Loss;
 use crate::manifest::{Manifest, UserEntry, covers};
 use crate::output::{human_bytes, human_setting, or_dash};
 
@@ -27,6 +28,9 @@ pub(crate) struct Step {
     /// `topic orders`.
     pub(crate) what: String,
     pub(crate) how: String,
+    /// Present if the step deletes a topic or lowers one of its limits.
+    #[serde(flatten)]
+    pub(crate) loss: Option<Loss>,
     #[serde(skip)]
     pub(crate) act: Act,
 }
@@ -47,7 +51,7 @@ pub(crate) enum Act {
 
 impl Step {
     fn new(change: Change, what: String, how: String, act: Act) -> Self {
-        Self { change, what, how, act }
+        Self { change, what, how, loss: None, act }
     }
 
     /// A topic that is new, as it would be.
@@ -72,7 +76,11 @@ impl Step {
     }
 
     /// What is between a topic and what it would be; nothing if they are the same.
-    pub(crate) fn alter_topic(now: &TopicListing, planned: &TopicListing) -> Option<Self> {
+    pub(crate) fn alter_topic(
+        now: &TopicListing,
+        planned: &TopicListing,
+        deletion: Option<&Deletion>,
+    ) -> Option<Self> {
         let shown = |key: &str, listing: &TopicListing| {
             let value = listing.config.get(key);
             value.map_or_else(|| "the default".to_owned(), |value| human_setting(key, value))
@@ -94,8 +102,16 @@ impl Step {
         }
         let name = now.name.clone();
         let what = format!("topic {name}");
+        if how.is_empty() {
+            return None;
+        }
+        let mut how = how.join(", ");
+        let loss = Loss::of(deletion, set.keys().chain(&unset));
+        if let Some(loss) = &loss {
+            how += &format!("; {}", loss.summary);
+        }
         let act = Act::AlterTopic { name, set, unset, partitions };
-        (!how.is_empty()).then(|| Self::new(Change::Alter, what, how.join(", "), act))
+        Some(Self { loss, ..Self::new(Change::Alter, what, how, act) })
     }
 
     /// The end of a topic that holds so many records, read by these groups.
@@ -104,7 +120,15 @@ impl Step {
         if !groups.is_empty() {
             how += &format!(", read by {}", groups.join(", "));
         }
-        Self::new(Change::Remove, format!("topic {name}"), how, Act::DeleteTopic(name))
+        let loss = Some(Loss {
+            records_deleted: u64::try_from(records).ok(),
+            summary: format!("deletes all {records} records"),
+            is_destructive: true,
+        });
+        Self {
+            loss,
+            ..Self::new(Change::Remove, format!("topic {name}"), how, Act::DeleteTopic(name))
+        }
     }
 
     /// What makes the cluster's users those of the manifest.
@@ -218,8 +242,8 @@ mod tests {
         };
         let now = listing(3, &[("retention.ms", "604800000"), ("segment.ms", "1000")]);
         let planned = listing(6, &[("retention.ms", "2592000000"), ("max.message.bytes", "9")]);
-        assert!(Step::alter_topic(&now, &now).is_none());
-        let step = Step::alter_topic(&now, &planned).unwrap();
+        assert!(Step::alter_topic(&now, &now, None).is_none());
+        let step = Step::alter_topic(&now, &planned, Some(&Deletion::default())).unwrap();
         insta::assert_snapshot!(step.line(15), @"~ topic orders     partitions: 3 -> 6, max.message.bytes: the default -> 9 (9 B), retention.ms: 604800000 (7d) -> 2592000000 (30d), segment.ms: 1000 (1s) -> the default");
         let Act::AlterTopic { set, unset, partitions, .. } = step.act else { panic!() };
         assert_eq!((set.len(), unset, partitions), (2, vec!["segment.ms".to_owned()], 6));

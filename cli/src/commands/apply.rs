@@ -9,6 +9,7 @@ use highwater_client::{Admin, NewTopic, Quota, TopicListing};
 use super::Session;
 use super::access::set_limit;
 use crate::args::Apply;
+use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
 use crate::manifest::{Manifest, RightText, Setting, TopicEntry, UserEntry, covers};
 use crate::output::{self, Format, confirm, notice};
@@ -19,7 +20,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     let Apply { plan: is_dry, prune, files, out } = apply;
     let manifest = Manifest::read(&files)?;
     let admin = session.connect().await?.admin();
-    let mut steps = plan(session, &admin, &manifest).await?;
+    let mut steps = plan(session, &admin, &manifest, is_dry || prune).await?;
     let format = session.format(out);
     if is_dry {
         let is_due = |step: &Step| prune || step.change != Change::Remove;
@@ -42,14 +43,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
         steps.retain(|step| step.change != Change::Remove);
     }
     let width = width(&steps);
-    let losses: Vec<&Step> = steps.iter().filter(|step| step.change == Change::Remove).collect();
-    if !losses.is_empty() {
-        if !session.yes {
-            losses.iter().for_each(|step| notice(&step.line(width)));
-        }
-        let what: Vec<&str> = losses.iter().map(|step| step.what.as_str()).collect();
-        confirm(session.yes, &format!("removes what is named for {}", what.join(", ")))?;
-    }
+    confirm_losses(session.yes, &steps)?;
     if steps.is_empty() {
         notice("nothing to do");
     }
@@ -72,8 +66,38 @@ fn width(steps: &[Step]) -> usize {
     steps.iter().map(|step| step.what.chars().count()).max().unwrap_or(0)
 }
 
-/// All steps, removals last and also those that nobody has asked for yet.
-async fn plan(session: &Session, admin: &Admin, manifest: &Manifest) -> Result<Vec<Step>, Failure> {
+/// Confirms all steps that remove or delete something with one prompt, before any step is taken.
+fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
+    let (removals, others): (Vec<&Step>, Vec<&Step>) =
+        steps.iter().partition(|step| step.change == Change::Remove);
+    let deletions = others.iter().filter_map(|step| {
+        let loss = step.loss.as_ref().filter(|loss| loss.is_destructive)?;
+        Some(format!("{} in {}", loss.summary, step.what))
+    });
+    let mut losses: Vec<String> = deletions.collect();
+    if removals.is_empty() {
+        return match losses.is_empty() {
+            true => Ok(()),
+            false => confirm_or_warn(yes, &losses.join(", and ")),
+        };
+    }
+    if !yes {
+        let width = width(steps);
+        removals.iter().for_each(|step| notice(&step.line(width)));
+    }
+    let what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
+    losses.push(format!("removes what is named for {}", what.join(", ")));
+    confirm(yes, &losses.join(", and "))
+}
+
+/// Returns all steps, removals last. Topic removals need every partition and coordinator to be
+/// available, so they are planned only on request.
+async fn plan(
+    session: &Session,
+    admin: &Admin,
+    manifest: &Manifest,
+    with_topic_removals: bool,
+) -> Result<Vec<Step>, Failure> {
     let listed = session.within("listing topics", admin.list_topics(false)).await?;
     let there: BTreeMap<&str, &TopicListing> =
         listed.iter().map(|topic| (topic.name.as_str(), topic)).collect();
@@ -97,7 +121,7 @@ async fn plan(session: &Session, admin: &Admin, manifest: &Manifest) -> Result<V
         }
     }
     for name in there.keys().filter(|name| !manifest.topics.contains_key(**name)) {
-        if covers(&manifest.prune.topics, name) {
+        if with_topic_removals && covers(&manifest.prune.topics, name) {
             steps.push(plan_removal(session, admin, name).await?);
         }
     }
@@ -115,6 +139,11 @@ async fn plan_topic(
     let doing = format!("planning topic '{name}'");
     let value = |(key, value): (&String, &Setting)| Some((key.clone(), value.0.clone()?));
     let set: BTreeMap<String, String> = entry.config.iter().filter_map(value).collect();
+    for (key, value) in &set {
+        if now.is_none_or(|now| now.config.get(key) != Some(value)) {
+            warn_if_unit_is_missing(name, key, value);
+        }
+    }
     let Some(now) = now else {
         let new = NewTopic {
             name: name.to_owned(),
@@ -133,8 +162,9 @@ async fn plan_topic(
     }
     let unset = entry.config.iter().filter(|(_, value)| value.0.is_none());
     let unset = unset.map(|(key, _)| key.clone());
-    let planned = admin.plan_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
-    Ok(Step::alter_topic(now, &session.within(&doing, planned).await?))
+    let planned = admin.preview_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
+    let planned = session.within(&doing, planned).await?;
+    Ok(Step::alter_topic(now, &planned.topic, planned.deletion.as_ref()))
 }
 
 /// The end of a topic, with what is in it and who reads it.

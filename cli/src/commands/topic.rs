@@ -4,14 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Admin, NewTopic, reason};
+use highwater_client::{Admin, FetchOptions, NewTopic, Start, reason};
 
 use super::Session;
 use crate::args::Topic;
+use crate::deletion::{Loss, can_delete, confirm_or_warn, warn_if_unit_is_missing};
 use crate::env;
 use crate::failure::Failure;
 use crate::output::{
-    self, confirm, folded, human_bytes, human_setting, list, notice, or_dash, or_unknown, table,
+    self, confirm, folded, human_bytes, human_setting, is_interactive, list, notice, or_dash,
+    or_unknown, table,
 };
 use crate::position::{Moment, Position};
 use crate::shapes::{OptionShape, TopicListShape, TopicShape, TrimShape};
@@ -19,6 +21,7 @@ use crate::shapes::{OptionShape, TopicListShape, TopicShape, TrimShape};
 pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
     match verb {
         Topic::Create { name, partitions, replication_factor, config, out } => {
+            config.iter().for_each(|(key, value)| warn_if_unit_is_missing(&name, key, value));
             let topic = NewTopic {
                 name: name.clone(),
                 partitions,
@@ -51,6 +54,7 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             let doing = format!("changing '{name}'");
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
+                confirm_change(session, &admin, &name, &config, &unset).await?;
                 let changed = admin.update_topic(&name, config.clone(), unset);
                 topic = Some(session.within(&doing, changed).await?);
             }
@@ -70,7 +74,12 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             output::show(session.format(out), &topic, summarize)
         }
         Topic::Delete { name } => {
-            confirm(session.yes, &format!("deletes topic '{name}' and all its records"))?;
+            let records = count_for_prompt(session, async |admin| {
+                let topic = admin.get_topic(&name).await?;
+                Ok(topic.records().map(|records| format!("{records} records")))
+            });
+            let records = records.await?;
+            confirm(session.yes, &format!("deletes topic '{name}' with {records}"))?;
             let admin = session.connect().await?.admin();
             session.within(&format!("deleting '{name}'"), admin.delete_topic(&name)).await?;
             notice(&format!("deleted topic {name}"));
@@ -89,10 +98,10 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
                 );
             }
             let to = to.start()?;
-            confirm(
-                session.yes,
-                &format!("deletes records of partition {partition} of topic '{name}'"),
-            )?;
+            let count = async |admin: &Admin| trimmed_records(admin, &name, partition, to).await;
+            let records = count_for_prompt(session, count).await?;
+            let loss = format!("deletes {records} in partition {partition} of topic '{name}'");
+            confirm(session.yes, &loss)?;
             let admin = session.connect().await?.admin();
             let doing = format!("trimming '{name}'");
             let trimmed = session.within(&doing, admin.trim(&name, partition, to)).await;
@@ -114,6 +123,73 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             output::show(session.format(out), &options, |options| option_table(options))
         }
     }
+}
+
+/// Asks or warns before a change of configuration that deletes records.
+async fn confirm_change(
+    session: &Session,
+    admin: &Admin,
+    name: &str,
+    set: &[(String, String)],
+    unset: &[String],
+) -> Result<(), Failure> {
+    let keys = || set.iter().map(|(key, _)| key).chain(unset);
+    if !can_delete(keys()) {
+        return Ok(());
+    }
+    set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
+    let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
+    let deletion = match session.within(&format!("changing '{name}'"), planned).await {
+        Ok(planned) => planned.deletion,
+        // The first release has no plans.
+        Err(failure) if failure.is(reason::UNIMPLEMENTED) => None,
+        Err(failure) => return Err(failure),
+    };
+    match Loss::of(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
+        Some(loss) => confirm_or_warn(session.yes, &format!("{} in topic {name}", loss.summary)),
+        None => Ok(()),
+    }
+}
+
+/// Names the records that a command deletes. They are counted only if a prompt will show them.
+async fn count_for_prompt(
+    session: &Session,
+    count: impl AsyncFnOnce(&Admin) -> Result<Option<String>, Failure>,
+) -> Result<String, Failure> {
+    if session.yes || !is_interactive() {
+        return Ok("stored records".to_owned());
+    }
+    let admin = session.connect().await?.admin();
+    let counted = match session.within("counting records", count(&admin)).await {
+        // Deleting and reading are separate permissions.
+        Err(failure) if failure.is(reason::NOT_ALLOWED) => None,
+        counted => counted?,
+    };
+    Ok(counted.unwrap_or_else(|| "an unknown number of records".to_owned()))
+}
+
+/// Counts what a trim would delete, as `4 of 10 records`; `None` if the partition is unavailable.
+async fn trimmed_records(
+    admin: &Admin,
+    name: &str,
+    partition: u32,
+    to: Start,
+) -> Result<Option<String>, Failure> {
+    let topic = admin.get_topic(name).await?;
+    let described = topic.partitions.iter().find(|it| it.partition == partition);
+    let Some(offsets) = described.and_then(|it| it.offsets()) else { return Ok(None) };
+    let first_kept = match to {
+        Start::Earliest => offsets.start,
+        Start::Latest => offsets.end,
+        Start::Offset(offset) => offset,
+        Start::Timestamp(_) => {
+            let options = FetchOptions { start: to, records_max: 1, ..FetchOptions::default() };
+            let fetched = admin.fetch(name, partition, options).await?;
+            fetched.events.first().map_or(offsets.end, |event| event.offset)
+        }
+    };
+    let deleted = first_kept.min(offsets.end).max(offsets.start) - offsets.start;
+    Ok(Some(format!("{deleted} of {} records", offsets.end - offsets.start)))
 }
 
 /// A limit on what there is does not pass by itself.

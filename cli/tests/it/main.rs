@@ -4,11 +4,13 @@
 
 mod backup;
 mod cluster;
+mod deletion;
 mod files;
 mod offline;
 mod online;
 mod positions;
 mod produce;
+mod unavailable;
 
 use std::net::TcpListener;
 use std::path::Path;

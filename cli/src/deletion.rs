@@ -1,0 +1,84 @@
+//! Warns about configuration changes that delete records, for `apply` and `topic alter`.
+
+use highwater_client::Deletion;
+use serde::Serialize;
+
+use crate::failure::Failure;
+use crate::output::{confirm, is_interactive, notice};
+
+/// The keys through which a change can delete records.
+const KEYS: [&str; 5] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// A `retention.ms` below this and without a unit was probably meant as days or hours.
+const PLAUSIBLE_RETENTION_MS_MIN: u64 = 1_000;
+
+/// The effect of a change that deletes records or lowers a limit.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Loss {
+    /// Null if the number is not known.
+    pub(crate) records_deleted: Option<u64>,
+    /// Starts with a verb: `deletes 5 of 9 records`.
+    #[serde(skip)]
+    pub(crate) summary: String,
+    #[serde(skip)]
+    pub(crate) is_destructive: bool,
+}
+
+impl Loss {
+    /// The effect of changing these keys; `None` if that cannot delete anything. `deletion` is the
+    /// broker's count, if it sent one.
+    pub(crate) fn of<'a>(
+        deletion: Option<&Deletion>,
+        keys: impl Iterator<Item = &'a String>,
+    ) -> Option<Self> {
+        match deletion {
+            Some(deletion) => Self::counted(deletion),
+            None => can_delete(keys).then(|| Self {
+                records_deleted: None,
+                summary: "may delete records (the broker is too old to count them)".to_owned(),
+                is_destructive: true,
+            }),
+        }
+    }
+
+    fn counted(deletion: &Deletion) -> Option<Self> {
+        let is_known = deletion.unknown_partitions == 0 && !deletion.compacts_sooner;
+        Some(Self {
+            records_deleted: is_known.then_some(deletion.records),
+            summary: deletion.summary()?,
+            is_destructive: deletion.is_destructive(),
+        })
+    }
+}
+
+/// Whether changing any of these keys can delete records.
+pub(crate) fn can_delete<'a>(mut keys: impl Iterator<Item = &'a String>) -> bool {
+    keys.any(|key| KEYS.contains(&key.as_str()))
+}
+
+/// Asks for confirmation on a terminal. A script gets a warning and continues: these changes have
+/// never needed `--yes`.
+pub(crate) fn confirm_or_warn(yes: bool, loss: &str) -> Result<(), Failure> {
+    if !yes && is_interactive() {
+        return confirm(false, loss);
+    }
+    notice(&format!("warning: this {loss}"));
+    Ok(())
+}
+
+/// Warns about a setting that looks like a number of days without its unit.
+pub(crate) fn warn_if_unit_is_missing(topic: &str, key: &str, value: &str) {
+    let is_tiny =
+        value.parse::<u64>().is_ok_and(|ms| (1..PLAUSIBLE_RETENTION_MS_MIN).contains(&ms));
+    if key == "retention.ms" && is_tiny {
+        notice(&format!(
+            "warning: retention.ms={value} keeps the records of '{topic}' for {value} milliseconds; for days, write {value}d"
+        ));
+    }
+}

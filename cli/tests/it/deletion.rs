@@ -1,0 +1,133 @@
+//! Changes that delete records report how many, and ask first on a terminal.
+
+#![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::{stderr, stdout};
+
+/// Creates `orders` with these options and publishes the lines to it.
+fn orders(cluster: &Cluster, options: &[&str], lines: &str) {
+    cluster.done(&[&["topic", "create", "orders"], options].concat());
+    let published =
+        cluster.produce(&["produce", "orders", "--key-separator", ":"], lines.as_bytes());
+    assert!(published.status.success(), "{}", stderr(&published));
+}
+
+fn keyed_lines(count: usize, value: &str) -> String {
+    (0..count).map(|number| format!("{number}:{value}\n")).collect()
+}
+
+/// Writes a file that gives `orders` this configuration, and returns its path.
+fn manifest(cluster: &Cluster, config: &str) -> String {
+    let file = cluster.folder.path().join("shop.yaml");
+    fs::write(&file, format!("topics: {{orders: {{config: {{{config}}}}}}}")).unwrap();
+    file.to_str().unwrap().to_owned()
+}
+
+fn planned_step(cluster: &Cluster, config: &str) -> Value {
+    let plan = cluster.cli(&["apply", "--plan", "-o", "json", &manifest(cluster, config)]);
+    assert_eq!(plan.status.code(), Some(6), "{}", stderr(&plan));
+    serde_json::from_str::<Value>(&stdout(&plan)).unwrap()[0].take()
+}
+
+fn described(cluster: &Cluster) -> Value {
+    cluster.json(&["topic", "describe", "orders", "-o", "json"])
+}
+
+#[test]
+fn a_shorter_retention_is_counted_and_a_script_is_warned_but_not_stopped() {
+    let cluster = Cluster::start();
+    orders(&cluster, &["-p", "3", "-c", "retention.ms=30d"], &keyed_lines(1_000, "placed"));
+    assert_eq!(planned_step(&cluster, "retention.ms: 90d").get("records_deleted"), None);
+    assert_eq!(planned_step(&cluster, "retention.ms: null")["records_deleted"], 0);
+    assert_eq!(planned_step(&cluster, "retention.ms: 30s")["records_deleted"], 1_000);
+
+    let applied = cluster.cli(&["apply", &manifest(&cluster, "retention.ms: 30")]);
+    assert!(applied.status.success(), "{}", stderr(&applied));
+    assert!(stdout(&applied).contains("deletes 1000 of 1000 records"), "{}", stdout(&applied));
+    for warning in ["warning: this deletes 1000 of 1000 records", "write 30d"] {
+        assert!(stderr(&applied).contains(warning), "{}", stderr(&applied));
+    }
+    assert_eq!(described(&cluster)["config"]["retention.ms"], "30");
+}
+
+#[test]
+fn the_count_for_a_size_limit_is_what_retention_then_deletes() {
+    let cluster = Cluster::start_with(|config| config.topics.retention_check_ms = 100);
+    orders(&cluster, &["-c", "segment.bytes=1MiB"], &keyed_lines(600, &"x".repeat(10_000)));
+    let planned = planned_step(&cluster, "retention.bytes: 2MiB")["records_deleted"].take();
+    assert!((1..600).contains(&planned.as_u64().unwrap()), "{planned}");
+    let altered = cluster.cli(&["topic", "alter", "orders", "-c", "retention.bytes=2MiB"]);
+    assert!(
+        stderr(&altered).contains(&format!("deletes {planned} of 600")),
+        "{}",
+        stderr(&altered)
+    );
+    let log_start = || described(&cluster)["partitions"][0]["log_start_offset"].take();
+    let first_change = (0..3_000).map(|_| log_start()).find(|offset| *offset != 0);
+    assert_eq!(first_change, Some(planned));
+}
+
+#[test]
+fn a_cleanup_policy_that_puts_retention_into_effect_is_counted() {
+    let cluster = Cluster::start();
+    let options = ["-c", "cleanup.policy=compact", "-c", "retention.ms=1s"];
+    orders(&cluster, &options, &keyed_lines(10, "placed"));
+    assert_eq!(planned_step(&cluster, "retention.ms: 5ms").get("records_deleted"), None);
+    let step = planned_step(&cluster, "cleanup.policy: [compact, delete]");
+    assert!(step["how"].as_str().unwrap().ends_with("deletes up to 10 of 10 records"), "{step}");
+    let step = planned_step(&cluster, "delete.retention.ms: 1");
+    assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
+}
+
+/// Runs a command on a pseudo-terminal, with util-linux's `script`, and types the reply.
+#[cfg(target_os = "linux")]
+fn on_terminal(cluster: &Cluster, arguments: &[&str], reply: &str) -> String {
+    use std::io::Write;
+    use std::process::{Command, Stdio};
+
+    let command = format!("\"$CLI\" '{}'", cluster.with_server(arguments).join("' '"));
+    let mut child = Command::new("script")
+        .args(["--quiet", "--command", &command, "/dev/null"])
+        .env("SHELL", "/bin/sh")
+        .env("CLI", env!("CARGO_BIN_EXE_broker-cli"))
+        .env("HIGHWATER_CLI_CONFIG", cluster.folder.path().join("cli.toml"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("script starts");
+    let mut keyboard = child.stdin.take().unwrap();
+    writeln!(keyboard, "{reply}").unwrap();
+    stdout(&child.wait_with_output().unwrap())
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_terminal_is_asked_with_the_count_and_declining_changes_nothing() {
+    let cluster = Cluster::start();
+    orders(&cluster, &[], &keyed_lines(10, "placed"));
+    let before = described(&cluster)["config"].take();
+    let file = manifest(&cluster, "retention.ms: 30");
+    let alter = ["topic", "alter", "orders", "-c", "retention.ms=30"];
+    for (arguments, count) in [
+        (&["apply", &file][..], "10 of 10 records"),
+        (&alter, "10 of 10 records"),
+        (&["topic", "trim", "orders", "-p", "0", "--to", "4"], "4 of 10 records"),
+        (&["topic", "delete", "orders"], "10 records"),
+    ] {
+        let shown = on_terminal(&cluster, arguments, "n");
+        assert!(shown.contains(count) && shown.contains("[y/N]"), "{shown}");
+        let after = described(&cluster);
+        assert_eq!(after["config"], before);
+        assert_eq!(after["partitions"][0]["log_start_offset"], 0);
+    }
+    let harmless =
+        on_terminal(&cluster, &["topic", "alter", "orders", "-c", "retention.ms=1d"], "n");
+    assert!(harmless.contains("changed topic orders"), "{harmless}");
+    on_terminal(&cluster, &alter, "y");
+    assert_eq!(described(&cluster)["config"]["retention.ms"], "30");
+}

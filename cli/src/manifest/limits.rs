@@ -37,7 +37,7 @@ pub(super) fn check(text: &str) -> Result<(), String> {
 }
 
 fn too_large(line: usize, limit: &str) -> String {
-    format!("line {line}: exceeds the alias expansion limit of {limit}")
+    format!("line {line}: exceeds the document size limit of {limit}, counting aliases as expanded")
 }
 
 fn too_deep() -> String {
@@ -48,10 +48,20 @@ fn is_break(c: char) -> bool {
     matches!(c, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}')
 }
 
-/// Bounds block collections that open on one line (`- - - x`), and rejects `%TAG` directives,
-/// whose prefixes the library copies into every tagged value.
+/// Bounds block collections, whether indented or opened on one line (`- - - x`). Also rejects
+/// `%TAG` directives, whose prefixes the library copies into every tagged value.
 fn check_line_starts(text: &str) -> Result<(), String> {
+    let mut indents: Vec<usize> = Vec::new();
     for (line, number) in text.lines().zip(1..) {
+        let content = line.trim_ascii_start();
+        if !content.is_empty() && !content.starts_with('#') {
+            let indent = line.len() - content.len();
+            indents.retain(|outer| *outer < indent);
+            indents.push(indent);
+            if indents.len() > DEPTH_MAX {
+                return Err(format!("line {number}: {}", too_deep()));
+            }
+        }
         for line in line.split(is_break) {
             if line.starts_with("%TAG") {
                 return Err(format!("line {number}: %TAG directives are not supported"));
@@ -132,17 +142,29 @@ impl State {
     }
 }
 
-/// Bounds the depth of flow collections from above.
+/// Bounds the depth of flow collections, and the number of their items, from above.
 ///
 /// Only a full parser knows whether a bracket in block context opens a collection, so every one is
 /// assumed to. Inside a collection the tokens are simple. All readings are followed at once by
 /// keeping the greatest depth for each state, so quoted or commented brackets cannot hide nesting.
 fn check_flow_depth(text: &str) -> Result<(), String> {
     let mut depths = [0_usize; State::ALL.len()];
+    let mut items = 0;
+    let line_at = |at: usize| text[..=at].lines().count();
     for (at, c) in text.char_indices() {
+        if depths == [0; State::ALL.len()] && c != '[' && c != '{' {
+            continue;
+        }
+        items += usize::from(c == ',');
+        if items > VALUES_MAX {
+            return Err(too_large(line_at(at), &format!("{VALUES_MAX} values")));
+        }
         let mut next = [0; State::ALL.len()];
         next[State::BetweenTokens as usize] = usize::from(c == '[' || c == '{');
-        for (state, depth) in State::ALL.into_iter().zip(depths).filter(|(_, it)| *it > 0) {
+        for (state, &depth) in State::ALL.iter().zip(&depths) {
+            if depth == 0 {
+                continue;
+            }
             let (states, change) = state.next(c);
             for &state in states {
                 let known = &mut next[state as usize];
@@ -150,7 +172,7 @@ fn check_flow_depth(text: &str) -> Result<(), String> {
             }
         }
         if next[State::BetweenTokens as usize] > DEPTH_MAX {
-            return Err(format!("line {}: {}", text[..=at].lines().count(), too_deep()));
+            return Err(format!("line {}: {}", line_at(at), too_deep()));
         }
         depths = next;
     }

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -25,6 +26,7 @@ pub struct DiskReserve {
     /// The file keeps nothing back: what is free has to be looked at again and again.
     is_watched: bool,
     state: Mutex<ReserveState>,
+    requests: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -39,7 +41,8 @@ impl DiskReserve {
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> Result<Self, StorageError> {
         let state = Mutex::new(ReserveState { is_whole: bytes == 0, drawn: 0 });
         let is_watched = bytes > 0 && disk.room(dir).io_context("look for room in", dir)?.is_some();
-        let reserve = Self { disk, path: dir.join(FILE_NAME), bytes, is_watched, state };
+        let (path, requests) = (dir.join(FILE_NAME), AtomicU64::new(0));
+        let reserve = Self { disk, path, bytes, is_watched, state, requests };
         match reserve.refill() {
             Err(error) if !error.is_disk_full() => Err(error),
             _ => Ok(reserve),
@@ -66,8 +69,14 @@ impl DiskReserve {
         fits
     }
 
+    /// How often [`Self::release`] was called, which writers do when they find the disk full.
+    pub fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
+    }
+
     /// Gives its room away; false if there is nothing left to give.
     pub fn release(&self) -> bool {
+        self.requests.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
         if !state.is_whole || self.bytes == 0 {
             return false;

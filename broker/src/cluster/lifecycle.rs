@@ -29,11 +29,13 @@ use super::membership::Membership;
 use super::metadata::{Metadata, MetadataMachine, OLD_COPY, too_old_message};
 use super::metadata_client::MetadataClient;
 use super::node::{Inner, Node};
+use super::node_health::FullDisk;
 use super::options::{NodeConfig, NodeDeps, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::saved_message::SavedMessage;
 use super::shared_view::SharedView;
+use super::startup_sync::StartupSync;
 use super::{METADATA_GROUP, NodeId, commands};
 use crate::error::BrokerError;
 use crate::replica::{
@@ -123,6 +125,9 @@ impl Node {
             leadership,
             addresses: AddressBook::default(),
             strangers: Mutex::default(),
+            startup_sync: StartupSync::default(),
+            reserve,
+            full_disk: FullDisk::default(),
             stopping: watch::Sender::new(false),
             fault,
             misconfigured: AtomicBool::new(false),
@@ -138,16 +143,16 @@ impl Node {
         } else if node.inner.config.seeds.is_empty() {
             node.found_alone().map_err(failed)?;
         }
-        node.start_tasks(wanted);
+        node.start_tasks(wanted, is_member);
         Ok(node)
     }
 
-    fn start_tasks(&self, pulls: mpsc::UnboundedReceiver<SegmentTransfer>) {
+    fn start_tasks(&self, pulls: mpsc::UnboundedReceiver<SegmentTransfer>, is_restart: bool) {
         let tasks = &self.inner.deps.tasks;
         tasks.spawn(self.clone().view_loop());
         tasks.spawn(self.clone().reconcile_loop());
         tasks.spawn(self.clone().ping_loop());
-        tasks.spawn(self.clone().join_loop());
+        tasks.spawn(self.clone().join_loop(is_restart));
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().stranger_loop());
         tasks.spawn(self.clone().repair_loop());
@@ -291,14 +296,14 @@ impl Node {
     }
 
     /// Founds or waits until this node is a member, then tells the cluster that it has started.
-    async fn join_loop(self) {
+    async fn join_loop(self, is_restart: bool) {
         let work = async {
             while !self.inner.membership.is_member() {
                 self.founding_round().await;
                 tokio::time::sleep(FOUNDING_PAUSE).await;
             }
             self.register().await;
-            self.watch_membership().await;
+            futures::join!(self.wait_for_replicas(is_restart), self.watch_membership());
         };
         tokio::select! {
             () = work => {}
@@ -550,6 +555,7 @@ impl Node {
                 () = tokio::time::sleep(pause) => {}
                 () = self.inner.cancel.cancelled() => return,
             }
+            self.check_disk_full();
             // The groups are as alive as the thread that drives them.
             let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());
             let moves = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);

@@ -11,21 +11,29 @@ use highwater_proto::internal::{
 
 use super::metadata::Metadata;
 use super::node::Node;
+use super::peer::PeerError;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::maps::IntoMap;
 use crate::replica::{Members, PartitionHandle};
-use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
 /// The feature level from which on every node answers GetMembers.
-const MEMBERS_TOLD_FROM: u32 = 4;
+pub(super) const MEMBERS_TOLD_FROM: u32 = 4;
 
 /// Longest wait until this node knows what the metadata group's leader knows.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 /// So many partitions are named that need a node; of the rest their number.
 const NEEDS_SHOWN_MAX: usize = 10;
+
+/// What the leaders of some groups reported.
+pub(super) struct MemberReports {
+    /// A group is missing if it has no leader, or if that is one of the silent nodes.
+    pub(super) groups: HashMap<GroupId, GroupMembers>,
+    /// Nodes that count as alive and did not respond.
+    pub(super) silent: Vec<NodeId>,
+}
 
 /// Whether a replica is lost, or about to be.
 fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
@@ -65,37 +73,8 @@ impl Node {
             groups: led.iter().map(|leader| self.members_told(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
             problems: self.own_problems(),
+            is_stopping: self.is_stopping(),
         }
-    }
-
-    /// What is wrong with this node, beside its replicas.
-    fn own_problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        if self.engine().lacks_room() {
-            problems.push(
-                "its disk is full: publishing to it is refused until there is room again"
-                    .to_owned(),
-            );
-        }
-        problems
-    }
-
-    /// What is wrong with each node itself, as those that are alive say.
-    pub async fn nodes_problems(&self) -> Vec<(NodeId, String)> {
-        let view = self.shared_view();
-        let others = view.nodes.values().filter(|node| node.id != self.id());
-        let asked = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
-            let request = GetMembersRequest::default();
-            let answer = self.inner.deps.calls.get_members(&node.internal_address, request).await;
-            (node.id, answer.map(|told| told.problems).unwrap_or_default())
-        });
-        let mut told = join_all(asked).await;
-        told.push((self.id(), self.own_problems()));
-        sort_by_key(&mut told, |(node, _)| *node);
-        let each = |(node, problems): (NodeId, Vec<String>)| {
-            problems.into_iter().map(move |problem| (node, problem))
-        };
-        told.into_iter().flat_map(each).collect()
     }
 
     /// What this leader knows of its group's members.
@@ -210,11 +189,15 @@ impl Node {
                 }
             }
         }
-        let told = self.ask_all_for_members(names.keys().copied().collect()).await;
+        let members = self.ask_all_for_members(names.keys().copied().collect());
+        let (members, nodes) = futures::join!(members, self.node_reports());
+        let told = members.groups;
         let why = |(group, name): (&GroupId, &String)| {
             let Some(told) = told.get(group) else { return Some(format!("{name} has no leader")) };
             let is_gone = |member: &GroupMember| {
                 member.node_id == node
+                    || nodes.unreachable.contains(&member.node_id)
+                    || nodes.stopping.contains(&member.node_id)
                     || is_given_up(&metadata, *group, member.replica_id, member.node_id)
             };
             shortage(told, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
@@ -229,16 +212,29 @@ impl Node {
     }
 
     /// The members of these groups, from every node that leads some of them.
-    async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> HashMap<GroupId, GroupMembers> {
+    pub(super) async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> MemberReports {
         let view = self.shared_view();
-        let request = GetMembersRequest { group_ids: groups, wants_proof: false };
+        let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
         let others = view.nodes.values().filter(|node| node.id != self.id());
-        let asked = others
-            .filter(|node| self.is_alive(node.id))
-            .map(|node| self.inner.deps.calls.get_members(&node.internal_address, request.clone()));
-        let (own, told) = futures::join!(self.members_of_led(&request), join_all(asked));
-        let told = told.into_iter().flatten().flat_map(|answer| answer.groups);
-        told.chain(own.groups).map(|group| (group.group_id, group)).collect()
+        let asked = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
+            let address = &node.internal_address;
+            let response = if self.inner.peers.level(node.id) < MEMBERS_TOLD_FROM {
+                self.members_from_in_sync(request.group_ids.clone(), address).await
+            } else {
+                let response = self.inner.deps.calls.get_members(address, request.clone()).await;
+                response.map(|response| response.groups)
+            };
+            (node.id, response)
+        });
+        let (own, responses) = futures::join!(self.members_of_led(request), join_all(asked));
+        let mut reports = MemberReports { groups: HashMap::new(), silent: Vec::new() };
+        for (node, response) in responses.into_iter().chain([(self.id(), Ok(own.groups))]) {
+            match response {
+                Ok(led) => reports.groups.extend(led.into_iter().map(|it| (it.group_id, it))),
+                Err(_) => reports.silent.push(node),
+            }
+        }
+        reports
     }
 
     /// The members of a group, from a leader that knows the metadata up to here: one that is behind might still take in a replica that is given up.
@@ -273,7 +269,9 @@ impl Node {
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
         if view.feature_level < MEMBERS_TOLD_FROM {
-            return Ok((self.members_from_in_sync(group, address).await?, 0));
+            let led = self.members_from_in_sync(vec![group], address).await;
+            let members = led.map_err(|error| error.to_string())?.pop();
+            return Ok((members.ok_or_else(no_leader)?, 0));
         }
         let told = self.inner.deps.calls.get_members(address, request).await;
         first(told.map_err(|error| error.to_string())?).ok_or_else(no_leader)
@@ -282,27 +280,28 @@ impl Node {
     /// The same of a leader that may be too old to be asked for members: the replicas by metadata, and who of them is in sync.
     async fn members_from_in_sync(
         &self,
-        group: GroupId,
+        group_ids: Vec<GroupId>,
         leader: &str,
-    ) -> Result<GroupMembers, String> {
-        let request = GetPartitionsRequest { group_ids: vec![group], wants_ends: false };
-        let answer = self.inner.deps.calls.get_partitions(leader, request).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let led = answer.groups.into_iter().find_map(|group| group.partition);
-        let in_sync = led.ok_or("the group has no leader")?.in_sync;
+    ) -> Result<Vec<GroupMembers>, PeerError> {
+        let request = GetPartitionsRequest { group_ids, wants_ends: false };
+        let response = self.inner.deps.calls.get_partitions(leader, request).await?;
         let metadata = self.metadata();
-        let replicas = match metadata.topics.partition(group) {
-            Some(partition) => partition.replicas.clone(),
-            None => metadata.metadata_target().voters.into_iter().collect(),
-        };
-        let member = |(replica_id, node_id): (ReplicaId, NodeId)| GroupMember {
-            replica_id,
-            node_id,
-            is_voter: true,
-            is_outgoing: false,
-            is_complete: in_sync.contains(&node_id) && self.is_alive(node_id),
-        };
-        Ok(GroupMembers { group_id: group, members: replicas.into_iter().map(member).collect() })
+        let led = response.groups.into_iter().filter_map(|state| {
+            let (group_id, in_sync) = (state.group_id, state.partition?.in_sync);
+            let replicas = match metadata.topics.partition(group_id) {
+                Some(partition) => partition.replicas.clone(),
+                None => metadata.metadata_target().voters.into_iter().collect(),
+            };
+            let member = |(replica_id, node_id): (ReplicaId, NodeId)| GroupMember {
+                replica_id,
+                node_id,
+                is_voter: true,
+                is_outgoing: false,
+                is_complete: in_sync.contains(&node_id) && self.is_alive(node_id),
+            };
+            Some(GroupMembers { group_id, members: replicas.into_iter().map(member).collect() })
+        });
+        Ok(led.collect())
     }
 }
 

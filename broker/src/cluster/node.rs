@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use highwater_proto::internal;
-use highwater_storage::{DiskSpace, Identity};
+use highwater_storage::{DiskReserve, DiskSpace, Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,9 +20,11 @@ use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::metadata::Metadata;
 use super::metadata_client::MetadataClient;
+use super::node_health::FullDisk;
 use super::options::{NodeConfig, NodeDeps};
 use super::peers::Peers;
 use super::shared_view::SharedView;
+use super::startup_sync::StartupSync;
 use super::view::{ReadyState, TopicView};
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
@@ -41,6 +43,9 @@ pub(super) struct Inner {
     pub(super) addresses: AddressBook,
     /// Other clusters, by the addresses where nodes of this one were.
     pub(super) strangers: Mutex<BTreeMap<String, String>>,
+    pub(super) startup_sync: StartupSync,
+    pub(super) reserve: Arc<DiskReserve>,
+    pub(super) full_disk: FullDisk,
     pub(super) stopping: watch::Sender<bool>,
     pub(super) fault: watch::Sender<Option<String>>,
     /// The fault is one of the configuration, not of the machine.
@@ -154,7 +159,7 @@ impl Node {
             ready &= ok;
             checks.push(format!("{} {what}: {detail}", if ok { "ok" } else { "waiting" }));
         };
-        if *self.inner.stopping.borrow() {
+        if self.is_stopping() {
             check(false, "process", "the node is stopping".into());
         }
         let cluster_id = self.inner.membership.cluster_id();
@@ -176,6 +181,11 @@ impl Node {
         check(registered, "registration", detail);
         let (in_service, assigned) = self.inner.replicas.in_place(&self.metadata(), self.id());
         check(in_service == assigned, "replicas", format!("{in_service} of {assigned} in service"));
+        match self.inner.startup_sync.replicas_behind() {
+            None => check(false, "sync", "not begun".into()),
+            Some(0) => check(true, "sync", "the replicas have caught up since the start".into()),
+            Some(behind) => check(false, "sync", format!("replicas still catching up: {behind}")),
+        }
         for (group, out) in &self.inner.replicas.all_out() {
             let why = &out.quarantine.why;
             let repair = match out.repair.as_str() {

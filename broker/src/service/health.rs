@@ -92,7 +92,10 @@ impl Service {
         }
         let metadata_group = self.node.catch_up_with_metadata().await;
         let view = self.node.shared_view();
-        for node in view.nodes.values().filter(|node| !self.node.is_alive(node.id)) {
+        let mut replicas = Health::default();
+        let (nodes, ()) =
+            futures::join!(self.node.node_reports(), self.look_at_replicas(&view, &mut replicas));
+        for node in nodes.unreachable.iter().filter_map(|node| view.nodes.get(node)) {
             health.dead_nodes.push(node.id);
             health.problem(format!("node {} ({}) is unreachable", node.id, node.internal_address));
         }
@@ -110,10 +113,11 @@ impl Service {
         }
         health.notices = self.node.other_clusters();
         health.is_open = is_open(&view);
-        let (own, ()) =
-            futures::join!(self.node.nodes_problems(), self.look_at_replicas(&view, &mut health));
+        health.problems.append(&mut replicas.problems);
+        health.leaderless = replicas.leaderless;
+        health.under_replicated = replicas.under_replicated;
         let groups = self.groups.problems().into_iter().map(|why| (self.node.id(), why));
-        let own = own.into_iter().chain(groups);
+        let own = nodes.problems.into_iter().chain(groups);
         own.for_each(|(node, why)| health.problem(format!("node {node}: {why}")));
         health.in_progress = self.node.in_progress();
         health

@@ -25,6 +25,8 @@ const IN_VAIN_MIN: Duration = Duration::from_secs(10);
 /// How long a node may take to accept a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
+const ASKING: &str = "asking for the cluster's health";
+
 /// What `cluster health --without` prints.
 #[derive(Debug, Serialize)]
 struct WithoutShape {
@@ -33,32 +35,34 @@ struct WithoutShape {
     problems: Vec<String>,
 }
 
+/// The result of one check that `--wait` repeats.
+struct Attempt {
+    check: HealthCheck,
+    /// Nodes whose advertised address cannot be reached. Only tried once nothing else is wrong.
+    unreachable: Vec<String>,
+    /// The summary to print; only present if the check of the whole cluster passed.
+    summary: Option<HealthShape>,
+}
+
+impl Attempt {
+    fn is_safe(&self) -> bool {
+        self.check.is_safe && self.unreachable.is_empty()
+    }
+
+    fn needs_operator(&self) -> bool {
+        !self.unreachable.is_empty() || self.check.problems.iter().any(|it| it.needs_operator)
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let problems = self.check.problems.iter().map(|problem| problem.text.clone());
+        problems.chain(self.unreachable.iter().cloned()).collect()
+    }
+}
+
 /// Prints the cluster's health; with `wait` only when the next step is safe, when waiting is in vain, or when the timeout ends.
 pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<(), Failure> {
-    let unsafe_yet = match wait {
-        true => wait_until_safe(session, None).await?,
-        false => None,
-    };
-    let admin = session.connect().await?.admin();
-    let health = session.within("asking for the cluster's health", admin.health()).await?;
-    let mut health = HealthShape::from(health);
-    if let Some(check) = unsafe_yet {
-        health.healthy = false;
-        health.problems = texts(&check);
-        health.in_progress = check.in_progress;
-    } else if wait {
-        // That was the answer: another node, asked a moment later, may just not have heard of everybody yet.
-        health.healthy = true;
-        health.problems.clear();
-    }
-    // A broker of the first release has none.
-    if let Ok(check) = admin.check_health(None).await {
-        health.in_progress.retain(|text| !check.notices.contains(text));
-        health.notices = check.notices;
-    }
-    let unreachable = unreachable_nodes(session, &admin).await?;
-    health.healthy &= unreachable.is_empty();
-    health.problems.extend(unreachable);
+    let health =
+        if wait { awaited_health(session).await? } else { current_health(session).await? };
     output::show(session.format(out), &health, |health| {
         let mut text = match (health.healthy, health.problems.is_empty()) {
             (true, _) => "healthy\n".to_owned(),
@@ -76,13 +80,47 @@ pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<()
     if health.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
+async fn current_health(session: &Session) -> Result<HealthShape, Failure> {
+    let admin = session.connect().await?.admin();
+    let mut health = summary(session, &admin).await?;
+    // A broker of the first release has no notices.
+    if let Ok(check) = admin.check_health(None).await {
+        health.in_progress.retain(|text| !check.notices.contains(text));
+        health.notices = check.notices;
+    }
+    let unreachable = unreachable_nodes(session, &admin, &health.dead_nodes).await?;
+    health.healthy &= unreachable.is_empty();
+    health.problems.extend(unreachable);
+    Ok(health)
+}
+
+/// The last attempt alone decides: any check after it could fail before the timeout is over.
+async fn awaited_health(session: &Session) -> Result<HealthShape, Failure> {
+    let last = wait_until_safe(session, None).await?;
+    let (healthy, problems) = (last.is_safe(), last.problems());
+    let counts = match last.summary {
+        Some(summary) => summary,
+        None => summary(session, &session.connect().await?.admin()).await?,
+    };
+    let HealthCheck { in_progress, notices, .. } = last.check;
+    Ok(HealthShape { healthy, problems, in_progress, notices, ..counts })
+}
+
+async fn summary(session: &Session, admin: &Admin) -> Result<HealthShape, Failure> {
+    Ok(session.within(ASKING, admin.health()).await?.into())
+}
+
 /// Nodes that are alive, and not to be reached at the address that they tell their clients.
-async fn unreachable_nodes(session: &Session, admin: &Admin) -> Result<Vec<String>, Failure> {
+async fn unreachable_nodes(
+    session: &Session,
+    admin: &Admin,
+    dead_nodes: &[u64],
+) -> Result<Vec<String>, Failure> {
     let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
     // Who comes through a broker's own socket reaches all nodes by it, and is no such client.
     let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_told(&node.address));
-    let looks = alive.map(|node| async move {
+    let looks = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
         let connected = tokio::time::timeout(CONNECT_MAX, TcpStream::connect(&node.address)).await;
         let why = match connected {
             Ok(Ok(_)) => return None,
@@ -104,12 +142,11 @@ pub(crate) async fn without(
     wait: bool,
     out: Out,
 ) -> Result<(), Failure> {
-    let check = match wait {
+    let last = match wait {
         true => wait_until_safe(session, Some(node)).await?,
-        false => Some(look(session, Some(node)).await?).filter(|check| !check.is_safe),
+        false => attempt(session, Some(node)).await?,
     };
-    let problems = check.as_ref().map(texts).unwrap_or_default();
-    let shape = WithoutShape { node, safe: check.is_none(), problems };
+    let shape = WithoutShape { node, safe: last.is_safe(), problems: last.problems() };
     output::show(session.format(out), &shape, |shape| match shape.safe {
         true => format!("node {node} may be stopped\n"),
         false => format!("node {node} may not be stopped now\n{}", lines(&shape.problems)),
@@ -117,34 +154,29 @@ pub(crate) async fn without(
     if shape.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
-/// Answers what still stands in the way when the timeout ends, or when no waiting mends it; `None` once it is safe.
-async fn wait_until_safe(
-    session: &Session,
-    without: Option<u64>,
-) -> Result<Option<HealthCheck>, Failure> {
+/// Repeats the check until it passes, the timeout ends, or waiting cannot help. Returns the last.
+async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     let mut in_vain_since = None;
-    let looked = loop {
-        let looked = look(session, without).await;
-        let needs_operator =
-            |check: &HealthCheck| check.problems.iter().any(|it| it.needs_operator);
-        in_vain_since = match &looked {
-            Ok(check) if needs_operator(check) => in_vain_since.or_else(|| Some(env::now())),
+    let last = loop {
+        let last = attempt(session, without).await;
+        in_vain_since = match &last {
+            Ok(last) if last.needs_operator() => in_vain_since.or_else(|| Some(env::now())),
             _ => None,
         };
         let is_in_vain = in_vain_since.is_some_and(|since| env::now() >= since + IN_VAIN_MIN);
-        let is_over = match &looked {
-            Ok(check) => check.is_safe || is_in_vain,
+        let is_over = match &last {
+            Ok(last) => last.is_safe() || is_in_vain,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
-        if is_over || env::now() + POLL >= deadline {
-            break looked;
+        if is_over || env::now() >= deadline {
+            break last;
         }
         if let Some(spinner) = &spinner {
-            spinner.set_message(match &looked {
-                Ok(check) if check.problems.is_empty() => check.in_progress.join("; "),
-                Ok(check) => texts(check).join("; "),
+            spinner.set_message(match &last {
+                Ok(last) if last.problems().is_empty() => last.check.in_progress.join("; "),
+                Ok(last) => last.problems().join("; "),
                 Err(_) => "no node answers yet".to_owned(),
             });
             spinner.tick();
@@ -154,27 +186,27 @@ async fn wait_until_safe(
     if let Some(spinner) = spinner {
         spinner.finish_and_clear();
     }
-    Ok(Some(looked?).filter(|check| !check.is_safe))
+    last
 }
 
-async fn look(session: &Session, without: Option<u64>) -> Result<HealthCheck, Failure> {
+async fn attempt(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
     let admin = session.connect().await?.admin();
-    let doing = "asking for the cluster's health";
-    match admin.check_health(without).await {
+    let check = match admin.check_health(without).await {
         // A broker of the first release.
         Err(error) if error.reason() == reason::UNIMPLEMENTED && without.is_none() => {
-            session.within(doing, older(&admin)).await
+            session.within(ASKING, older(&admin)).await?
         }
-        checked => session.within(doing, std::future::ready(checked)).await,
+        checked => session.within(ASKING, std::future::ready(checked)).await?,
+    };
+    if !check.is_safe || without.is_some() {
+        return Ok(Attempt { check, unreachable: Vec::new(), summary: None });
     }
+    let summary = Some(summary(session, &admin).await?);
+    Ok(Attempt { check, unreachable: unreachable_nodes(session, &admin, &[]).await?, summary })
 }
 
 async fn older(admin: &Admin) -> Result<HealthCheck, highwater_client::AdminError> {
     Ok(admin.health().await?.into())
-}
-
-fn texts(check: &HealthCheck) -> Vec<String> {
-    check.problems.iter().map(|problem| problem.text.clone()).collect()
 }
 
 fn lines(lines: &[String]) -> String {

@@ -1134,6 +1134,9 @@ pub struct GetMembersResponse {
     /// What is wrong with the node itself, for people.
     #[prost(string, repeated, tag = "3")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node is shutting down.
+    #[prost(bool, tag = "4")]
+    pub is_stopping: bool,
 }
 /// The members of a group.
 #[derive(Clone, PartialEq, ::prost::Message)]

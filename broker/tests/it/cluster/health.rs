@@ -1,0 +1,115 @@
+//! Health checks and readiness are true at the moment when an operator's script relies on them.
+
+use std::sync::Arc;
+
+use highwater_broker::{Broker, BrokerOptions};
+use highwater_proto::v1;
+use highwater_storage::{Disk, SimDisk};
+
+use super::nodes::{Nodes, create_in_small_segments};
+use super::processes::Processes;
+use crate::harness::*;
+
+async fn check(clients: &Clients, without_node_id: u64) -> v1::CheckHealthResponse {
+    let request = v1::CheckHealthRequest { without_node_id };
+    clients.cluster().check_health(request).await.unwrap().into_inner()
+}
+
+async fn until_safe(clients: &Clients) {
+    until("a healthy cluster", || async { check(clients, 0).await.is_safe }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_has_just_died_or_frozen_is_reported_by_the_next_check() {
+    let mut cluster = Processes::start(&[]).await;
+    let clients = Clients::of(cluster.nodes[0].client_address.parse().unwrap());
+    clients.create_topic("orders", 1).await;
+
+    until_safe(&clients).await;
+    cluster.nodes[2].kill();
+    let (whole, without) = tokio::join!(check(&clients, 0), check(&clients, 2));
+    assert!(whole.problems.iter().any(|it| it.text.starts_with("node 3 ")), "{whole:?}");
+    assert!(!whole.is_safe && !without.is_safe, "{without:?}");
+
+    cluster.run_all().await;
+    until_safe(&clients).await;
+    cluster.nodes[2].pause();
+    let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap().into_inner();
+    assert!(!health.healthy && health.dead_nodes.contains(&3), "{health:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_is_unhealthy_from_a_write_rejected_for_a_full_disk_until_there_is_room() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new(1));
+    let mut config = quick_config(&dir);
+    config.storage.reserve_bytes = 8 << 20;
+    let options = BrokerOptions { disk: Arc::new(disk.clone()), ..BrokerOptions::default() };
+    let broker = Broker::start_with(config, options).await.unwrap();
+    soon("being ready", broker.wait_ready()).await;
+    let clients = Clients::of(broker.client_addr());
+    clients.create_topic("orders", 1).await;
+    until_safe(&clients).await;
+
+    disk.set_capacity(Some(disk.used_bytes() + (256 << 10)));
+    let request = v1::ProduceRequest {
+        topic: "orders".into(),
+        records: vec![record(&"x".repeat(900 << 10))],
+        ..Default::default()
+    };
+    assert_eq!(reason(&clients.producer().produce(request).await.unwrap_err()), "DISK_FULL");
+    until("the reserve being refilled", || async { disk.exists(&dir.path().join("reserve")) })
+        .await;
+    let full = check(&clients, 0).await;
+    assert!(full.problems.iter().any(|it| it.text.contains("its disk is full")), "{full:?}");
+
+    disk.set_capacity(None);
+    until_safe(&clients).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_node_is_ready_only_once_it_has_caught_up() {
+    const EVENTS: u64 = 100;
+    let mut nodes = Nodes::start(|_| {}).await;
+    let raft_group = create_in_small_segments(&nodes, 3).await;
+    until_safe(&nodes.clients(0)).await;
+    nodes.stop(2).await;
+    let value = "x".repeat(500_000);
+    for _ in 0..EVENTS {
+        let leader = nodes.leader(raft_group).await;
+        nodes.produce(leader, "orders", v1::Acks::Quorum, &value, 30_000).await.unwrap();
+    }
+    until_committed(&nodes, raft_group, EVENTS).await;
+    nodes.run_all().await;
+    assert_eq!(nodes.status(2, raft_group).log_end_offset, EVENTS);
+    nodes.stop_all().await;
+    nodes.run_all().await;
+    nodes.stop_all().await;
+}
+
+async fn until_committed(nodes: &Nodes, raft_group: u64, end_offset: u64) {
+    let is_committed = |place| nodes.status(place, raft_group).high_watermark == end_offset;
+    until("the commit", || async { is_committed(0) && is_committed(1) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_without_a_majority_does_not_keep_a_node_unready() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    let create = v1::TopicServiceCreateRequest {
+        name: "pairs".into(),
+        partitions: 3,
+        replication_factor: 2,
+        ..Default::default()
+    };
+    nodes.clients(0).topics().create(create).await.unwrap();
+    let raft_group = create_in_small_segments(&nodes, 3).await;
+    until_safe(&nodes.clients(0)).await;
+    nodes.stop_all().await;
+    // Most nodes of `orders` run but have lost its data, and two partitions of `pairs` need node 3.
+    std::fs::remove_dir_all(nodes.group_dir(1, raft_group)).unwrap();
+    nodes.run(0).await;
+    nodes.run(1).await;
+    nodes.all_ready().await;
+    assert!(!nodes.replica(0, raft_group).is_leader());
+    nodes.stop_all().await;
+}

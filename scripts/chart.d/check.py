@@ -20,6 +20,9 @@ VALUES = {
     "one machine": {"founders": 1, "replicas": 1, "separateHosts": False, "storage": {"size": "1Gi"}},
     "grown": {"replicas": 5, "rack": "eu-1a"},
     "encrypted": {"tls": {"secret": "clients", "requireClientCertificates": True}, "internalTls": {"secret": "nodes"}},
+    "closed": {"tls": {"secret": "clients"}, "upgradeCheck": {"apiKeySecret": "operator", "tlsSecret": "authority", "timeout": "1h"}},
+    "about to be encrypted": {"tls": {"secret": "clients"}, "upgradeCheck": {"plaintext": True}},
+    "upgraded without a check": {"upgradeCheck": {"enabled": False}},
     "reached from outside": {
         "external": {
             "enabled": True,
@@ -45,6 +48,7 @@ REFUSED = {
     "an even number of founders": {"founders": 2},
     "a value that does not exist": {"replicaCount": 3},
     "clients outside without an address": {"external": {"enabled": True}},
+    "a timeout without a unit": {"upgradeCheck": {"timeout": "240"}},
     "one address for all pods": {"external": {"enabled": True, "advertise": "events.example.org:9420"}},
 }
 
@@ -112,6 +116,27 @@ def one_node_goes_at_a_time_and_no_data_with_it(chart):
     assert set(chart.nodes["persistentVolumeClaimRetentionPolicy"].values()) == {"Retain"}
 
 
+def an_upgrade_waits_for_a_healthy_cluster(chart: Chart) -> None:
+    check = chart.values["upgradeCheck"]
+    if not check["enabled"]:
+        assert not chart.all("Job")
+        return
+    job = chart.one("Job", "highwater-upgrade-check")
+    assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
+    template = job["spec"]["template"]
+    assert not chart.nodes["selector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
+    for key in ("imagePullSecrets", "nodeSelector", "tolerations"):
+        assert template["spec"].get(key) == chart.pod.get(key), key
+    (container,) = template["spec"]["containers"]
+    assert container["image"] == chart.broker["image"]
+    assert container["args"][-3:] == ["cluster", "health", "--wait"] and f"--timeout={check['timeout']}" in container["args"]
+    secret = not check["plaintext"] and (check["tlsSecret"] or chart.values["tls"]["secret"])
+    assert [it["secret"]["secretName"] for it in template["spec"].get("volumes", [])] == ([secret] if secret else [])
+    assert ("https://" in container["args"][0]) == bool(secret)
+    assert any(it.startswith("--cert-file") for it in container["args"]) == chart.values["tls"]["requireClientCertificates"]
+    assert ("env" in container) == bool(check["apiKeySecret"])
+
+
 def selectors_find_the_pods(chart):
     labels = chart.nodes["template"]["metadata"]["labels"]
     selectors = [it["spec"]["selector"] for it in chart.all("Service")]
@@ -163,6 +188,7 @@ RULES = [
     nodes_find_each_other_before_any_is_ready,
     a_node_that_recovers_is_left_alone,
     one_node_goes_at_a_time_and_no_data_with_it,
+    an_upgrade_waits_for_a_healthy_cluster,
     selectors_find_the_pods,
     ports_of_services_exist,
     kubernetes_own_variables_are_kept_out,
@@ -201,6 +227,9 @@ def main(folder, first_port, work):
             variables = Chart(source, {}).environment(f"highwater-{pod}").items()
             lines = [f"{name}={shlex.quote(on_this_machine(value, pod, int(first_port)))}\n" for name, value in variables]
             Path(work, f"pod{pod + 1}.env").write_text("".join(lines))
+        (check,) = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).all("Job")[0]["spec"]["template"]["spec"]["containers"]
+        arguments = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
+        Path(work, "upgrade-check").write_text("".join(f"{it}\n" for it in arguments))
 
 
 main(*sys.argv[1:])

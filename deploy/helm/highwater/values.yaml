@@ -50,6 +50,18 @@ external:
   advertise: ""            # "{pod}.events.example.org:9420"
   kafkaAdvertise: ""       # "{pod}.events.example.org:9092"; empty: no clients of Kafka from outside
 
+# Before `helm upgrade` changes anything, a job waits for `broker-cli cluster health --wait`.
+upgradeCheck:
+  enabled: true
+  # Keep it below helm's own --timeout, which is 5m by default.
+  timeout: 4m
+  # With `auth on`: a Secret whose key `api-key` is the API key of a user who may `see cluster`.
+  apiKeySecret: ""
+  # A Secret with ca.crt, and with tls.crt and tls.key if client certificates are required. Empty: tls.secret.
+  tlsSecret: ""
+  # Set it for the one upgrade that turns TLS on: the job talks to the nodes as they were before.
+  plaintext: false
+
 resources:
   requests: {cpu: "1", memory: 2Gi}
 

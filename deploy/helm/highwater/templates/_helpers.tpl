@@ -27,3 +27,26 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- range until (int .Values.founders) }}{{ $seeds = append $seeds (printf "%s-%d.%s:7421" (include "highwater.name" $) . (include "highwater.domain" $)) }}{{ end -}}
 {{- join "," $seeds -}}
 {{- end }}
+
+{{- define "highwater.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* Where the chart's pods may run, and how they pull their image. */}}
+{{- define "highwater.scheduling" -}}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . }}
+{{- end }}
+{{- end }}

@@ -12,7 +12,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # No node is ready before a majority runs: waiting for the first would be for ever.
   podManagementPolicy: Parallel
-  # After a restart replicas catch up for a moment; only then may the next node go.
+  # A pod is ready once its replicas are in sync. This adds time for one that fails soon after.
   minReadySeconds: 30
   # Data is never a chart's to delete.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -51,24 +51,10 @@ spec:
               labelSelector:
                 matchLabels: {{- include "highwater.selector" . | nindent 18 }}
       {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
+      {{- include "highwater.scheduling" . | nindent 6 }}
       containers:
         - name: broker
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "highwater.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -90,6 +90,10 @@ impl Node {
         let Some(replica) = self.replica(METADATA_GROUP) else {
             return Err(BrokerError::NotReady { why: self.inner.membership.waiting() });
         };
+        let is_recovery = matches!(command.command, Some(Command::RecoverMetadata(_)));
+        if self.has_abandoned_metadata() && !is_recovery {
+            return Err(BrokerError::NotReady { why: "the metadata is being recovered".into() });
+        }
         let outcome = replica.command(command.encode_to_vec().into()).await?;
         MetadataOutcome::decode(outcome).map_err(|error| BrokerError::Internal(error.to_string()))
     }
@@ -293,6 +297,8 @@ fn needed_level(command: &Command) -> u32 {
         | Command::RetireNode(_)
         | Command::AddPartitions(_)
         | Command::RaiseFeatureLevel(_) => 1,
+        // It raises the level itself: the nodes that were lost cannot be waited for.
+        Command::RecoverMetadata(_) => 1,
         Command::GrantLease(_) | Command::EndLeases(_) => 2,
         Command::ReplaceMetadataReplica(_) => 3,
         Command::ChangeAccess(_) => 4,

@@ -49,6 +49,7 @@ impl Node {
                 hello.node_id, hello.boot_counter
             ));
         }
+        self.learn_fences(&hello.fences);
         inner.peers.note_level(hello.node_id, hello.feature_level);
         inner.peers.hear(hello.node_id);
         Ok(())
@@ -84,6 +85,7 @@ impl PeerEvents for Node {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level: self.inner.deps.feature_level,
             to_node_id: to,
+            fences: self.inner.fences.all(),
         }
     }
 
@@ -98,8 +100,10 @@ impl PeerEvents for Node {
         Ok(())
     }
 
-    fn deliver(&self, from: NodeId, batch: PeerBatch) {
+    fn deliver(&self, from: NodeId, mut batch: PeerBatch) {
         self.inner.peers.hear(from);
+        self.learn_fences(&batch.fences);
+        self.inner.fences.filter(&mut batch);
         for leader in &batch.leaders {
             self.inner.leadership.learn(leader.group_id, from, leader.term);
         }

@@ -115,7 +115,11 @@ impl Node {
     /// Runs until the node stops, or until a leader that has not spoken to it for a while says that it is no member any more.
     pub(super) async fn watch_membership(&self) {
         loop {
-            tokio::time::sleep(ISOLATION_PAUSE).await;
+            let _ = tokio::time::timeout(
+                ISOLATION_PAUSE,
+                self.inner.membership.unregistered.notified(),
+            )
+            .await;
             if !self.is_caught_up() {
                 // Its replica of the metadata group began anew.
                 self.register().await;

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
+use super::fences::Fences;
 use super::founding::{self, Founder, Round};
 use super::joined::Joined;
 use super::leadership::Leadership;
@@ -109,13 +110,14 @@ impl Node {
             auth_is_on: config.auth_is_on,
             seats: Mutex::default(),
         };
+        let is_member = !identity.cluster_id.is_empty();
+        let fences = Fences::open(Arc::clone(&deps.disk), &data_dir, is_member).map_err(failed)?;
         let leadership = Arc::new(Leadership::new(id));
         let fault = watch::Sender::new(None);
         let (pulls, wanted) = mpsc::unbounded_channel();
         let engine =
             Engine::start(engine_config(id, &config, &deps, &reserve, &leadership, &fault, pulls))
                 .map_err(failed)?;
-        let is_member = !identity.cluster_id.is_empty();
         let place = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
             membership: Membership::new(place, identity, founder, joined),
@@ -125,6 +127,7 @@ impl Node {
             leadership,
             addresses: AddressBook::default(),
             strangers: Mutex::default(),
+            fences,
             startup_sync: StartupSync::default(),
             reserve,
             full_disk: FullDisk::default(),
@@ -153,6 +156,7 @@ impl Node {
         tasks.spawn(self.clone().reconcile_loop());
         tasks.spawn(self.clone().ping_loop());
         tasks.spawn(self.clone().join_loop(is_restart));
+        tasks.spawn(self.clone().fence_loop());
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().stranger_loop());
         tasks.spawn(self.clone().repair_loop());
@@ -298,6 +302,9 @@ impl Node {
     /// Founds or waits until this node is a member, then tells the cluster that it has started.
     async fn join_loop(self, is_restart: bool) {
         let work = async {
+            if is_restart {
+                self.check_fences_at_start().await;
+            }
             while !self.inner.membership.is_member() {
                 self.founding_round().await;
                 tokio::time::sleep(FOUNDING_PAUSE).await;

@@ -12,6 +12,7 @@ use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::fences::Fences;
 use super::metadata::Metadata;
 use super::out_of_service::OutOfService;
 use super::{GroupId, NodeId};
@@ -149,12 +150,18 @@ impl LocalReplicas {
     }
 
     /// Those that are in service or known not to be, and those that belong on this node.
-    pub(super) fn in_place(&self, metadata: &Metadata, own: NodeId) -> (usize, usize) {
+    pub(super) fn in_place(
+        &self,
+        metadata: &Metadata,
+        own: NodeId,
+        fences: &Fences,
+    ) -> (usize, usize) {
         let out = self.out.lock();
         let is_open = self.engine.serves();
         let mut counts = (0, 0);
         for partition in metadata.topics.partitions() {
-            if partition.replicas.iter().any(|(_, node)| *node == own) {
+            let here = partition.replicas.iter().find(|(_, node)| *node == own);
+            if here.is_some_and(|(replica, _)| !fences.is_retired(partition.group, *replica)) {
                 let is_known = is_open(partition.group) || out.contains_key(&partition.group);
                 counts = (counts.0 + usize::from(is_known), counts.1 + 1);
             }

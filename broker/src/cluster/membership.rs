@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use highwater_storage::{DirLock, Disk, Identity, StorageError};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::NodeId;
 use super::founding::Founder;
@@ -29,6 +30,8 @@ pub(super) struct Membership {
     unheard: Mutex<String>,
     /// The metadata group knows of this start of the node.
     is_registered: AtomicBool,
+    /// Notified when the node has to register again.
+    pub(super) unregistered: Notify,
     /// Held for as long as the directory is used.
     lock: Mutex<Option<DirLock>>,
 }
@@ -50,6 +53,7 @@ impl Membership {
             waiting: Mutex::new("starting".into()),
             unheard: Mutex::default(),
             is_registered: AtomicBool::new(false),
+            unregistered: Notify::new(),
             lock: Mutex::new(Some(lock)),
         }
     }
@@ -126,6 +130,9 @@ impl Membership {
 
     pub(super) fn set_registered(&self, is_registered: bool) {
         self.is_registered.store(is_registered, Ordering::Release);
+        if !is_registered {
+            self.unregistered.notify_one();
+        }
     }
 
     /// Lets go of the directory.

@@ -44,10 +44,14 @@ impl Node {
             let now = self.inner.deps.clock.monotonic();
             if self.metadata_leader() != 0 {
                 last_led = now;
-            } else if now.saturating_sub(last_led) > LEADERLESS_MAX {
+            }
+            // Recoveries by older versions raise no fence.
+            let is_leaderless = now.saturating_sub(last_led) > LEADERLESS_MAX;
+            if is_leaderless || self.has_abandoned_metadata() {
                 last_led = now;
-                if let Err(error) = self.follow_recovered_metadata().await {
-                    tracing::warn!(%error, "the recovered metadata group cannot be followed yet");
+                tokio::select! {
+                    () = self.inner.cancel.cancelled() => return,
+                    () = self.catch_up_with_recovery() => continue,
                 }
             }
             let metadata_replica = self.engine().get(METADATA_GROUP);

@@ -4,6 +4,7 @@
 //! Never: choices that depend on who is alive; those are made before a command is proposed.
 
 mod nodes;
+mod recovery;
 #[cfg(test)]
 mod simulation;
 
@@ -31,6 +32,7 @@ use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
 pub(crate) use nodes::{MetadataTarget, OLD_COPY, removed_message, too_old_message, was_removed};
+pub(crate) use recovery::RECOVERY_LEVEL;
 
 /// Voters of the metadata group; further nodes follow as learners.
 const VOTERS_MAX: usize = 5;
@@ -51,10 +53,15 @@ pub(crate) struct Metadata {
     pub(crate) next_group_id: GroupId,
     pub(crate) next_replica_id: ReplicaId,
     pub(crate) next_producer_id: i64,
+    /// Ids below this predate the last recovery of the metadata group; 0 if there was none.
+    pub(crate) id_floor: u64,
+    /// The lowest node id that may be assigned.
+    pub(crate) node_id_floor: NodeId,
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
-    /// Index of the last applied command. An image stands at an index of its own, which may be later: not every entry is a command.
+    /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it.
+    /// An image stands at an index of its own, which may be later: not every entry is a command.
     pub(crate) applied_index: u64,
 }
 
@@ -105,7 +112,8 @@ impl Metadata {
             Some(Command::AddPartitions(add)) => self.add_partitions(add),
             Some(Command::RaiseFeatureLevel(raise)) => self.raise_feature_level(raise),
             Some(Command::ReplaceMetadataReplica(lost)) => self.replace_metadata_replica(lost),
-            Some(Command::GrantLease(grant)) => self.grant_lease(index, grant),
+            Some(Command::GrantLease(grant)) => self.grant_lease(self.id_floor + index, grant),
+            Some(Command::RecoverMetadata(recover)) => self.recover(recover),
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record),
@@ -350,6 +358,8 @@ impl Metadata {
             next_group_id: self.next_group_id,
             next_replica_id: self.next_replica_id,
             next_producer_id: self.next_producer_id,
+            id_floor: self.id_floor,
+            node_id_floor: self.node_id_floor,
             removed_node_ids: self.removed_nodes.iter().copied().collect(),
             applied_index: self.applied_index,
             leases: self.registry.to_image(),
@@ -375,6 +385,8 @@ impl Metadata {
             next_group_id: image.next_group_id,
             next_replica_id: image.next_replica_id,
             next_producer_id: image.next_producer_id,
+            id_floor: image.id_floor,
+            node_id_floor: image.node_id_floor,
             registry: Arc::new(Registry::from_image(image.leases)),
             access: Arc::new(image.access.map(Access::from_image).unwrap_or_default()),
             log_history: Arc::new(
@@ -457,8 +469,8 @@ impl StateMachine for MetadataMachine {
             Ok(command) => self.state.apply(index, &command),
             Err(error) => refused("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
         };
-        outcome.applied_index = index;
-        self.state.applied_index = index;
+        self.state.applied_index = self.state.id_floor + index;
+        outcome.applied_index = self.state.applied_index;
         self.publish();
         outcome.encode_to_vec().into()
     }

@@ -8,6 +8,8 @@ mod balance;
 mod commands;
 mod copied_view;
 mod events;
+mod fences;
+mod fencing;
 mod forgetting;
 mod founding;
 mod instances;

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
+use super::fences::Fences;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
@@ -43,6 +44,7 @@ pub(super) struct Inner {
     pub(super) addresses: AddressBook,
     /// Other clusters, by the addresses where nodes of this one were.
     pub(super) strangers: Mutex<BTreeMap<String, String>>,
+    pub(super) fences: Fences,
     pub(super) startup_sync: StartupSync,
     pub(super) reserve: Arc<DiskReserve>,
     pub(super) full_disk: FullDisk,
@@ -108,9 +110,10 @@ impl Node {
         }
     }
 
-    /// Whether this node has applied all metadata there was when it started.
+    /// Whether this node has applied all metadata there was when it started, and every recovery of
+    /// the metadata that it knows of.
     pub fn is_caught_up(&self) -> bool {
-        self.inner.membership.is_registered()
+        self.inner.membership.is_registered() && !self.has_abandoned_metadata()
     }
 
     fn behind(&self) -> BrokerError {
@@ -179,7 +182,11 @@ impl Node {
             detail = format!("{detail}; {unheard}");
         }
         check(registered, "registration", detail);
-        let (in_service, assigned) = self.inner.replicas.in_place(&self.metadata(), self.id());
+        if self.has_abandoned_metadata() {
+            check(false, "recovery", "the metadata here predates 'cluster recover'".into());
+        }
+        let (in_service, assigned) =
+            self.inner.replicas.in_place(&self.metadata(), self.id(), &self.inner.fences);
         check(in_service == assigned, "replicas", format!("{in_service} of {assigned} in service"));
         match self.inner.startup_sync.replicas_behind() {
             None => check(false, "sync", "not begun".into()),
@@ -203,7 +210,12 @@ impl Node {
     pub fn topic(&self, topic: &str, topic_id: &str) -> Result<Arc<TopicView>, BrokerError> {
         let view = self.shared_view();
         let known = view.topics.get(topic).filter(|known| known.id == topic_id);
-        if let Some(known) = known {
+        let fences = &self.inner.fences;
+        // A recovery may have abandoned the topic, or this node's replicas of it.
+        if let Some(known) = known
+            && fences.is_checked()
+            && !fences.is_abandoned(view.metadata_index)
+        {
             return Ok(Arc::clone(known));
         }
         let found = self.shared_member_view()?.topics.get(topic).cloned();
@@ -254,7 +266,9 @@ impl Node {
                 partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
             }));
         };
-        match self.engine().get(slot.group) {
+        let is_current =
+            |it: &PartitionHandle| !self.inner.fences.is_fenced(slot.group, it.replica_id());
+        match self.engine().get(slot.group).filter(is_current) {
             Some(replica) if will_do(&replica) => Ok((found, replica)),
             _ => Err(BrokerError::NotLeader { leader: self.leader_of(slot.group) }),
         }
@@ -325,6 +339,7 @@ impl Node {
             boot_counter,
             founders: founder.founders(),
             clean_index: self.inner.replicas.clean_index(),
+            fences: self.inner.fences.all(),
         }
     }
 

@@ -73,6 +73,9 @@ impl Node {
     /// Takes one step; false when there is nothing (left) to do here, or nothing can be done before a node is back: others may move
     /// meanwhile.
     async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
+        if self.has_abandoned_metadata() {
+            return Ok(false);
+        }
         let metadata = self.metadata();
         let Some(partition) = metadata.topics.partition(group).filter(|p| !p.target.is_empty())
         else {

@@ -30,6 +30,8 @@ struct LastPass {
     complete_at: Option<u64>,
     /// Data is still there that should be gone.
     is_unfinished: bool,
+    /// The id floor of the metadata with which all abandoned replicas were set aside.
+    set_aside_at: Option<u64>,
 }
 
 impl LastPass {
@@ -70,6 +72,10 @@ impl Node {
 
     /// Answers whether everything is as the metadata says.
     async fn reconcile(&self, metadata: Arc<Metadata>, last: &mut LastPass) -> bool {
+        if last.set_aside_at != Some(metadata.id_floor) && self.set_aside_abandoned(&metadata).await
+        {
+            last.set_aside_at = Some(metadata.id_floor);
+        }
         let taken_out = self.engine().taken_out();
         let topics = Arc::new(last.topics_to_look_at(&metadata, taken_out));
         let has_deletions = last.has_deletions(&metadata);
@@ -105,7 +111,7 @@ impl Node {
         if !last.is_unfinished {
             self.inner.replicas.note_clean(metadata.applied_index);
         }
-        is_clear
+        is_clear && last.set_aside_at == Some(metadata.id_floor)
     }
 
     /// Puts the replicas of these topics into service that belong here, and answers whether all are. `before` is what was looked at last.
@@ -135,6 +141,7 @@ impl Node {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
             // An older replica that has yet to make room does not count.
             self.engine().get(partition.group).is_some_and(|it| it.replica_id() >= assigned)
+                || self.inner.fences.is_retired(partition.group, assigned)
         })
     }
 
@@ -170,6 +177,10 @@ impl Node {
         let engine = self.engine().clone();
         if !self.off_thread(move || engine.is_superseded(group, assigned)).await {
             return true;
+        }
+        if self.holds_fenced(group) {
+            // The next pass sets it aside; it must not be deleted.
+            return false;
         }
         let older = self.engine().replica_of(group).ok().flatten();
         let was_removed = older.is_some_and(|older| partition.removed.contains(&older));
@@ -247,7 +258,8 @@ impl Node {
             is_founding: partition.is_founding(replica),
             settings,
         };
-        Ok(self.engine().open(group, settings, None)?.is_none().then(new))
+        let is_missing = self.engine().open(group, settings, None)?.is_none();
+        Ok((is_missing && !self.inner.fences.is_retired(group, replica)).then(new))
     }
 
     fn create(&self, missing: Vec<NewReplica>) {
@@ -342,7 +354,9 @@ impl Node {
                     false
                 }
             };
-        touched.filter(is_removed).map(|partition| partition.group).collect()
+        let removed = touched.filter(is_removed).map(|partition| partition.group);
+        // A fenced replica may hold acknowledged events that the recovery gave up.
+        removed.filter(|group| !self.holds_fenced(*group)).collect()
     }
 }
 
@@ -391,7 +405,12 @@ mod tests {
         now.topics.config_mut("altered").unwrap().insert("retention.ms".into(), "1".into());
         now.topics.insert(topic("new", 3));
         let looked_at = |complete_at, is_unfinished| {
-            let last = LastPass { metadata: Some(Arc::clone(&before)), complete_at, is_unfinished };
+            let last = LastPass {
+                metadata: Some(Arc::clone(&before)),
+                complete_at,
+                is_unfinished,
+                set_aside_at: None,
+            };
             let topics = last.topics_to_look_at(&now, 5);
             topics.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>()
         };

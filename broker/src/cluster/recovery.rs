@@ -3,27 +3,24 @@
 //! Owns: looking for copies on all nodes, refusing while the group can still decide for itself, and the order of steps, each of which may
 //! be the last before a crash. Never: chooses a copy.
 
+mod metadata;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_proto::epochs::RECOVERY_STEP;
 use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
-    GetCopiesRequest, GetFoundingStateRequest, JoinClusterResponse, ReassignPartition,
-    RecoverGroupRequest, ReplaceMetadataReplica,
-};
+use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, RecoverGroupRequest};
 use highwater_proto::v1;
-use highwater_storage::Identity;
 
 use super::commands::command;
 use super::majority::list;
 use super::node::Node;
 use super::out_of_service::OutOfService;
-use super::repair::Stuck;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
-use crate::replica::Quarantine;
+use crate::replica::{Quarantine, ReplicaError};
 use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
@@ -58,13 +55,14 @@ impl Node {
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {
             Some(partition) => self.assign_anew(partition, from).await?,
-            None => 0,
+            None => self.check_versions_for_recovery().map(|()| 0)?,
         };
         let highest = found.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
         let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
         // The chosen copy may be older than an earlier recovery.
         let recorded = self.metadata().log_history.recovery_epoch(lost.group);
-        let leader_epoch = highest.max(known).max(recorded) + RECOVERY_STEP;
+        let fenced = self.inner.fences.get(lost.group).leader_epoch;
+        let leader_epoch = highest.max(known).max(recorded).max(fenced) + RECOVERY_STEP;
         if lost.partition.is_some() {
             let end_offset = chosen.end_offset.unsigned_abs();
             self.record_recovery(lost.group, leader_epoch, end_offset).await?;
@@ -169,11 +167,13 @@ impl Node {
                 (metadata.metadata_target().voters.into_values().collect(), Vec::new())
             }
         };
-        // One without any entry has just been made, and has nothing to say.
+        // One without any entry has just been made, and one from before a recovery is fenced.
+        let recovered_at = self.inner.fences.get(lost.group).leader_epoch;
         let holds = |node: &NodeId| {
             copies.iter().any(|copy| {
                 copy.node_id == *node
                     && copy.last_index > 0
+                    && copy.leader_epoch >= recovered_at
                     && copy.damage.is_empty()
                     && !copy.is_set_aside
             })
@@ -220,11 +220,30 @@ impl Node {
 
     /// Answers NodeService.RecoverGroup.
     pub async fn recover_here(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
+        // A caller that times out must not leave the replica locked and half replaced.
+        let (node, request) = (self.clone(), *request);
+        let recovery = self.inner.deps.tasks.spawn(async move {
+            let stopping = || BrokerError::NotReady { why: "the node is stopping".into() };
+            let recovered = node.inner.cancel.run_until_cancelled(node.recover_copy(&request));
+            recovered.await.unwrap_or_else(|| Err(stopping()))
+        });
+        recovery.await.map_err(|error| BrokerError::Internal(error.to_string()))?
+    }
+
+    async fn recover_copy(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         let group = request.group_id;
-        let replica = match group {
-            METADATA_GROUP => self.own_replica_of_metadata()?,
+        let first_replica_id = match group {
+            METADATA_GROUP => {
+                // The coordinating node may run an older version, which has not checked.
+                self.check_versions_for_recovery()?;
+                self.next_id_floor()
+            }
             _ => request.replica_id,
         };
+        if self.inner.fences.is_fenced(group, first_replica_id) {
+            return Err(refuse("a later recovery of the partition has begun".into()));
+        }
+        let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
         // Neither the reconciler nor a repair touches it meanwhile.
         while !self.inner.replicas.begin_repair(group) {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -233,74 +252,24 @@ impl Node {
         let quarantine = Quarantine { why, is_damage: false };
         let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
         self.inner.replicas.put_out(group, out);
-        let outcome = self.engine().go_on_alone(group, replica, request.leader_epoch).await;
-        let node = self.clone();
-        let outcome = match outcome {
-            Ok(()) => self.off_thread(move || node.reopen(group)).await,
-            Err(error) => Err(error),
-        };
+        let outcome = self.continue_alone(fence).await;
         self.inner.replicas.clear_out(group);
         self.inner.replicas.end_repair(group);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
-            self.replace_other_metadata_replicas().await?;
+            self.finish_metadata_recovery().await?;
         }
         Ok(())
     }
 
-    /// Where the metadata group was recovered from another node, this node's replica belongs to a group that is no more: the others know of a
-    /// newer one, which takes its place.
-    pub(super) async fn follow_recovered_metadata(&self) -> Result<(), String> {
-        let own = self.engine().replica_of(METADATA_GROUP).map_err(|error| error.to_string())?;
-        let Some(own) = own else { return Ok(()) };
-        let Identity { cluster_id, incarnation, .. } = self.inner.membership.identity();
-        for address in self.other_nodes().into_values() {
-            let request = GetFoundingStateRequest::default();
-            let answer = self.inner.deps.calls.get_founding_state(&address, request).await;
-            let Ok(answer) = answer else { continue };
-            let this = answer
-                .nodes
-                .iter()
-                .find(|node| node.id == self.id() && node.incarnation == incarnation);
-            let newer = this.map_or(0, |this| this.metadata_replica_id);
-            if answer.cluster_id != cluster_id || newer <= own {
-                continue;
-            }
-            let joined = JoinClusterResponse {
-                cluster_id,
-                node_id: self.id(),
-                metadata_replica_id: newer,
-                feature_level: self.feature_level(),
-                nodes: answer.nodes,
-                metadata_index: answer.metadata_index,
-            };
-            self.hold_metadata_replica(joined, own).await?;
-            return match self.begin_metadata_anew().await {
-                Ok(()) => Ok(()),
-                Err(Stuck::ForNow(why) | Stuck::ForGood(why)) => Err(why),
-            };
-        }
-        Ok(())
-    }
-
-    fn own_replica_of_metadata(&self) -> Result<ReplicaId, BrokerError> {
-        let replica = self.engine().replica_of(METADATA_GROUP);
-        let replica = replica.map_err(|error| BrokerError::Internal(error.to_string()))?;
-        replica.ok_or_else(|| refuse("this node has no replica of the metadata group".into()))
-    }
-
-    /// Every other node gets a new replica of the metadata group: the old ones know members that are no more.
-    async fn replace_other_metadata_replicas(&self) -> Result<(), BrokerError> {
-        let nodes = self.metadata().nodes.clone();
-        for (_, node) in nodes.into_iter().filter(|(id, _)| *id != self.id()) {
-            let replace = ReplaceMetadataReplica {
-                node_id: node.id,
-                incarnation: node.incarnation,
-                replica_id: node.metadata_replica_id,
-            };
-            self.propose_metadata(command(Command::ReplaceMetadataReplica(replace))).await?;
-        }
-        Ok(())
+    /// The fence is durable first. After a crash in between the group has no leader and the
+    /// command is repeated, whereas the other order could leave it with two.
+    async fn continue_alone(&self, fence: Fence) -> Result<(), ReplicaError> {
+        let Fence { group_id, first_replica_id, leader_epoch } = fence;
+        self.raise_fence(fence).await?;
+        self.engine().go_on_alone(group_id, first_replica_id, leader_epoch).await?;
+        let node = self.clone();
+        self.off_thread(move || node.reopen(group_id)).await
     }
 }
 

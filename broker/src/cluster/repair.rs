@@ -84,6 +84,9 @@ impl Node {
             return newer.is_some_and(|new| self.engine().is_superseded(group, new.replica));
         }
         let metadata = self.metadata();
+        if self.holds_fenced(group) || self.holds_orphan(&metadata, group) {
+            return true;
+        }
         let Some(partition) = metadata.topics.partition(group) else { return false };
         let assigned = partition.assigned_to(self.id());
         let newer = assigned.filter(|assigned| !partition.is_founding(*assigned));

@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// What this node asks others with, so that they learn where it is.
-    fn introduction(&self) -> GetFoundingStateRequest {
+    pub(super) fn introduction(&self) -> GetFoundingStateRequest {
         let identity = self.inner.membership.identity();
         GetFoundingStateRequest {
             seeds: self.inner.config.seeds.clone(),
@@ -83,8 +83,10 @@ impl Node {
         }
     }
 
-    fn learn(&self, answer: &GetFoundingStateResponse) {
+    /// Adopts the fences and addresses in a response, if it comes from this cluster.
+    pub(super) fn learn(&self, answer: &GetFoundingStateResponse) {
         if answer.cluster_id == self.inner.membership.cluster_id() {
+            self.learn_fences(&answer.fences);
             self.inner.addresses.tell(answer.nodes.clone(), answer.metadata_index);
             self.meet(answer.member.as_ref(), answer.boot_counter);
         }

@@ -137,7 +137,8 @@ impl Node {
         pending.retain(|raft_group, leaderless_since| {
             // A repair may wait for an operator; `cluster health` reports it.
             let assignment = Assignment::find(&metadata, *raft_group, self.id())
-                .filter(|_| !self.inner.replicas.is_out(*raft_group));
+                .filter(|_| !self.inner.replicas.is_out(*raft_group))
+                .filter(|it| !self.inner.fences.is_retired(*raft_group, it.replica));
             let Some(assignment) = assignment else { return false };
             let report = reports.groups.get(raft_group);
             match assignment.progress(report, &reports.silent, |node| self.is_alive(node)) {

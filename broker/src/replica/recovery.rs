@@ -3,13 +3,18 @@
 //! Owns: finding copies, also those that were set aside, and putting the best one in place. Never: decides that it may; the caller has.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use highwater_storage::{HardState, Log, LogReader, StorageError};
 
 use super::core::{Core, joined_key};
 use super::directories::SET_ASIDE;
 use super::engine::{Engine, PartitionSettings, ReplicaError};
+use super::handle::PartitionHandle;
 use crate::sorting::sort_by_key;
+
+/// Interval at which a replay is checked for its end.
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A copy of a group's log on this node.
 #[derive(Clone, Debug)]
@@ -43,6 +48,16 @@ impl ReplicaCopy {
     /// Of two copies the higher one has all that was acknowledged in the other.
     pub(crate) fn rank(&self) -> (bool, u64, u64) {
         (self.damage.is_none(), self.leader_epoch, self.last_index)
+    }
+}
+
+impl PartitionHandle {
+    /// Waits until this replica has applied every entry that it knows to be committed.
+    pub(crate) async fn replayed(&self) {
+        let committed = self.shared.visible.borrow().committed_index;
+        while self.shared.settled_index() < committed {
+            tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
+        }
     }
 }
 

@@ -87,7 +87,7 @@ fn question(name: &str, from: u64, copies: &Copies) -> String {
     if !copies.silent_nodes.is_empty() {
         let silent = list(&copies.silent_nodes);
         text += &format!(
-            "; what was acknowledged and only node {silent} had is lost, and those nodes must not come back with their old data"
+            "; what was acknowledged and only node {silent} had is lost. Keep those nodes stopped, or able to reach node {from}: cut off together, they accept events that are then lost"
         );
     }
     text

@@ -318,6 +318,42 @@ pub struct RecoverGroupRequest {
 /// The group has a leader again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverGroupResponse {}
+/// Excludes the replicas of a Raft group that predate its recovery.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fence {
+    /// The group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// Replicas with lower ids are fenced. For the metadata group this is also RecoverMetadata.id_floor.
+    #[prost(uint64, tag = "2")]
+    pub first_replica_id: u64,
+    /// The leader epoch at which the group was recovered.
+    #[prost(uint64, tag = "3")]
+    pub leader_epoch: u64,
+}
+/// The file `fences` of a data directory.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SavedFences {
+    /// One for each group that was ever recovered.
+    #[prost(message, repeated, tag = "1")]
+    pub fences: ::prost::alloc::vec::Vec<Fence>,
+    /// Replicas that were removed by metadata which a recovery has abandoned. They are never created again.
+    #[prost(uint64, repeated, tag = "2")]
+    pub removed_replica_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// The first command of a recovered metadata group. Repeating it changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverMetadata {
+    /// The node whose copy was recovered.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Its new replica id. All ids except node ids, and the metadata index, continue from here.
+    #[prost(uint64, tag = "2")]
+    pub id_floor: u64,
+    /// The highest node id that any running node knows of.
+    #[prost(uint64, tag = "3")]
+    pub highest_node_id: u64,
+}
 /// A question that another node has taken.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardAskRequest {
@@ -428,6 +464,9 @@ pub struct GetFoundingStateResponse {
     /// Data of topics that were deleted up to this index of the metadata is gone from its disk; 0 if it cannot tell.
     #[prost(uint64, tag = "24")]
     pub clean_index: u64,
+    /// The recoveries that it knows of.
+    #[prost(message, repeated, tag = "25")]
+    pub fences: ::prost::alloc::vec::Vec<Fence>,
 }
 /// A founding node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -559,7 +598,7 @@ pub struct MetadataCommand {
     /// Which command.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 40"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -622,6 +661,9 @@ pub mod metadata_command {
         /// Topics that were deleted long ago, and whose data is gone everywhere. Feature level 5.
         #[prost(message, tag = "32")]
         ForgetTopics(super::ForgetTopics),
+        /// The metadata group was recovered. Raises the feature level to 6.
+        #[prost(message, tag = "33")]
+        RecoverMetadata(super::RecoverMetadata),
         /// A partition is about to be recovered. Feature level 6.
         #[prost(message, tag = "40")]
         RecordRecovery(super::RecordRecovery),
@@ -909,6 +951,12 @@ pub struct MetadataImage {
     /// Users and rights. Absent until somebody sets any, which takes feature level 4.
     #[prost(message, optional, tag = "24")]
     pub access: ::core::option::Option<AccessImage>,
+    /// The floor of all ids, and of the index, since the last recovery of the metadata group; 0 if there was none.
+    #[prost(uint64, tag = "25")]
+    pub id_floor: u64,
+    /// The lowest node id that may be assigned since that recovery.
+    #[prost(uint64, tag = "26")]
+    pub node_id_floor: u64,
     /// Deleted topics and recovered partitions. Absent below feature level 6.
     #[prost(message, optional, tag = "30")]
     pub log_history: ::core::option::Option<LogHistoryImage>,
@@ -3537,7 +3585,7 @@ pub mod exchange_request {
     }
 }
 /// The receiver's side of the stream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeResponse {
     /// Answers hello.
     #[prost(message, optional, tag = "1")]
@@ -3545,7 +3593,7 @@ pub struct ExchangeResponse {
 }
 /// Identity of a node. A peer whose cluster, node or incarnation is not the expected one, or whose boot counter went
 /// back, is refused.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerHello {
     /// The cluster's id (a UUID).
     #[prost(string, tag = "1")]
@@ -3568,6 +3616,9 @@ pub struct PeerHello {
     /// The node the sender believes it talks to.
     #[prost(uint64, tag = "7")]
     pub to_node_id: u64,
+    /// The recoveries that the sender knows of.
+    #[prost(message, repeated, tag = "8")]
+    pub fences: ::prost::alloc::vec::Vec<Fence>,
 }
 /// Everything a node had for another node when it looked: coalesced over all groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3591,6 +3642,9 @@ pub struct PeerBatch {
     /// What the sender's clock says, in milliseconds since 1970; 0 if this says nothing of it.
     #[prost(int64, tag = "6")]
     pub clock_ms: i64,
+    /// The recoveries that the sender knows of; sent when they change.
+    #[prost(message, repeated, tag = "7")]
+    pub fences: ::prost::alloc::vec::Vec<Fence>,
 }
 /// One replica to another about sleeping: a group in which nothing happens neither ticks nor sends heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

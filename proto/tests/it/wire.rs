@@ -197,6 +197,8 @@ fn image() -> MetadataImage {
         leases: Vec::new(),
         removed_node_addresses: BTreeMap::new(),
         access: None,
+        id_floor: 0,
+        node_id_floor: 0,
     }
 }
 
@@ -444,6 +446,7 @@ fn samples() -> Vec<Sample> {
         version: "0.1.0".into(),
         feature_level: 1,
         to_node_id: 1,
+        ..PeerHello::default()
     };
     let exchange = |message| ExchangeRequest { message: Some(message) };
     let founding = Founding {

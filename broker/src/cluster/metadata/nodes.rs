@@ -162,9 +162,9 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    fn next_node_id(&self) -> NodeId {
+    pub(super) fn next_node_id(&self) -> NodeId {
         let known = self.nodes.keys().chain(&self.removed_nodes);
-        known.copied().max().unwrap_or(0).saturating_add(1)
+        known.copied().max().unwrap_or(0).saturating_add(1).max(self.node_id_floor)
     }
 
     /// A node with a replica of the metadata group that has never been in service.

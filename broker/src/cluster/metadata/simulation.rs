@@ -361,6 +361,7 @@ impl Subject for Users {
             Command::GrantLease(_) => "services announced",
             Command::EndLeases(_) => "services ended",
             Command::RaiseFeatureLevel(_) => "feature levels raised",
+            Command::RecoverMetadata(_) => "recoveries of the metadata",
             Command::ChangeAccess(_) => "users or rights changed",
             Command::ForgetTopics(_) => "deleted topics forgotten",
             Command::RecordRecovery(_) => "recoveries recorded",

@@ -279,7 +279,8 @@ fn message_bytes(message: &internal::GroupMessage) -> u64 {
 }
 
 fn batch_bytes(batch: &internal::PeerBatch) -> u64 {
-    let small = batch.appended.len() + batch.leaders.len() + batch.quiesces.len();
+    let small =
+        batch.appended.len() + batch.leaders.len() + batch.quiesces.len() + batch.fences.len();
     let small = small as u64 * 32;
     batch.messages.iter().map(message_bytes).sum::<u64>() + small
 }

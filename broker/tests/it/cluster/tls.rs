@@ -186,6 +186,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
         version: "0.1.0".into(),
         feature_level: FEATURE_LEVEL,
         to_node_id: 1,
+        fences: Vec::new(),
     };
     let intruder = |issued: Option<&Issued>| Intruder::new(&address, &office.authority, issued);
     let evil = || vote(&nodes, 3, 1, 2_000);

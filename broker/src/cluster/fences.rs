@@ -1,0 +1,243 @@
+//! The recoveries that this node knows of. Each one fences the replicas that predate it.
+//!
+//! Replica ids only grow, so a fence is one threshold per Raft group, and two sets of fences merge
+//! by taking the higher one. They are kept outside the metadata because a node needs them before
+//! it can trust its copy of that. `fencing` spreads and enforces them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use highwater_proto::internal::{Fence, PeerBatch, SavedFences};
+use highwater_storage::{Disk, StorageError};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+
+use super::saved_message::SavedMessage;
+use super::{GroupId, METADATA_GROUP, ReplicaId};
+
+const MAGIC: [u8; 8] = *b"HWFENCES";
+const FILE_NAME: &str = "fences";
+
+/// The highest fence of each Raft group that has been recovered.
+#[derive(Debug, Default)]
+struct FenceSet(BTreeMap<GroupId, Fence>);
+
+impl FenceSet {
+    /// Returns whether any of `fences` was new.
+    fn merge(&mut self, fences: &[Fence]) -> bool {
+        let mut has_changed = false;
+        for fence in fences {
+            let known = self.get(fence.group_id);
+            let merged = Fence {
+                group_id: fence.group_id,
+                first_replica_id: known.first_replica_id.max(fence.first_replica_id),
+                leader_epoch: known.leader_epoch.max(fence.leader_epoch),
+            };
+            if merged != known {
+                self.0.insert(fence.group_id, merged);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    fn get(&self, group_id: GroupId) -> Fence {
+        self.0.get(&group_id).copied().unwrap_or(Fence { group_id, ..Fence::default() })
+    }
+
+    /// Removes everything that a fenced replica sent, or that is addressed to one.
+    fn filter(&self, batch: &mut PeerBatch) {
+        let allows = |raft_group, from: ReplicaId, to: ReplicaId| {
+            from.min(to) >= self.get(raft_group).first_replica_id
+        };
+        batch.messages.retain(|it| {
+            it.message.as_ref().is_none_or(|message| allows(it.group_id, message.from, message.to))
+        });
+        batch.appended.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+        batch.quiesces.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+    }
+}
+
+/// This node's fences, in memory and in the file `fences`.
+pub(super) struct Fences {
+    set: RwLock<FenceSet>,
+    /// Counts changes of `set`; 0 while it is empty, which keeps the lock off the hot paths.
+    version: AtomicU64,
+    /// Replicas that abandoned metadata had removed. The recovered metadata may still assign them.
+    removed_replicas: Mutex<BTreeSet<ReplicaId>>,
+    /// Whether the other nodes have been asked for their fences since this one started.
+    is_checked: AtomicBool,
+    file: SavedMessage<SavedFences>,
+    /// Keeps an older state from overwriting a newer one.
+    saving: Mutex<()>,
+    pub(super) changed: Notify,
+}
+
+impl Fences {
+    /// Loads the fences. A node that belongs to no cluster yet cannot have missed a recovery.
+    pub(super) fn open(
+        disk: Arc<dyn Disk>,
+        data_dir: &Path,
+        is_member: bool,
+    ) -> Result<Self, StorageError> {
+        let file = SavedMessage::<SavedFences>::open(disk, data_dir.join(FILE_NAME), MAGIC)?;
+        let saved = file.held().unwrap_or_default();
+        let mut set = FenceSet::default();
+        let version = u64::from(set.merge(&saved.fences));
+        Ok(Self {
+            set: RwLock::new(set),
+            version: AtomicU64::new(version),
+            removed_replicas: Mutex::new(saved.removed_replica_ids.into_iter().collect()),
+            is_checked: AtomicBool::new(!is_member),
+            file,
+            saving: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Adds fences, in memory. They are in force when this returns. Returns whether any was new.
+    pub(super) fn merge(&self, fences: &[Fence]) -> bool {
+        let has_changed = !fences.is_empty() && self.set.write().merge(fences);
+        if has_changed {
+            self.version.fetch_add(1, Ordering::AcqRel);
+            self.changed.notify_one();
+        }
+        has_changed
+    }
+
+    /// Makes the current state durable. Blocks.
+    pub(super) fn save(&self) -> Result<(), StorageError> {
+        let _saving = self.saving.lock();
+        let removed_replica_ids = self.removed_replicas.lock().iter().copied().collect();
+        self.file.hold(SavedFences { fences: self.all(), removed_replica_ids })
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    pub(super) fn all(&self) -> Vec<Fence> {
+        self.set.read().0.values().copied().collect()
+    }
+
+    /// The fence of a Raft group; all zero if it was never recovered.
+    pub(super) fn get(&self, group_id: GroupId) -> Fence {
+        match self.version() {
+            0 => Fence { group_id, ..Fence::default() },
+            _ => self.set.read().get(group_id),
+        }
+    }
+
+    pub(super) fn is_fenced(&self, raft_group: GroupId, replica: ReplicaId) -> bool {
+        replica < self.get(raft_group).first_replica_id
+    }
+
+    /// Whether metadata with this index predates a recovery, which skips indexes like all ids.
+    pub(super) fn is_abandoned(&self, metadata_index: u64) -> bool {
+        metadata_index < self.get(METADATA_GROUP).first_replica_id
+    }
+
+    /// Whether a replica must not be created, although the metadata assigns it to this node.
+    pub(super) fn is_retired(&self, raft_group: GroupId, replica: ReplicaId) -> bool {
+        self.is_fenced(raft_group, replica)
+            || (self.version() > 0 && self.removed_replicas.lock().contains(&replica))
+    }
+
+    pub(super) fn note_removed(&self, replicas: impl Iterator<Item = ReplicaId>) {
+        self.removed_replicas.lock().extend(replicas);
+    }
+
+    pub(super) fn is_checked(&self) -> bool {
+        self.is_checked.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_checked(&self) {
+        self.is_checked.store(true, Ordering::Release);
+    }
+
+    /// Removes the Raft traffic that must not be delivered: that of fenced replicas, and all of it
+    /// while any replica might still turn out to be fenced. Raft treats it as lost.
+    pub(super) fn filter(&self, batch: &mut PeerBatch) {
+        if !self.is_checked() {
+            batch.messages.clear();
+            batch.appended.clear();
+            batch.quiesces.clear();
+        } else if self.version() > 0 {
+            self.set.read().filter(batch);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::internal::{AppendedAck, GroupMessage, Quiesce, RaftMessage};
+    use highwater_storage::SimDisk;
+
+    use super::*;
+
+    fn fence(group_id: GroupId, first_replica_id: ReplicaId, leader_epoch: u64) -> Fence {
+        Fence { group_id, first_replica_id, leader_epoch }
+    }
+
+    fn open(disk: &SimDisk, is_member: bool) -> Fences {
+        disk.create_dir_all(Path::new("data")).unwrap();
+        Fences::open(Arc::new(disk.clone()), Path::new("data"), is_member).unwrap()
+    }
+
+    /// How many of the three kinds of traffic between two replicas are delivered.
+    fn delivered(fences: &Fences, group_id: GroupId, from: ReplicaId, to: ReplicaId) -> usize {
+        let message = Some(RaftMessage { from, to, ..RaftMessage::default() });
+        let (from_replica, to_replica) = (from, to);
+        let mut batch = PeerBatch {
+            messages: vec![GroupMessage { group_id, message, wants_appended: false }],
+            appended: vec![AppendedAck { group_id, from_replica, to_replica, term: 1, index: 1 }],
+            quiesces: vec![Quiesce { group_id, from_replica, to_replica, ..Quiesce::default() }],
+            ..PeerBatch::default()
+        };
+        fences.filter(&mut batch);
+        batch.messages.len() + batch.appended.len() + batch.quiesces.len()
+    }
+
+    #[test]
+    fn fences_only_rise() {
+        let fences = open(&SimDisk::new(1), false);
+        assert!(fences.merge(&[fence(7, 20, 1_005)]));
+        assert!(!fences.merge(&[fence(7, 20, 1_005), fence(7, 10, 900), fence(8, 0, 0)]));
+        assert!(fences.merge(&[fence(7, 30, 1_001)]));
+        assert_eq!(fences.all(), [fence(7, 30, 1_005)]);
+    }
+
+    #[test]
+    fn fenced_replica_neither_sends_nor_receives() {
+        let fences = open(&SimDisk::new(1), false);
+        fences.merge(&[fence(7, 20, 1_005)]);
+        for (raft_group, from, to, expected) in
+            [(7, 20, 21, 3), (7, 19, 20, 0), (7, 20, 19, 0), (7, 4, 5, 0), (8, 4, 5, 3)]
+        {
+            assert_eq!(delivered(&fences, raft_group, from, to), expected, "{from} to {to}");
+        }
+    }
+
+    #[test]
+    fn restarted_node_receives_nothing_until_it_has_asked_for_fences() {
+        let fences = open(&SimDisk::new(1), true);
+        assert_eq!(delivered(&fences, 7, 4, 5), 0);
+        fences.set_checked();
+        assert_eq!(delivered(&fences, 7, 4, 5), 3);
+    }
+
+    #[test]
+    fn saved_fences_survive_a_restart() {
+        let disk = SimDisk::new(1);
+        let fences = open(&disk, false);
+        fences.merge(&[fence(METADATA_GROUP, 500, 1_005), fence(7, 20, 1_005)]);
+        fences.note_removed([31].into_iter());
+        fences.save().unwrap();
+        let fences = open(&disk, true);
+        assert!(fences.is_abandoned(499) && !fences.is_abandoned(500));
+        assert!(fences.is_retired(7, 19) && !fences.is_retired(7, 20));
+        assert!(fences.is_retired(8, 31) && !fences.is_retired(8, 30));
+    }
+}

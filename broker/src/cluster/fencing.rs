@@ -1,0 +1,189 @@
+//! Spreads fences between nodes, and sets aside the replicas that they exclude (ADR 26).
+//!
+//! Fences travel in every stream handshake, and in a batch when they change. A node also asks for
+//! them: every node before it takes part in Raft after a start, and from then on those from which
+//! it receives nothing, since they may be refusing its streams.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use highwater_proto::internal::{Fence, GetFoundingStateResponse, PeerBatch};
+use highwater_storage::StorageError;
+
+use super::metadata::Metadata;
+use super::node::Node;
+use super::{GroupId, METADATA_GROUP, NodeId};
+use crate::together::join_all;
+
+/// How long a node has to respond. One that drops packets delays the start of another by this.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval at which silent nodes are asked, and failed sends and saves are retried.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+impl Node {
+    /// Adopts fences from another node of this cluster.
+    pub(super) fn learn_fences(&self, fences: &[Fence]) {
+        if self.inner.fences.merge(fences) {
+            tracing::warn!("a recovery has fenced the replicas that predate it");
+            self.inner.replicas.reopened.notify_one();
+        }
+    }
+
+    /// Puts a new fence in force, durably, and queues it for every connected node.
+    pub(super) async fn raise_fence(&self, fence: Fence) -> Result<(), StorageError> {
+        self.learn_fences(&[fence]);
+        self.save_fences().await?;
+        self.send_fences(&mut HashMap::new());
+        Ok(())
+    }
+
+    pub(super) async fn save_fences(&self) -> Result<(), StorageError> {
+        let node = self.clone();
+        self.off_thread(move || node.inner.fences.save()).await
+    }
+
+    /// Whether the metadata applied here predates a recovery of the metadata group.
+    pub(super) fn has_abandoned_metadata(&self) -> bool {
+        self.inner.fences.version() > 0
+            && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
+    }
+
+    /// Asks every node for its fences after a restart, then lets Raft traffic in.
+    pub(super) async fn check_fences_at_start(&self) {
+        // The end of the metadata log may name nodes that its checkpoint does not.
+        if let Some(replica) = self.replica(METADATA_GROUP) {
+            let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.replayed()).await;
+        }
+        let mut asked = BTreeSet::new();
+        loop {
+            // Responses name further nodes and newer addresses.
+            let known = self.other_nodes().into_values().chain(self.inner.config.seeds.clone());
+            let new: Vec<String> = known.filter(|address| asked.insert(address.clone())).collect();
+            if new.is_empty() {
+                break;
+            }
+            self.survey(new).await;
+        }
+        self.inner.fences.set_checked();
+    }
+
+    /// Asks nodes for their state and adopts their fences. Returns the responses of this cluster.
+    pub(super) async fn survey(
+        &self,
+        addresses: impl IntoIterator<Item = String>,
+    ) -> Vec<GetFoundingStateResponse> {
+        let own = &self.inner.config.internal_advertise;
+        let others = addresses.into_iter().filter(|address| address != own);
+        let requests: Vec<_> = others.map(|address| self.ask_for_state(address)).collect();
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    async fn ask_for_state(&self, address: String) -> Option<GetFoundingStateResponse> {
+        let response = self.inner.deps.calls.get_founding_state(&address, self.introduction());
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
+        self.learn(&response);
+        (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)
+    }
+
+    /// Runs until the node stops.
+    pub(super) async fn fence_loop(self) {
+        let work = async { futures::join!(self.spread_fences(), self.poll_silent_nodes()) };
+        tokio::select! {
+            _ = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+
+    async fn spread_fences(&self) {
+        let (mut saved, mut sent) = (self.inner.fences.version(), HashMap::new());
+        loop {
+            self.send_fences(&mut sent);
+            let version = self.inner.fences.version();
+            if version > saved {
+                match self.save_fences().await {
+                    Ok(()) => saved = version,
+                    Err(error) => tracing::warn!(%error, "cannot save the fences; retrying"),
+                }
+            }
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.inner.fences.changed.notified()).await;
+        }
+    }
+
+    /// Sends the fences to each node for which `sent` holds an older version.
+    fn send_fences(&self, sent: &mut HashMap<NodeId, u64>) {
+        let version = self.inner.fences.version();
+        for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
+            let sent = sent.entry(*node).or_default();
+            // A node that connects later gets them in the handshake.
+            if *sent < version && self.is_alive(*node) {
+                let batch = PeerBatch { fences: self.inner.fences.all(), ..PeerBatch::default() };
+                if self.inner.deps.streams.send(*node, batch) {
+                    *sent = version;
+                }
+            }
+        }
+    }
+
+    async fn poll_silent_nodes(&self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let mut silent = self.other_nodes();
+            silent.retain(|node, _| !self.is_alive(*node));
+            self.survey(silent.into_values()).await;
+        }
+    }
+
+    /// Whether the partition replica on this node's disk predates a recovery of its partition.
+    pub(super) fn holds_fenced(&self, raft_group: GroupId) -> bool {
+        let first = self.inner.fences.get(raft_group).first_replica_id;
+        first > 0 && matches!(self.engine().replica_of(raft_group), Ok(Some(id)) if id < first)
+    }
+
+    /// Sets aside fenced partition replicas, and those of topics that the recovered metadata never
+    /// knew. Returns whether all of them are out of the way.
+    pub(super) async fn set_aside_abandoned(&self, metadata: &Metadata) -> bool {
+        if self.inner.fences.version() == 0 && metadata.id_floor == 0 {
+            return true;
+        }
+        let engine = self.engine().clone();
+        let Ok(on_disk) = self.off_thread(move || engine.groups_on_disk()).await else {
+            return false;
+        };
+        let is_abandoned = |raft_group: &GroupId| {
+            *raft_group != METADATA_GROUP
+                && (self.holds_fenced(*raft_group) || self.holds_orphan(metadata, *raft_group))
+        };
+        let mut is_done = true;
+        for raft_group in on_disk.into_iter().filter(is_abandoned) {
+            // A repair ends by itself now, and a recovery puts its own replica in this place.
+            if !self.inner.replicas.begin_repair(raft_group) {
+                is_done = false;
+                continue;
+            }
+            if is_abandoned(&raft_group)
+                && let Err(error) = self.set_aside(raft_group).await
+            {
+                tracing::error!(raft_group, %error, "cannot set aside an abandoned replica");
+                is_done = false;
+            }
+            self.inner.replicas.end_repair(raft_group);
+        }
+        is_done
+    }
+
+    async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
+        let to = self.engine().set_aside(raft_group).await?;
+        self.inner.leadership.forget(raft_group);
+        self.inner.replicas.clear_out(raft_group);
+        tracing::warn!(raft_group, to = %to.display(), "set aside an abandoned replica");
+        Ok(())
+    }
+
+    /// Whether only abandoned metadata knew this Raft group. Its id will never be issued again.
+    pub(super) fn holds_orphan(&self, metadata: &Metadata, raft_group: GroupId) -> bool {
+        let is_deleted = |topic_id: String| metadata.deleted_topic_ids.contains_key(&topic_id);
+        raft_group < metadata.id_floor
+            && metadata.topics.partition(raft_group).is_none()
+            && !self.engine().topic_of(raft_group).ok().flatten().is_some_and(is_deleted)
+    }
+}

@@ -1,0 +1,138 @@
+//! The steps that only a recovery of the metadata group needs, on its source and on other nodes.
+//!
+//! The source raises the fence, becomes the only member, and commits `RecoverMetadata` before any
+//! other command. It resumes the last step after a crash. Every other node then replaces its
+//! replica with the one that this command assigned to it.
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
+use highwater_storage::Identity;
+
+use super::refuse;
+use crate::cluster::commands::command;
+use crate::cluster::majority::list;
+use crate::cluster::metadata::RECOVERY_LEVEL;
+use crate::cluster::node::Node;
+use crate::cluster::repair::Stuck;
+use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
+use crate::error::BrokerError;
+
+impl Node {
+    /// Fails if a running node would not understand the recovery.
+    pub(super) fn check_versions_for_recovery(&self) -> Result<(), BrokerError> {
+        let alive = self.other_nodes().into_keys().filter(|node| self.is_alive(*node));
+        let levels = alive.map(|node| (node, self.inner.peers.level(node)));
+        let levels = levels.chain([(self.id(), self.inner.deps.feature_level)]);
+        let too_old: Vec<NodeId> =
+            levels.filter(|(_, level)| *level < RECOVERY_LEVEL).map(|(node, _)| node).collect();
+        if too_old.is_empty() {
+            return Ok(());
+        }
+        Err(refuse(format!(
+            "recovering the metadata needs feature level {RECOVERY_LEVEL}, and node {} runs an \
+             older version; upgrade or stop it first",
+            list(&too_old)
+        )))
+    }
+
+    /// The id of this node's metadata replica after a recovery, and the floor of all new ids.
+    pub(super) fn next_id_floor(&self) -> ReplicaId {
+        let earlier = self.inner.fences.get(METADATA_GROUP).first_replica_id;
+        self.metadata().next_id_floor(earlier, self.inner.deps.clock.wall_ms())
+    }
+
+    /// Takes the next step that a recovery of the metadata group requires of this node, if any.
+    pub(in crate::cluster) async fn catch_up_with_recovery(&self) {
+        let outcome = match self.has_unfinished_recovery() {
+            true => self.finish_metadata_recovery().await.map_err(|error| error.to_string()),
+            false => self.follow_recovered_metadata().await,
+        };
+        if let Err(error) = outcome {
+            tracing::warn!(%error, "cannot switch to the recovered metadata yet; retrying");
+        }
+    }
+
+    /// Whether this node is the source of a recovery whose command it has not applied.
+    fn has_unfinished_recovery(&self) -> bool {
+        let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
+        self.has_abandoned_metadata()
+            && self.replica(METADATA_GROUP).is_some_and(|it| it.replica_id() == id_floor)
+    }
+
+    /// Commits the command that ends a recovery. Safe to repeat.
+    pub(super) async fn finish_metadata_recovery(&self) -> Result<(), BrokerError> {
+        let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
+        let metadata = self.metadata();
+        let nodes = self.inner.addresses.nodes(&metadata);
+        let highest_node_id = nodes.keys().copied().max().unwrap_or(0);
+        // If this replica is ever damaged, the node must know its id to ask for another.
+        let joined = JoinClusterResponse {
+            cluster_id: self.inner.membership.cluster_id(),
+            node_id: self.id(),
+            metadata_replica_id: id_floor,
+            feature_level: self.feature_level(),
+            nodes: nodes.into_iter().map(|(_, node)| node).collect(),
+            metadata_index: metadata.applied_index,
+        };
+        let node = self.clone();
+        let held = self.off_thread(move || node.inner.membership.joined.hold(joined)).await;
+        held.map_err(|error| BrokerError::Internal(error.to_string()))?;
+        let recover = RecoverMetadata { node_id: self.id(), id_floor, highest_node_id };
+        self.propose_metadata(command(Command::RecoverMetadata(recover))).await.map(drop)
+    }
+
+    /// Replaces this node's metadata replica if a recovery elsewhere has assigned it a newer one.
+    async fn follow_recovered_metadata(&self) -> Result<(), String> {
+        // A replica that is too damaged to have an id is replaced by its repair.
+        let Ok(Some(own)) = self.engine().replica_of(METADATA_GROUP) else { return Ok(()) };
+        let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
+        if id_floor > 0 && own >= id_floor && self.metadata_leader() != 0 {
+            return Ok(());
+        }
+        let responses = self.survey(self.other_nodes().into_values()).await;
+        let assigned = responses.into_iter().filter_map(|it| self.assigned_replica(it));
+        let newest = assigned.max_by_key(|it| (it.metadata_replica_id, it.metadata_index));
+        let is_usable = |it: &JoinClusterResponse| {
+            it.metadata_replica_id > own
+                && !self.inner.fences.is_fenced(METADATA_GROUP, it.metadata_replica_id)
+        };
+        let Some(joined) = newest.filter(is_usable) else { return Ok(()) };
+        // A repair or a recovery is at work in the directory; the next round tries again.
+        if !self.inner.replicas.begin_repair(METADATA_GROUP) {
+            return Ok(());
+        }
+        let replaced = self.replace_abandoned_replica(joined, own).await;
+        self.inner.replicas.end_repair(METADATA_GROUP);
+        replaced
+    }
+
+    /// The metadata replica that the responding node believes this one should hold.
+    fn assigned_replica(&self, response: GetFoundingStateResponse) -> Option<JoinClusterResponse> {
+        let Identity { cluster_id, incarnation, .. } = self.inner.membership.identity();
+        let mut nodes = response.nodes.iter();
+        let own = nodes.find(|node| node.id == self.id() && node.incarnation == incarnation)?;
+        Some(JoinClusterResponse {
+            cluster_id,
+            node_id: self.id(),
+            metadata_replica_id: own.metadata_replica_id,
+            feature_level: self.feature_level(),
+            nodes: response.nodes,
+            metadata_index: response.metadata_index,
+        })
+    }
+
+    async fn replace_abandoned_replica(
+        &self,
+        joined: JoinClusterResponse,
+        abandoned: ReplicaId,
+    ) -> Result<(), String> {
+        // The recovered metadata may predate a move away from here. Creating such a replica again,
+        // empty, could give its partition a second leader.
+        let metadata = self.metadata();
+        let removed = metadata.topics.partitions().flat_map(|partition| &partition.removed);
+        self.inner.fences.note_removed(removed.copied());
+        self.save_fences().await.map_err(|error| error.to_string())?;
+        self.hold_metadata_replica(joined, abandoned).await?;
+        self.begin_metadata_anew().await.map_err(|(Stuck::ForNow(why) | Stuck::ForGood(why))| why)
+    }
+}

@@ -1,0 +1,276 @@
+//! After `cluster recover` no id is issued again, and returning nodes cannot split the cluster.
+
+use std::path::Path;
+
+use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_proto::v1;
+use tonic::Status;
+
+use super::nodes::Nodes;
+use super::processes::Processes;
+use crate::harness::*;
+
+/// What `Recover` calls the metadata group.
+const METADATA: &str = "";
+
+async fn try_recover(clients: &Clients, topic: &str, from_node_id: u64) -> Result<(), Status> {
+    let request = v1::RecoverRequest { topic: topic.into(), partition: 0, from_node_id };
+    clients.cluster().recover(request).await.map(drop)
+}
+
+/// Retries until the old leader has noticed that it has no majority.
+async fn recover(clients: &Clients, topic: &str, from: u64) {
+    until("the recovery", || async { try_recover(clients, topic, from).await.is_ok() }).await;
+}
+
+async fn settled(clients: &Clients) {
+    until("a healthy cluster", || async {
+        let check = clients.cluster().check_health(v1::CheckHealthRequest::default()).await;
+        check.is_ok_and(|check| check.get_ref().is_safe)
+    })
+    .await;
+}
+
+/// Creates a topic of one partition, and moves it to these nodes.
+async fn create_on(nodes: &Nodes, name: &str, node_ids: &[u64]) -> u64 {
+    let replication_factor = u32::try_from(node_ids.len()).unwrap();
+    let create = v1::TopicServiceCreateRequest {
+        name: name.into(),
+        partitions: 1,
+        replication_factor,
+        ..Default::default()
+    };
+    nodes.clients(0).topics().create(create).await.unwrap();
+    move_to(nodes, name, node_ids).await;
+    nodes.groups(name)[0]
+}
+
+async fn move_to(nodes: &Nodes, topic: &str, node_ids: &[u64]) {
+    let request = v1::ReassignPartitionRequest {
+        topic: topic.into(),
+        node_ids: node_ids.to_vec(),
+        ..Default::default()
+    };
+    nodes.clients(0).cluster().reassign_partition(request).await.unwrap();
+    let is_moved = || nodes.broker(0).node().view().topics[topic].partitions[0].target.is_empty();
+    until("the move", || async { is_moved() }).await;
+}
+
+async fn try_publish(clients: &Clients, topic: &str, value: &str, acks: v1::Acks) -> bool {
+    let request = v1::ProduceRequest {
+        topic: topic.into(),
+        partition: Some(0),
+        records: vec![record(value)],
+        acks: acks.into(),
+        timeout_ms: 1_000,
+        ..Default::default()
+    };
+    clients.producer().produce(request).await.is_ok()
+}
+
+/// Publishes through `clients` until one event is acknowledged, and returns its value.
+async fn publish_one(clients: &Clients, topic: &str, prefix: &str, acks: v1::Acks) -> String {
+    let attempts = async {
+        for attempt in 0.. {
+            let value = format!("{prefix}-{attempt}");
+            if try_publish(clients, topic, &value, acks).await {
+                return value;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+        unreachable!("the range has no end")
+    };
+    soon("an acknowledgement", attempts).await
+}
+
+async fn assert_holds(clients: &Clients, topic: &str, expected: &[String]) {
+    until(&format!("{topic} holding {expected:?}"), || async {
+        let Ok(page) = clients.fetch(topic, 0, start()).await else { return false };
+        let found = values(&page.records);
+        expected.iter().all(|value| found.contains(value))
+    })
+    .await;
+}
+
+/// Waits until a replica of a Raft group has been set aside with `value` in its log.
+async fn assert_set_aside(data_dir: &Path, raft_group: u64, value: &str) {
+    let entries = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let contains = |bytes: Vec<u8>| bytes.windows(value.len()).any(|it| it == value.as_bytes());
+    until(&format!("{value} being set aside in {}", data_dir.display()), || async {
+        entries(&data_dir.join("set-aside"))
+            .filter(|dir| dir.file_name().to_string_lossy().starts_with(&format!("{raft_group}-")))
+            .flat_map(|dir| entries(&dir.path()))
+            .any(|file| std::fs::read(file.path()).is_ok_and(contains))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_majority_that_restarts_acknowledges_nothing_that_is_lost() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    let orders = create_on(&nodes, "orders", &[1, 2, 3]).await;
+    create_on(&nodes, "untouched", &[1, 2, 3]).await;
+    settled(&nodes.clients(0)).await;
+    nodes.stop(2).await;
+    let given_up =
+        publish_one(&nodes.clients(0), "orders", "given-up", v1::Acks::QuorumFsync).await;
+    let kept = publish_one(&nodes.clients(0), "untouched", "kept", v1::Acks::QuorumFsync).await;
+    nodes.stop_all().await;
+    nodes.run(2).await;
+    recover(&nodes.clients(2), METADATA, 3).await;
+    recover(&nodes.clients(2), "orders", 3).await;
+    // The fences must come from the recovered node's disk.
+    nodes.stop(2).await;
+    nodes.run(2).await;
+
+    nodes.run(0).await;
+    nodes.run(1).await;
+    let publishers = [(0, v1::Acks::Leader), (1, v1::Acks::QuorumFsync)].map(|(place, acks)| {
+        let clients = nodes.clients(place);
+        async move { publish_one(&clients, "orders", &format!("through-{place}"), acks).await }
+    });
+    let acknowledged = futures::future::join_all(publishers).await;
+    nodes.all_ready().await;
+    settled(&nodes.clients(0)).await;
+    assert_holds(&nodes.clients(2), "orders", &acknowledged).await;
+    assert_holds(&nodes.clients(2), "untouched", &[kept]).await;
+    for place in [0, 1] {
+        assert_set_aside(&nodes.config(place).node.data_dir, orders, &given_up).await;
+    }
+    nodes.stop_all().await;
+    nodes.run_all().await;
+    settled(&nodes.clients(1)).await;
+    assert_holds(&nodes.clients(1), "orders", &acknowledged).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_majority_that_was_cut_off_is_fenced_without_a_restart() {
+    let cluster = Processes::start(&[]).await;
+    let clients = |place: usize| Clients::of(cluster.nodes[place].client_address.parse().unwrap());
+    clients(0).create_topic("orders", 1).await;
+    let before = publish_one(&clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
+    settled(&clients(0)).await;
+    cluster.nodes[..2].iter().for_each(|node| node.pause());
+    recover(&clients(2), METADATA, 3).await;
+    recover(&clients(2), "orders", 3).await;
+    let during = publish_one(&clients(2), "orders", "during", v1::Acks::QuorumFsync).await;
+
+    cluster.nodes[..2].iter().for_each(|node| node.resume());
+    for node in &cluster.nodes[..2] {
+        assert_set_aside(&node.data_dir, 1, &before).await;
+    }
+    let after = publish_one(&clients(0), "orders", "after", v1::Acks::QuorumFsync).await;
+    settled(&clients(0)).await;
+    assert_holds(&clients(1), "orders", &[during, after]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    nodes.join_another().await;
+    nodes.join_another().await;
+    let orders = create_on(&nodes, "orders", &[3, 4, 5]).await;
+    let before = publish_one(&nodes.clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
+    let has_it = |place| nodes.replica(place, orders).high_watermark() > 0;
+    until("all replicas having the event", || async { (2..5).all(has_it) }).await;
+    settled(&nodes.clients(0)).await;
+    nodes.stop(3).await;
+    nodes.stop(4).await;
+    let is_alive = |node| nodes.broker(0).node().is_alive(node);
+    until("the loss being noticed", || async { !is_alive(4) && !is_alive(5) }).await;
+    recover(&nodes.clients(0), "orders", 3).await;
+    // From here on the metadata lists the old replicas as removed, which otherwise deletes them.
+    let partition = || nodes.broker(0).node().view().topics["orders"].partitions[0].clone();
+    until("the new replicas", || async { partition().target.is_empty() }).await;
+
+    nodes.run(3).await;
+    nodes.run(4).await;
+    let after = publish_one(&nodes.clients(3), "orders", "after", v1::Acks::Leader).await;
+    for place in [3, 4] {
+        assert_set_aside(&nodes.config(place).node.data_dir, orders, &before).await;
+    }
+    assert_holds(&nodes.clients(2), "orders", &[before, after]).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_from_older_metadata_issues_no_id_again() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    let moved = create_on(&nodes, "moved", &[1]).await;
+    settled(&nodes.clients(0)).await;
+    nodes.stop(2).await;
+    until("node 3 being missed", || async { !nodes.broker(0).node().is_alive(3) }).await;
+    let salaries = create_on(&nodes, "salaries", &[1]).await;
+    let salary = publish_one(&nodes.clients(0), "salaries", "salary", v1::Acks::QuorumFsync).await;
+    move_to(&nodes, "moved", &[2]).await;
+    until("the old replica going", || async { !nodes.group_dir(0, moved).exists() }).await;
+    let unknown = nodes.join_another().await;
+    let producer_id = nodes.broker(0).node().allocate_producer_id().await.unwrap();
+    let lost = nodes.broker(0).node().view();
+    nodes.stop_all().await;
+
+    nodes.run(2).await;
+    recover(&nodes.clients(2), METADATA, 3).await;
+    nodes.run(0).await;
+    nodes.run(1).await;
+    nodes.all_ready().await;
+    assert_set_aside(&nodes.config(0).node.data_dir, salaries, &salary).await;
+    let news = create_on(&nodes, "news", &[1, 2]).await;
+    assert!(!nodes.group_dir(0, moved).exists(), "the moved partition has a second, empty log");
+
+    let view = nodes.broker(0).node().view();
+    let replica_id = |view: &highwater_broker::cluster::ClusterView, topic: &str| {
+        view.topics[topic].partitions[0].replicas[0].0
+    };
+    assert!(news > salaries && view.metadata_index > lost.metadata_index);
+    assert!(replica_id(&view, "news") > replica_id(&lost, "moved"));
+    assert!(nodes.broker(2).node().allocate_producer_id().await.unwrap() > producer_id);
+    let joining = nodes.prepare_another();
+    nodes.run(joining).await;
+    nodes.all_ready().await;
+    assert!(nodes.broker(joining).node().id() > unknown as u64 + 1);
+
+    nodes.run(unknown).await;
+    let why = soon("the unknown node exiting", nodes.broker(unknown).wait_fatal()).await;
+    assert!(why.contains("node 4 is not in the cluster"), "{why}");
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_upgraded() {
+    let mut nodes = Nodes::prepare(|_| {});
+    (0..3).for_each(|place| nodes.set_level(place, 5));
+    nodes.run_all().await;
+    nodes.stop_all().await;
+    nodes.run(0).await;
+    until("the recovery being refused", || async {
+        let refused = try_recover(&nodes.clients(0), METADATA, 1).await.unwrap_err();
+        refused.message().contains("node 1 runs an older version")
+    })
+    .await;
+    nodes.stop(0).await;
+    (0..3).for_each(|place| nodes.set_level(place, FEATURE_LEVEL));
+    nodes.run(0).await;
+    recover(&nodes.clients(0), METADATA, 1).await;
+    assert!(nodes.broker(0).node().feature_level() >= 6);
+    nodes.run_all().await;
+    settled(&nodes.clients(1)).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_starts_while_a_node_does_not_respond() {
+    let mut cluster = Processes::start(&[]).await;
+    let clients = Clients::of(cluster.nodes[0].client_address.parse().unwrap());
+    clients.create_topic("orders", 1).await;
+    cluster.nodes[2].pause();
+    for node in &mut cluster.nodes[..2] {
+        node.kill();
+        node.run();
+    }
+    for node in &cluster.nodes[..2] {
+        node.ready().await;
+    }
+    publish_one(&clients, "orders", "after", v1::Acks::QuorumFsync).await;
+}

@@ -6,6 +6,7 @@ mod backup;
 mod cluster;
 mod deletion;
 mod files;
+mod health;
 mod offline;
 mod online;
 mod positions;

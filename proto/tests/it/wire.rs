@@ -199,6 +199,7 @@ fn image() -> MetadataImage {
         access: None,
         id_floor: 0,
         node_id_floor: 0,
+        log_history: None,
     }
 }
 
@@ -497,6 +498,7 @@ fn samples() -> Vec<Sample> {
         metadata: "m".into(),
         committed_at_ms: 1_700_000_000_000,
         leader_epoch: None,
+        recovery_epoch: 0,
     };
     let mut all: Vec<Sample> =
         commands().into_iter().map(|(name, command)| sample(name, command)).collect();

@@ -17,7 +17,7 @@ use crate::admin::Admin;
 use crate::connections::group_service;
 use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::within;
-use crate::types::{NodeDescription, numbered};
+use crate::types::{ClusterInfo, NodeDescription, numbered};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -76,7 +76,7 @@ impl Admin {
     }
 
     async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
-        let nodes = self.cluster_info().await?.nodes;
+        let ClusterInfo { nodes, metadata_leader, .. } = self.cluster_info().await?;
         // A stalled node must leave time for another attempt, after its successor is elected.
         let patience = self.client.shared.config.request_timeout / 2;
         let mut responses: FuturesUnordered<_> =
@@ -106,6 +106,8 @@ impl Admin {
         }
         // Without an offsets topic there are no groups, but a minority may have missed its creation.
         let mut is_complete = !coverage.is_empty() || unavailable_nodes.len() * 2 < nodes.len();
+        // The metadata leader cannot have missed it. After a recovery, no other node may be left.
+        is_complete |= metadata_leader.is_some_and(|id| !unavailable_nodes.contains_key(&id));
         if !older_nodes.is_empty() {
             match self.partitions_led_by(&older_nodes).await? {
                 Some(led) => {

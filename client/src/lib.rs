@@ -127,7 +127,7 @@ pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
-pub use stored::{FetchedBatches, StoredBatch};
+pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status codes that refusals carry.
 pub use tonic::Code;
 pub use types::{

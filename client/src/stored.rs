@@ -1,18 +1,20 @@
-//! Records as the brokers store them: whole batches in Kafka's format, for whoever keeps or copies them.
-//!
-//! Owns: reading them, here and from a file, and putting them back at the offsets that they had.
+//! Calls for backup tools: record batches as the brokers store them, and committed offsets with
+//! their metadata.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchView, HEADER_BYTES};
+use highwater_proto::batch::{BatchHeader, BatchView, HEADER_BYTES};
 use highwater_proto::v1;
+use tonic::Code;
 
 use crate::admin::{Admin, Repeat};
-use crate::connections::{consumer_service, topic_service};
-use crate::error::AdminError;
+use crate::config::Backoff;
+use crate::connections::{consumer_service, group_service, topic_service};
+use crate::error::{AdminError, Refusal, reason};
+use crate::metadata::within;
 use crate::record::Event;
-use crate::types::Start;
+use crate::types::{Start, TopicListing};
 
 /// Bytes in front of what a batch counts to its length.
 const LENGTH_ENDS_AT: usize = 12;
@@ -29,6 +31,29 @@ pub struct FetchedBatches {
     pub batches: Vec<StoredBatch>,
     /// Where the next fetch should start.
     pub next_offset: i64,
+    /// The first retained offset.
+    pub log_start_offset: i64,
+    /// The first offset that cannot be read yet. After a fetch from [`Start::Latest`], it is past
+    /// everything that was acknowledged before the fetch began.
+    pub high_watermark: i64,
+    /// The epoch of the leader that responded.
+    pub leader_epoch: u64,
+}
+
+/// A consumer group's committed offset in one partition, with its metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedOffset {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id. In a commit, an empty id matches any topic of that name.
+    pub topic_id: String,
+    /// The partition.
+    pub partition: u32,
+    /// The next offset to read.
+    pub offset: i64,
+    /// Text that the consumer stored with the offset; at most 4 KiB.
+    pub metadata: String,
 }
 
 impl StoredBatch {
@@ -63,6 +88,36 @@ impl StoredBatch {
         self.0.header().last_offset() + 1
     }
 
+    /// The leader epoch in which it was appended.
+    pub fn leader_epoch(&self) -> i32 {
+        self.0.header().leader_epoch
+    }
+
+    /// Its CRC-32C, which covers everything except the base offset, length and leader epoch.
+    pub fn crc(&self) -> u32 {
+        self.0.header().crc
+    }
+
+    /// The latest timestamp of its records, in milliseconds since the Unix epoch.
+    pub fn max_timestamp_ms(&self) -> i64 {
+        self.0.header().max_timestamp_ms
+    }
+
+    /// Whether both batches encode the same records at the same offsets. Ignores the producer and
+    /// the leader epoch, which [`Admin::restore_batches`] replaces.
+    pub fn has_same_records(&self, other: &Self) -> bool {
+        let essential = |batch: &Self| BatchHeader {
+            leader_epoch: -1,
+            crc: 0,
+            producer_id: -1,
+            producer_epoch: -1,
+            base_sequence: -1,
+            ..*batch.0.header()
+        };
+        essential(self) == essential(other)
+            && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
+    }
+
     /// Its events. The error is for people.
     pub fn events(&self, topic: &Arc<str>, partition: u32) -> Result<Vec<Event>, String> {
         let records = self.0.records().map_err(|error| error.to_string())?;
@@ -80,10 +135,24 @@ impl Admin {
         from: i64,
         bytes_max: u32,
     ) -> Result<FetchedBatches, AdminError> {
+        self.fetch_batches_by_id(topic, "", partition, Start::Offset(from), bytes_max).await
+    }
+
+    /// Reads stored batches from the partition's leader, and fails with
+    /// [`reason::TOPIC_ID_MISMATCH`] if the topic was re-created. An empty id matches any topic.
+    pub async fn fetch_batches_by_id(
+        &self,
+        topic: &str,
+        topic_id: &str,
+        partition: u32,
+        from: Start,
+        bytes_max: u32,
+    ) -> Result<FetchedBatches, AdminError> {
         let request = v1::FetchRequest {
             topic: topic.to_owned(),
+            topic_id: topic_id.to_owned(),
             partition,
-            position: Some(Start::Offset(from).into()),
+            position: Some(from.into()),
             bytes_max,
             format: v1::FetchFormat::Batches.into(),
             ..v1::FetchRequest::default()
@@ -98,7 +167,88 @@ impl Admin {
         let batches = batches.map_err(|why| AdminError::Malformed {
             what: format!("a batch of partition {partition} of '{topic}': {why}"),
         })?;
-        Ok(FetchedBatches { batches, next_offset: answer.next_offset })
+        Ok(FetchedBatches {
+            batches,
+            next_offset: answer.next_offset,
+            log_start_offset: answer.log_start_offset,
+            high_watermark: answer.high_watermark,
+            leader_epoch: answer.leader_epoch,
+        })
+    }
+
+    /// Lists topics on the metadata leader. [`Admin::list_topics`] asks any node, and one that is
+    /// lagging or cut off omits the newest topics and partitions.
+    pub async fn list_topics_at_leader(&self) -> Result<Vec<TopicListing>, AdminError> {
+        let shared = &self.client.shared;
+        let deadline = shared.env.now() + shared.config.request_timeout;
+        let mut backoff = Backoff::default();
+        loop {
+            let cluster = self.cluster_info().await?;
+            let leader = cluster.nodes.iter().find(|node| Some(node.id) == cluster.metadata_leader);
+            let refusal = match leader {
+                Some(leader) => {
+                    let channel = shared.connections.channel(&Arc::from(leader.address.as_str()));
+                    let mut service = topic_service(channel.map_err(AdminError::Refused)?);
+                    let list = service.list(v1::TopicServiceListRequest::default());
+                    // Leaves time to ask the next leader if this one hangs.
+                    match within(shared.config.request_timeout / 2, list).await {
+                        Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
+                        Err(refusal) => refusal,
+                    }
+                }
+                None => {
+                    let message = "the metadata group has no leader";
+                    Refusal::local(reason::NOT_READY, Code::Unavailable, message)
+                }
+            };
+            let next = backoff.failed(&shared.config.retry, &shared.env);
+            if !refusal.is_retriable() || next >= deadline {
+                return Err(AdminError::Refused(refusal));
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    /// Returns a group's committed offsets with their metadata; empty if it has none.
+    pub async fn committed_offsets(&self, group: &str) -> Result<Vec<CommittedOffset>, AdminError> {
+        let request = v1::FetchOffsetsRequest { group: group.to_owned() };
+        let response = self
+            .call(Repeat::Freely, request, async |channel, request| {
+                group_service(channel).fetch_offsets(request).await
+            })
+            .await?;
+        let convert = |it: v1::CommittedOffset| CommittedOffset {
+            topic: it.topic,
+            topic_id: it.topic_id,
+            partition: it.partition,
+            offset: it.offset,
+            metadata: it.metadata,
+        };
+        Ok(response.offsets.into_iter().map(convert).collect())
+    }
+
+    /// Commits offsets with their metadata for a group without members. A committed offset that
+    /// is already higher stays.
+    pub async fn restore_committed_offsets(
+        &self,
+        group: &str,
+        offsets: &[CommittedOffset],
+    ) -> Result<(), AdminError> {
+        let offsets = offsets.iter().cloned().map(|it| v1::CommittedOffset {
+            topic: it.topic,
+            topic_id: it.topic_id,
+            partition: it.partition,
+            offset: it.offset,
+            metadata: it.metadata,
+            committed_at_ms: 0,
+        });
+        let request =
+            v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
+        self.call(Repeat::Freely, request, async |channel, request| {
+            group_service(channel).commit_offsets(request).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Puts batches back where they were: the partition must end at `from`, and ends at `to` afterwards. Offsets that no batch holds stay

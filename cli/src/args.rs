@@ -18,7 +18,7 @@ use crate::output::{Format, parse_duration};
 use crate::position::Position;
 
 pub(crate) use access::{Auth, Key, Quota, RightArgs, User};
-pub(crate) use backup::Backup;
+pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
 
 /// Administers a Highwater cluster, produces and consumes.

@@ -1,33 +1,114 @@
 //! The arguments of `broker-cli backup`.
 
 use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::{Out, parse_pair};
+use crate::output::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Save topics with their records, and the positions of groups. Into a folder that holds a backup only what is new is written.
+    /// Save topics and committed offsets as a new run; only new data is written.
     Create {
-        /// The folder.
+        /// The backup folder.
         folder: PathBuf,
-        /// Only this topic, or those whose names begin so ('orders*'); may be repeated. Default: all.
+        /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
         #[arg(long = "topics", value_name = "NAME")]
         topics: Vec<String>,
+        #[command(flatten)]
+        out: Out,
     },
-    /// Read a backup and say whether it is whole.
+    /// List the runs in a backup folder.
+    List {
+        /// The backup folder.
+        folder: PathBuf,
+        #[command(flatten)]
+        out: Out,
+    },
+    /// Check every file of a backup and name the damaged ones.
     Verify {
-        /// The folder.
+        /// The backup folder.
         folder: PathBuf,
+        /// Only this run: a number from 'backup list', or 'latest'. Default: all.
+        #[arg(long)]
+        run: Option<RunChoice>,
+        #[command(flatten)]
+        out: Out,
     },
-    /// Create the topics of a backup with their records, and put the groups where they were.
-    Restore {
-        /// The folder.
-        folder: PathBuf,
-        /// Only this topic, or those whose names begin so; may be repeated. Default: all.
-        #[arg(long = "topics", value_name = "NAME")]
-        topics: Vec<String>,
-        /// What to call each topic, for example 'restored-{topic}'.
-        #[arg(long = "as", value_name = "NAME", default_value = "{topic}")]
-        name: String,
-    },
+    /// Create topics from a backup and restore committed offsets; repeat it to resume.
+    Restore(Restore),
+    /// Delete old runs and the files that no other run uses.
+    Prune(Prune),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// The backup folder.
+    pub(crate) folder: PathBuf,
+    /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
+    #[arg(long = "topics", value_name = "NAME")]
+    pub(crate) topics: Vec<String>,
+    /// The name of each restored topic, for example 'restored-{topic}'.
+    #[arg(long = "as", value_name = "NAME", default_value = "{topic}")]
+    pub(crate) name: String,
+    /// A number from 'backup list', or 'latest'. Default: the newest copy of every topic.
+    #[arg(long)]
+    pub(crate) run: Option<RunChoice>,
+    /// Override a saved topic setting, for example retention.ms=-1; may be repeated.
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair)]
+    pub(crate) config: Vec<(String, String)>,
+    /// Do not restore the offsets of this group, or of groups with this prefix ('*' for all); may
+    /// be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) skip_groups: Vec<String>,
+    /// Restore the intact topics even if others are damaged; still exits with 1.
+    #[arg(long)]
+    pub(crate) skip_damaged: bool,
+    /// Run every check and show what would be restored.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) out: Out,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("policy").required(true).multiple(true)))]
+pub(crate) struct Prune {
+    /// The backup folder.
+    pub(crate) folder: PathBuf,
+    /// Keep the newest N complete runs of each --topics selection.
+    #[arg(long, value_name = "N", group = "policy", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) keep_last: Option<u32>,
+    /// Keep runs younger than this, for example 30d, and the newest complete run of each selection.
+    #[arg(long, value_name = "TIME", group = "policy", value_parser = parse_duration)]
+    pub(crate) keep_within: Option<Duration>,
+    /// Delete this run; may be repeated.
+    #[arg(long = "run", value_name = "RUN", group = "policy", conflicts_with_all = ["keep_last", "keep_within"])]
+    pub(crate) runs: Vec<u64>,
+    /// Show what would be deleted.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) out: Out,
+}
+
+/// The value of `--run`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RunChoice {
+    Latest,
+    Number(u64),
+}
+
+impl FromStr for RunChoice {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "latest" => Ok(Self::Latest),
+            _ => text.parse().map(Self::Number).map_err(|_| "expected a run number or 'latest'"),
+        }
+    }
 }

@@ -1,137 +1,79 @@
-//! `backup`: topics and the positions of groups, to a folder and back.
-//!
-//! Owns: the order of what is read and written. Positions are taken before records, so that none points behind what was saved. Never: deletes
-//! anything, in the cluster or in the folder.
+//! `broker-cli backup`: dispatch, and what its verbs share. `docs/backups.md` states the guarantees.
 
+mod create;
+mod inspect;
+mod prune;
 mod restore;
 
-use std::path::Path;
-
-use highwater_client::{Admin, TopicListing, reason};
+use serde::Serialize;
 
 use super::Session;
-use crate::args::Backup as Verb;
-use crate::backup::{self, Backup, Position, TopicCopy, Writer};
-use crate::env;
+use crate::args::{Backup, Out};
 use crate::failure::{Exit, Failure};
 use crate::manifest::covers;
-use crate::output::notice;
+use crate::output::{self, Format};
 
-const FETCH_BYTES: u32 = 3 << 20;
+/// The size of one fetch or restore request, unless a single batch is larger.
+const REQUEST_BYTES: u32 = 3 << 20;
+/// Partitions copied at once. With [`REQUEST_BYTES`], this bounds memory.
+const PARTITIONS_AT_ONCE: usize = 3;
+/// Small requests in flight at once.
+const REQUESTS_AT_ONCE: usize = 32;
 
-pub(crate) async fn run(session: &Session, verb: Verb) -> Result<(), Failure> {
+pub(crate) async fn run(session: &Session, verb: Backup) -> Result<(), Failure> {
     match verb {
-        Verb::Create { folder, topics } => create(session, &folder, &topics).await,
-        Verb::Verify { folder } => {
-            let backup = read(&folder)?;
-            notice(&format!("whole: {}", backup.summary()));
+        Backup::Create { folder, topics, out } => create::run(session, &folder, topics, out).await,
+        Backup::List { folder, out } => inspect::list(session, &folder, out),
+        Backup::Verify { folder, run, out } => inspect::verify(session, &folder, run, out).await,
+        Backup::Restore(arguments) => restore::run(session, &arguments).await,
+        Backup::Prune(arguments) => prune::run(session, &arguments),
+    }
+}
+
+/// Whether `--topics` selects a topic; without patterns it selects all.
+fn is_selected(patterns: &[String], name: &str) -> bool {
+    patterns.is_empty() || covers(patterns, name)
+}
+
+/// Fails if a `--topics` pattern matches none of the topics in `source`.
+fn check_patterns(patterns: &[String], names: &[&str], source: &str) -> Result<(), Failure> {
+    let is_unmatched =
+        |pattern: &&String| !names.iter().any(|name| covers(std::slice::from_ref(pattern), name));
+    match patterns.iter().find(is_unmatched) {
+        Some(pattern) => {
+            let what =
+                format!("--topics '{}' matches no topic in {source}", pattern.escape_debug());
+            Err(Failure::new(Exit::NotFound, what)
+                .mend("give a name or a prefix with '*', and repeat --topics for each"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Prints a result for programs on standard output, or its summary on standard error.
+fn report(
+    session: &Session,
+    out: Out,
+    result: &impl Serialize,
+    summary: &str,
+) -> Result<(), Failure> {
+    match session.format(out) {
+        Format::Table => {
+            output::notice(summary);
             Ok(())
         }
-        Verb::Restore { folder, topics, name } => {
-            restore::run(session, &folder, &topics, &name).await
-        }
+        format => output::show(format, result, |_| String::new()),
     }
 }
 
-/// A backup that is whole.
-fn read(folder: &Path) -> Result<Backup, Failure> {
-    let backup = Backup::read(folder)?.ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("{} holds no backup", folder.display()))
-    })?;
-    backup.verify(folder)?;
-    Ok(backup)
+fn warn(text: impl std::fmt::Display) {
+    output::notice(&format!("warning: {text}"));
 }
 
-fn is_meant(topics: &[String], name: &str) -> bool {
-    topics.is_empty() || covers(topics, name)
-}
-
-async fn create(session: &Session, folder: &Path, topics: &[String]) -> Result<(), Failure> {
-    let _lock = backup::lock(folder)?;
-    let mut backup = Backup::read(folder)?.unwrap_or_else(Backup::new);
-    let before = backup.records();
-    let admin = session.connect().await?.admin();
-    backup.created_at_ms = env::wall_ms();
-    for group in session.within("listing groups", admin.list_groups()).await? {
-        let name = group.group;
-        let offsets = session.within("asking for positions", admin.group_offsets(&name)).await?;
-        let offsets = offsets.into_iter().filter(|it| is_meant(topics, &it.topic));
-        let offsets: Vec<Position> = offsets.map(Into::into).collect();
-        if !offsets.is_empty() {
-            backup.groups.insert(name, offsets);
-        }
+/// `1 topic`, `2 topics`.
+fn count(number: impl std::fmt::Display, noun: &str) -> String {
+    match number.to_string().as_str() {
+        "1" => format!("1 {noun}"),
+        number => format!("{number} {noun}s"),
     }
-    let listed = session.within("listing topics", admin.list_topics(false)).await?;
-    for topic in listed.into_iter().filter(|topic| is_meant(topics, &topic.name)) {
-        let name = topic.name.clone();
-        let known = backup.topics.get(&name);
-        if known.is_some_and(|known| known.id != topic.id) {
-            notice(&format!(
-                "'{name}' was deleted and made again; what the earlier one held stays in the folder and does not count any more"
-            ));
-        }
-        let known = known.filter(|known| known.id == topic.id).cloned();
-        let copy = copy_topic(session, &admin, folder, topic, known).await?;
-        backup.topics.insert(name, copy);
-    }
-    backup.write(folder)?;
-    // What cannot be read back was not saved.
-    backup.verify(folder)?;
-    notice(&format!("{} new; {}", backup.records() - before, backup.summary()));
-    Ok(())
-}
-
-async fn copy_topic(
-    session: &Session,
-    admin: &Admin,
-    folder: &Path,
-    topic: TopicListing,
-    known: Option<TopicCopy>,
-) -> Result<TopicCopy, Failure> {
-    let TopicListing { name, id, replication_factor, config, .. } = topic;
-    let partitions = known.map(|known| known.partitions).unwrap_or_default();
-    let mut copy = TopicCopy { id, replication_factor, config, partitions };
-    let doing = format!("reading '{name}'");
-    let described = session.within(&doing, admin.get_topic(&name)).await?;
-    for partition in described.partitions {
-        let number = partition.partition;
-        let at = usize::try_from(number).unwrap_or(usize::MAX);
-        let known = copy.partitions.get(at).cloned().unwrap_or_default();
-        let mut writer = Writer::open(copy.path(folder, &name, number), known)?;
-        let mut from = writer.copy.next_offset.max(partition.log_start_offset);
-        if writer.copy.records == 0 {
-            writer.copy.first_offset = from;
-        }
-        while from < partition.high_watermark {
-            let fetched = admin.fetch_batches(&name, number, from, FETCH_BYTES);
-            let fetched = match session.within(&doing, fetched).await {
-                // Retention was faster.
-                Err(error) if error.is(reason::OFFSET_OUT_OF_RANGE) => {
-                    let now = session.within(&doing, admin.get_topic(&name)).await?;
-                    let start = now.partitions.get(at).map(|it| it.log_start_offset);
-                    match start.filter(|start| *start > from) {
-                        Some(start) => from = start,
-                        None => return Err(error),
-                    }
-                    continue;
-                }
-                fetched => fetched?,
-            };
-            for batch in &fetched.batches {
-                writer.write(batch)?;
-            }
-            if fetched.next_offset <= from {
-                break;
-            }
-            from = fetched.next_offset;
-        }
-        // Also where the last records are gone: the next one has the offset behind them.
-        writer.copy.next_offset = writer.copy.next_offset.max(from);
-        let done = writer.finish()?;
-        match copy.partitions.get_mut(at) {
-            Some(known) => *known = done,
-            None => copy.partitions.push(done),
-        }
-    }
-    Ok(copy)
 }

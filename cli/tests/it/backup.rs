@@ -1,7 +1,17 @@
 //! `backup` against a real broker.
 
-use std::fs::{self, OpenOptions};
-use std::path::PathBuf;
+mod damage;
+mod interrupted;
+mod model;
+mod restore;
+mod runs;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+
+use highwater_client::{Admin, Client};
 
 use crate::cluster::Cluster;
 use crate::stderr;
@@ -15,13 +25,60 @@ fn contents(cluster: &Cluster, topic: &str) -> Vec<String> {
     lines
 }
 
-fn logs(folder: &std::path::Path) -> Vec<PathBuf> {
-    let within = |folder: &std::path::Path| {
-        let entries = fs::read_dir(folder).expect("a folder").collect::<Result<Vec<_>, _>>();
-        entries.expect("its entries").into_iter().map(|entry| entry.path())
-    };
-    let files = within(&folder.join("topics")).flat_map(|topic| within(&topic));
-    files.filter(|file| fs::metadata(file).is_ok_and(|file| file.len() > 0)).collect()
+/// The path of a backup folder that does not exist yet.
+fn folder_of(cluster: &Cluster) -> String {
+    cluster.folder.path().join("backup").to_str().expect("a UTF-8 path").to_owned()
+}
+
+/// Every file below a directory, with its contents.
+fn files(directory: impl AsRef<Path>) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        match entry.expect("an entry").path() {
+            path if path.is_dir() => found.extend(files(path)),
+            path => _ = found.insert(path.clone(), fs::read(path).expect("a file")),
+        }
+    }
+    found
+}
+
+/// Starts a command without waiting for it.
+fn spawn(configuration: &Path, arguments: &[&str]) -> Child {
+    Command::new(env!("CARGO_BIN_EXE_broker-cli"))
+        .args(arguments)
+        .env("HIGHWATER_CLI_CONFIG", configuration.join("cli.toml"))
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("broker-cli starts")
+}
+
+/// Asserts the exit code, and that standard error contains `text`.
+#[track_caller]
+fn assert_exit(output: &Output, code: i32, text: &str) {
+    assert_eq!(output.status.code(), Some(code), "{}", stderr(output));
+    assert!(stderr(output).contains(text), "{text:?} is not in: {}", stderr(output));
+}
+
+#[track_caller]
+fn publish(cluster: &Cluster, topic: &str, lines: &str) {
+    assert_exit(&cluster.produce(&["produce", topic, "-p", "0"], lines.as_bytes()), 0, "");
+}
+
+/// Creates a topic with one record for each line.
+fn create(cluster: &Cluster, topic: &str, lines: &str) {
+    cluster.done(&["topic", "create", topic]);
+    publish(cluster, topic, lines);
+}
+
+fn topic_names(cluster: &Cluster) -> Vec<String> {
+    let topics = cluster.runtime.block_on(admin(cluster).list_topics(false)).expect("topics");
+    topics.into_iter().map(|topic| topic.name).collect()
+}
+
+fn admin(cluster: &Cluster) -> Admin {
+    cluster.runtime.block_on(Client::connect(&cluster.server)).expect("a client").admin()
 }
 
 #[test]
@@ -38,7 +95,7 @@ fn a_backup_brings_topics_and_groups_back() {
     cluster.done(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "2"]);
 
     let first = cluster.cli(&["backup", "create", path]);
-    assert!(stderr(&first).contains("4 new; 4 records of 1 topics"), "{}", stderr(&first));
+    assert!(stderr(&first).contains("4 new; 4 records of 1 topic,"), "{}", stderr(&first));
     assert!(cluster.produce(&keyed, b"d:four\n").status.success());
     let second = cluster.cli(&["backup", "create", path]);
     assert!(stderr(&second).contains("1 new; 5 records"), "{}", stderr(&second));
@@ -63,41 +120,6 @@ fn a_backup_brings_topics_and_groups_back() {
     };
     assert!(!of("orders").is_empty());
     assert_eq!(of("old-orders"), of("orders"));
-}
-
-#[test]
-fn a_backup_that_is_not_whole_is_refused() {
-    let cluster = Cluster::start();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().to_str().unwrap();
-    let none = cluster.cli(&["backup", "verify", path]);
-    assert_eq!(none.status.code(), Some(3), "{}", stderr(&none));
-    cluster.done(&["topic", "create", "orders"]);
-    assert!(cluster.produce(&["produce", "orders"], b"one\ntwo\n").status.success());
-    cluster.done(&["backup", "create", path]);
-    cluster.done(&["backup", "verify", path]);
-
-    let log = logs(folder.path()).pop().unwrap();
-    let whole = fs::read(&log).unwrap();
-    let mut flipped = whole.clone();
-    *flipped.last_mut().unwrap() ^= 1;
-    let mut other = whole.clone();
-    other[8] ^= 1;
-    for damaged in [&flipped[..], &other[..], &whole[..whole.len() - 1], &whole[..5], b""] {
-        fs::write(&log, damaged).unwrap();
-        for verb in ["verify", "restore"] {
-            let refused = cluster.cli(&["backup", verb, path]);
-            assert_eq!(refused.status.code(), Some(1), "{}", stderr(&refused));
-            assert!(stderr(&refused).contains("0.log is damaged"), "{}", stderr(&refused));
-        }
-    }
-    // What was written behind it by a backup that was cut off does not count.
-    fs::write(&log, &whole).unwrap();
-    std::io::Write::write_all(&mut OpenOptions::new().append(true).open(&log).unwrap(), b"half")
-        .unwrap();
-    cluster.done(&["backup", "verify", path]);
-    cluster.done(&["backup", "create", path]);
-    assert_eq!(fs::read(&log).unwrap(), whole);
 }
 
 #[test]

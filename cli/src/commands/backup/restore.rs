@@ -1,218 +1,195 @@
-//! `backup restore`: each record at the offset that it had, so that what services remember stays true.
-//!
-//! Owns: how much is sent at once, and what is done when a leader fails meanwhile. Never: writes to a topic that was there before.
+//! `backup restore`: checks everything, then creates topics, fills them, commits offsets, and
+//! applies the topics' own settings. Until that last step, the same command resumes it.
+
+mod partition;
+mod plan;
+mod select;
+mod settings;
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::time::Duration;
 
-use highwater_client::{Admin, GroupOffset, NewTopic, Start, StoredBatch, reason};
+use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::{Admin, CommittedOffset, NewTopic, Start};
+use serde::Serialize;
 
-use super::{Session, is_meant, read};
-use crate::backup::{Batches, PartitionCopy, TopicCopy};
-use crate::env;
+use self::plan::{Job, Plan, Progress};
+use self::settings::Config;
+use super::{PARTITIONS_AT_ONCE, Session, count, report, warn};
+use crate::args::Restore;
+use crate::backup::folder::{Access, Folder};
 use crate::failure::Failure;
-use crate::output::notice;
 
-/// What is sent at once, unless one batch alone is larger.
-const BYTES_AT_ONCE: usize = 3 << 20;
-const BATCHES_AT_ONCE: usize = 1_000;
-const PAUSE: Duration = Duration::from_millis(200);
-/// For as long a new leader may be missing.
-const PATIENCE_MIN: Duration = Duration::from_secs(30);
+/// Offsets in one commit request; each may carry 4 KiB of metadata.
+const COMMIT_OFFSETS_MAX: usize = 500;
 
-pub(super) async fn run(
-    session: &Session,
-    folder: &Path,
-    topics: &[String],
-    template: &str,
-) -> Result<(), Failure> {
-    let backup = read(folder)?;
-    let admin = session.connect().await?.admin();
-    let cluster = session.within("asking for the cluster", admin.cluster_info()).await?;
-    let nodes = u32::try_from(cluster.nodes.len()).unwrap_or(u32::MAX);
-    let named = |name: &str| template.replace("{topic}", name);
-    let wanted: Vec<_> = backup.topics.iter().filter(|(name, _)| is_meant(topics, name)).collect();
-    if wanted.len() > 1 && !template.contains("{topic}") {
-        return Err(Failure::usage("several topics would get one name: write {topic} into --as"));
-    }
-    // Nothing is begun that cannot be finished.
-    for (name, copy) in &wanted {
-        let new = new_topic(named(name), copy, nodes);
-        let doing = format!("nothing was restored: '{}'", new.name);
-        session.within(&doing, admin.plan_topic(new)).await.map_err(|failure| {
-            let mend = "delete it first, or restore under other names: --as 'restored-{topic}'";
-            failure.mend_if(reason::TOPIC_EXISTS, mend)
-        })?;
-    }
-    let mut groups: BTreeMap<&str, Vec<GroupOffset>> = BTreeMap::new();
-    for (name, copy) in wanted {
-        let new = new_topic(named(name), copy, nodes);
-        let new_name = new.name.clone();
-        let doing = format!("creating '{new_name}'");
-        session.change(&doing, async |admin: Admin| admin.create_topic(new.clone()).await).await?;
-        for (partition, part) in (0..).zip(&copy.partitions) {
-            let batches = Batches::open(&copy.path(folder, name, partition), part)?;
-            let place = Place { session, admin: &admin, topic: &new_name, partition };
-            let restored = place.restore(batches, part, keeps_all(copy)).await;
-            restored.map_err(|failure| {
-                failure.and_mend(format!(
-                    "'{new_name}' is not whole: stop who publishes to it, delete it, and try again"
-                ))
-            })?;
-        }
-        let records: u64 = copy.partitions.iter().map(|it| it.records).sum();
-        notice(&format!("restored '{new_name}': {records} records"));
-        for (group, positions) in &backup.groups {
-            let here = positions.iter().filter(|it| it.topic == *name).map(|it| GroupOffset {
-                topic: new_name.clone(),
-                partition: it.partition,
-                offset: it.offset,
-            });
-            groups.entry(group).or_default().extend(here);
-        }
-    }
-    for (group, offsets) in groups.into_iter().filter(|(_, offsets)| !offsets.is_empty()) {
-        let doing = format!("storing the positions of group '{group}'");
-        session.within(&doing, admin.commit_group_offsets(group, &offsets)).await?;
-    }
-    Ok(())
-}
-
-/// The topic as it was, on as many nodes as there are.
-fn new_topic(name: String, copy: &TopicCopy, nodes: u32) -> NewTopic {
-    NewTopic {
-        name,
-        partitions: u32::try_from(copy.partitions.len()).unwrap_or(u32::MAX),
-        replication_factor: copy.replication_factor.min(nodes),
-        config: copy.config.clone(),
-    }
-}
-
-/// Whether the topic keeps the last record of each key for ever, so that its beginning is not cut off.
-fn keeps_all(copy: &TopicCopy) -> bool {
-    copy.config.get("cleanup.policy").is_some_and(|policy| !policy.contains("delete"))
-}
-
-/// A partition that is being restored.
-struct Place<'a> {
+/// What every step of a restore needs.
+struct Restorer<'a> {
     session: &'a Session,
-    admin: &'a Admin,
-    topic: &'a str,
-    partition: u32,
+    admin: Admin,
+    arguments: &'a Restore,
 }
 
-impl Place<'_> {
-    async fn restore(
-        &self,
-        batches: Batches,
-        copy: &PartitionCopy,
-        keeps_all: bool,
-    ) -> Result<(), Failure> {
-        let (mut end, mut bytes) = (0, 0);
-        let mut next: Vec<StoredBatch> = Vec::new();
-        let mut first_offset = None;
-        for batch in batches {
-            let batch = batch?;
-            first_offset.get_or_insert(batch.first_offset());
-            bytes += batch.bytes().len();
-            if !next.is_empty() && (bytes > BYTES_AT_ONCE || next.len() >= BATCHES_AT_ONCE) {
-                let to = next.last().map_or(end, StoredBatch::next_offset);
-                self.put_back(end, &next, to).await?;
-                (end, bytes) = (to, batch.bytes().len());
-                next.clear();
+#[derive(Serialize)]
+struct Restored<'a> {
+    dry_run: bool,
+    topics: Vec<RestoredTopic<'a>>,
+    groups: Vec<&'a str>,
+    damaged_topics: &'a [String],
+}
+
+#[derive(Serialize)]
+struct RestoredTopic<'a> {
+    name: &'a str,
+    source: &'a str,
+    run: u64,
+    records: u64,
+    resumed: bool,
+    /// Saved settings that were not applied, because they would delete restored records.
+    held_back: &'a Config,
+}
+
+pub(super) async fn run(session: &Session, arguments: &Restore) -> Result<(), Failure> {
+    let folder = Folder::open(&arguments.folder, Access::Read)?;
+    let topics = select::select(&folder, arguments)?;
+    let restorer = Restorer { session, admin: session.connect().await?.admin(), arguments };
+    let planned = restorer.plan(topics).await;
+    let mut plan = planned.map_err(|failure| failure.context("nothing was restored"))?;
+    if !arguments.dry_run {
+        restorer.create_topics(&mut plan).await?;
+        let filled = restorer.fill(&plan).await;
+        filled.map_err(|failure| failure.and_mend("repeat the command to resume the restore"))?;
+    }
+    show(session, arguments, &plan)
+}
+
+impl Restorer<'_> {
+    /// Creates all topics before any is filled, so that a cluster limit stops the restore early.
+    async fn create_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
+        for index in 0..plan.jobs.len() {
+            let job = &plan.jobs[index];
+            if job.progress != Progress::New {
+                continue;
             }
-            next.push(batch);
-        }
-        let to = next.last().map_or(end, StoredBatch::next_offset).max(copy.next_offset);
-        if to > end {
-            self.put_back(end, &next, to).await?;
-        }
-        // Before it are offsets that never come again. In backups of the first form only the records say where it is.
-        let start = copy.first_offset.max(first_offset.unwrap_or(copy.next_offset));
-        if start > 0 && !keeps_all {
-            let doing = self.doing("cutting off what was gone from");
-            let trim = self.admin.trim(self.topic, self.partition, Start::Offset(start));
-            self.session.within(&doing, trim).await?;
+            let config = settings::while_restoring(&job.config, plan.marker);
+            let new = NewTopic { config, ..job.new_topic() };
+            let doing = format!("creating '{}'", new.name);
+            let create = async |admin: Admin| admin.create_topic(new.clone()).await;
+            match self.session.change(&doing, create).await {
+                Ok(created) => plan.jobs[index].topic_id = created.id,
+                Err(failure) => {
+                    self.delete_empty_topics(&plan.jobs[..index]).await;
+                    return Err(failure.context("nothing was restored"));
+                }
+            }
         }
         Ok(())
     }
 
-    fn doing(&self, what: &str) -> String {
-        format!("{what} partition {} of '{}'", self.partition, self.topic)
-    }
-
-    /// Restores these batches. Where a leader fails meanwhile, it goes on with those that the next one has not got.
-    async fn put_back(
-        &self,
-        mut from: i64,
-        mut batches: &[StoredBatch],
-        to: i64,
-    ) -> Result<(), Failure> {
-        let doing = self.doing("restoring");
-        let give_up_at = env::now() + self.session.timeout.max(PATIENCE_MIN);
-        let mut is_unsure = false;
-        loop {
-            let restore = self.admin.restore_batches(self.topic, self.partition, from, batches, to);
-            let restored = async { Ok::<_, Failure>(restore.await) };
-            let error = match self.session.within(&doing, restored).await? {
-                Ok(()) => return Ok(()),
-                Err(error) => error,
-            };
-            is_unsure |= error.may_have_been_written();
-            if env::now() >= give_up_at || !(is_unsure || error.is_retriable()) {
-                return Err(Failure::from(error).context(&doing));
-            }
-            tokio::time::sleep(PAUSE).await;
-            if is_unsure && let Ok(end) = self.end().await {
-                let there = batches.iter().take_while(|it| it.next_offset() <= end).count();
-                let is_ours = there == 0 || self.holds(&batches[there - 1]).await?;
-                if end > to || !is_ours {
-                    return Err(Failure::from(error).context(&doing));
+    /// Takes back the topics that this command created, unless a producer has already used them.
+    async fn delete_empty_topics(&self, jobs: &[Job]) {
+        for job in jobs.iter().filter(|job| job.progress == Progress::New) {
+            let (name, id) = (&job.topic.name, &job.topic_id);
+            let delete = async {
+                for partition in 0..job.new_topic().partitions {
+                    let end = self.admin.fetch_batches_by_id(name, id, partition, Start::Latest, 1);
+                    if end.await?.high_watermark > 0 {
+                        return Ok(false);
+                    }
                 }
-                (from, batches) = (end, &batches[there..]);
-                if end == to {
-                    return Ok(());
+                self.admin.delete_topic(name).await.map(|_| true)
+            };
+            match delete.await {
+                Ok(true) => {}
+                Ok(false) => warn(format!("'{name}' was created and stays: it is in use")),
+                Err(error) => {
+                    return warn(format!("'{name}' and later topics stay, empty: {error}"));
                 }
             }
         }
     }
 
-    async fn end(&self) -> Result<i64, Failure> {
-        let described = self.admin.get_topic(self.topic);
-        let described = self.session.within(&self.doing("looking at"), described).await?;
-        let here = described.partitions.into_iter().find(|it| it.partition == self.partition);
-        here.map(|it| it.high_watermark)
-            .ok_or_else(|| Failure::error(format!("'{}' has lost a partition", self.topic)))
+    async fn fill(&self, plan: &Plan) -> Result<(), Failure> {
+        let partitions = plan.unfinished().flat_map(|job| {
+            self.targets(job).enumerate().map(|(number, target)| match &job.progress {
+                Progress::Partial(ends) => (target, ends[number]),
+                _ => (target, 0),
+            })
+        });
+        stream::iter(partitions)
+            .map(async |(target, position)| target.restore(position).await)
+            .buffer_unordered(PARTITIONS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        self.commit_offsets(plan).await?;
+        for job in plan.unfinished() {
+            let (set, unset): (Vec<_>, Vec<_>) = settings::SUSPENDED
+                .into_iter()
+                .map(str::to_owned)
+                .chain(self.arguments.config.iter().map(|(key, _)| key.clone()))
+                .partition(|key| job.config.contains_key(key));
+            let set = set.into_iter().map(|key| (key.clone(), job.config[&key].clone()));
+            let doing = format!("applying the settings of '{}'", job.topic.name);
+            self.session
+                .within(&doing, self.admin.update_topic(&job.topic.name, set, unset))
+                .await?;
+        }
+        Ok(())
     }
 
-    /// Whether the partition has this very batch, and not something else at its offsets.
-    async fn holds(&self, batch: &StoredBatch) -> Result<bool, Failure> {
-        let fetch = self.admin.fetch_batches(self.topic, self.partition, batch.first_offset(), 1);
-        let fetched = self.session.within(&self.doing("reading"), fetch).await?;
-        let name = self.topic.into();
-        let expected = batch.events(&name, self.partition).map_err(Failure::error)?;
-        let found = fetched.batches.first().map(|it| it.events(&name, self.partition));
-        Ok(found.is_some_and(|found| found.is_ok_and(|found| found == expected)))
+    async fn commit_offsets(&self, plan: &Plan) -> Result<(), Failure> {
+        let mut groups: BTreeMap<&str, Vec<CommittedOffset>> = BTreeMap::new();
+        for job in plan.unfinished() {
+            for (group, saved) in &job.topic.offsets {
+                let mut offset = CommittedOffset::default();
+                offset.topic.clone_from(&job.topic.name);
+                offset.topic_id.clone_from(&job.topic_id);
+                offset.partition = saved.partition;
+                offset.offset = saved.offset;
+                offset.metadata.clone_from(&saved.metadata);
+                groups.entry(group).or_default().push(offset);
+            }
+        }
+        for (group, offsets) in groups {
+            let doing = format!("committing the offsets of group '{}'", group.escape_debug());
+            for offsets in offsets.chunks(COMMIT_OFFSETS_MAX) {
+                let commit = self.admin.restore_committed_offsets(group, offsets);
+                self.session.within(&doing, commit).await?;
+            }
+        }
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_topic_comes_back_as_it_was_as_far_as_there_are_nodes() {
-        let part = PartitionCopy::default();
-        let copy = TopicCopy {
-            id: "1".into(),
-            replication_factor: 3,
-            config: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
-            partitions: vec![part.clone(), part],
-        };
-        let new = new_topic("orders".into(), &copy, 1);
-        assert_eq!((new.partitions, new.replication_factor, new.config.len()), (2, 1, 1));
-        assert_eq!(new_topic("orders".into(), &copy, 5).replication_factor, 3);
-        assert!(keeps_all(&copy));
+fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failure> {
+    let topics = plan.jobs.iter().map(|job| RestoredTopic {
+        name: &job.topic.name,
+        source: &job.topic.source,
+        run: job.topic.run,
+        records: job.topic.copy.records(),
+        resumed: job.progress != Progress::New,
+        held_back: &job.held_back,
+    });
+    let restored = Restored {
+        dry_run: arguments.dry_run,
+        topics: topics.collect(),
+        groups: plan::groups(plan.jobs.iter()).into_iter().collect(),
+        damaged_topics: &plan.damaged_topics,
+    };
+    let verb = if arguments.dry_run { "would restore" } else { "restored" };
+    let mut lines = Vec::new();
+    for RestoredTopic { name, run, records, held_back, .. } in &restored.topics {
+        lines.push(format!("{verb} '{name}' from run {run}: {}", count(records, "record")));
+        for (key, value) in *held_back {
+            warn(format!(
+                "'{name}' gets {key}=-1, because its saved value would delete restored records; to apply that: broker-cli topic alter {name} -c {key}={value}"
+            ));
+        }
+    }
+    lines.push(format!("{verb} the offsets of {}", count(restored.groups.len(), "group")));
+    report(session, arguments.out, &restored, &lines.join("\n"))?;
+    match plan.damaged_topics.join("', '").as_str() {
+        "" => Ok(()),
+        names => Err(Failure::error(format!("damaged and not restored: '{names}'"))
+            .mend("an earlier run may have an intact copy: use --run with --topics")),
     }
 }

@@ -1,0 +1,318 @@
+//! Manifests: what a run saved, and how that is encoded and checksummed.
+//!
+//! Format 2 keeps every key of format 1, so that an older `broker-cli` can parse `backup.json`
+//! far enough to report the version.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path};
+
+use highwater_client::StoredBatch;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const FORMAT: u32 = 2;
+pub(super) const TOPICS: &str = "topics";
+
+/// Leaves room for the id within the 255 bytes that file systems allow for a name.
+const DIRECTORY_NAME_CHARS_MAX: usize = 200;
+
+/// The manifest of one `backup create`. It does not depend on any other manifest.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Run {
+    #[serde(default, rename = "run")]
+    pub(crate) number: u64,
+    /// When the run began.
+    pub(crate) created_at_ms: i64,
+    /// Empty for a run converted from format 1.
+    #[serde(default)]
+    pub(crate) cluster_id: String,
+    /// The `--topics` patterns, sorted; empty for all topics.
+    #[serde(default)]
+    pub(crate) selection: Vec<String>,
+    /// What the cluster deleted before the run could read it.
+    #[serde(default)]
+    pub(crate) missing: Vec<String>,
+    pub(crate) topics: BTreeMap<String, TopicCopy>,
+    pub(crate) groups: BTreeMap<String, Vec<SavedOffset>>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct TopicCopy {
+    pub(crate) id: String,
+    pub(crate) replication_factor: u32,
+    /// The settings that differ from the defaults.
+    pub(crate) config: BTreeMap<String, String>,
+    pub(crate) partitions: Vec<PartitionCopy>,
+}
+
+/// The offsets `first_offset..next_offset` of a partition.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct PartitionCopy {
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    #[serde(default)]
+    pub(crate) first_offset: i64,
+    pub(crate) next_offset: i64,
+    /// In offset order. The first file may begin before `first_offset`.
+    #[serde(default)]
+    pub(crate) files: Vec<DataFile>,
+}
+
+/// A file of consecutive record batches.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+pub(crate) struct DataFile {
+    /// Relative to the backup folder.
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    pub(crate) records: u64,
+    /// No batch in the file extends past this offset.
+    pub(crate) next_offset: i64,
+    /// CRC-32 of the whole file. A format 1 file has none, and may be longer than `bytes`.
+    pub(crate) crc32: Option<u32>,
+}
+
+/// A group's committed offset in one partition.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct SavedOffset {
+    pub(crate) topic: String,
+    pub(crate) partition: u32,
+    pub(crate) offset: i64,
+    #[serde(default)]
+    pub(crate) metadata: String,
+}
+
+/// The contents of `runs/N.json`.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct RunFile {
+    pub(super) format: u32,
+    #[serde(flatten)]
+    pub(super) run: Run,
+}
+
+/// The contents of `backup.json`.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Index {
+    pub(super) format: u32,
+    /// Lets `verify` notice a manifest that has disappeared.
+    #[serde(default)]
+    pub(super) runs: Vec<u64>,
+    /// The highest run number so far. Numbers are not reused after a prune.
+    #[serde(default)]
+    pub(super) last_run: u64,
+    /// Has number 0 until the first run completes.
+    #[serde(flatten)]
+    pub(super) newest: Run,
+}
+
+/// Why a manifest cannot be used.
+#[derive(Debug)]
+pub(super) enum DecodeError {
+    Corrupt(String),
+    NewerFormat(u32),
+}
+
+impl Run {
+    pub(crate) fn records(&self) -> u64 {
+        self.topics.values().map(TopicCopy::records).fold(0, u64::saturating_add)
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.topics.values().flat_map(TopicCopy::files)
+    }
+
+    /// Rejects paths that lead out of the folder, and names that are unsafe to print.
+    fn validate(&self) -> Result<(), DecodeError> {
+        let is_legal = |name: &str| {
+            !name.is_empty()
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        };
+        let is_data_path = |path: &str| {
+            let parts: Vec<_> = path.split('/').collect();
+            matches!(parts[..], [TOPICS, directory, file] if is_legal(directory) && is_legal(file))
+                && Path::new(path).components().all(|it| matches!(it, Component::Normal(_)))
+        };
+        for (name, topic) in &self.topics {
+            let is_valid = is_legal(name)
+                && is_legal(&topic.id)
+                && !topic.partitions.is_empty()
+                && topic
+                    .partitions
+                    .iter()
+                    .all(|it| (0..=it.next_offset).contains(&it.first_offset))
+                && topic.files().all(|file| is_data_path(&file.path));
+            if !is_valid {
+                return Err(DecodeError::Corrupt(format!(
+                    "the entry of topic {name:?} is invalid"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Names the one file that format 1 has for each partition.
+    fn convert_format_1(&mut self) {
+        for (name, topic) in &mut self.topics {
+            for (number, partition) in topic.partitions.iter_mut().enumerate() {
+                partition.files = vec![DataFile {
+                    path: format!("{TOPICS}/{name}-{}/{number}.log", topic.id),
+                    bytes: partition.bytes,
+                    records: partition.records,
+                    next_offset: partition.next_offset,
+                    crc32: None,
+                }];
+            }
+        }
+        // Format 1 kept the offsets of a deleted topic when one with fewer partitions replaced it.
+        for offsets in self.groups.values_mut() {
+            offsets.retain(|it| {
+                let topic = self.topics.get(&it.topic);
+                topic.is_some_and(|topic| (it.partition as usize) < topic.partitions.len())
+            });
+        }
+    }
+}
+
+impl TopicCopy {
+    pub(crate) fn records(&self) -> u64 {
+        self.partitions.iter().map(|it| it.records).fold(0, u64::saturating_add)
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.partitions.iter().flat_map(|partition| &partition.files)
+    }
+}
+
+/// Whether a topic with these settings is compacted.
+pub(crate) fn is_compacted(config: &BTreeMap<String, String>) -> bool {
+    config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+}
+
+/// The directory of a topic's data files, relative to the backup folder.
+pub(crate) fn topic_directory(name: &str, id: &str) -> String {
+    let name: String = name.chars().take(DIRECTORY_NAME_CHARS_MAX).collect();
+    format!("{TOPICS}/{name}-{id}")
+}
+
+/// Identifies a batch in a partition's history. By Raft's log matching property, two logs that
+/// share an offset and leader epoch are equal up to there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BatchId {
+    first_offset: i64,
+    leader_epoch: i32,
+    crc: u32,
+}
+
+impl BatchId {
+    pub(crate) fn of(batch: &StoredBatch) -> Self {
+        Self {
+            first_offset: batch.first_offset(),
+            leader_epoch: batch.leader_epoch(),
+            crc: batch.crc(),
+        }
+    }
+}
+
+/// The start of a manifest: its first key holds the CRC-32 of all bytes that follow.
+fn checksum_prefix(rest: &[u8]) -> String {
+    format!("{{\n  \"checksum\": \"{:08x}\",", crc32fast::hash(rest))
+}
+
+/// Encodes a manifest as a JSON object with a checksum.
+pub(super) fn encode(manifest: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut text = serde_json::to_vec_pretty(manifest)?;
+    text.push(b'\n');
+    let prefix = checksum_prefix(&text[1..]);
+    text.splice(..1, prefix.into_bytes());
+    Ok(text)
+}
+
+fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
+    serde_json::from_slice(text).map_err(|error| DecodeError::Corrupt(error.to_string()))
+}
+
+#[derive(Deserialize)]
+struct Header {
+    format: u32,
+    checksum: Option<String>,
+}
+
+fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
+    let parts = text.split_at_checked(checksum_prefix(&[]).len());
+    if parts.is_none_or(|(prefix, rest)| prefix != checksum_prefix(rest).as_bytes()) {
+        return Err(DecodeError::Corrupt("its checksum does not match".to_owned()));
+    }
+    match parse::<Header>(text)?.format {
+        FORMAT => parse(text),
+        format => Err(DecodeError::NewerFormat(format)),
+    }
+}
+
+pub(super) fn decode_run(text: &[u8]) -> Result<Run, DecodeError> {
+    let RunFile { run, .. } = decode(text)?;
+    run.validate().map(|()| run)
+}
+
+/// Decodes `backup.json` of either format.
+pub(super) fn decode_index(text: &[u8]) -> Result<Index, DecodeError> {
+    let index = match parse(text) {
+        Ok(Header { format: 1, checksum: None }) => {
+            let mut newest: Run = parse(text)?;
+            newest.convert_format_1();
+            Index { format: 1, runs: Vec::new(), last_run: 0, newest }
+        }
+        _ => decode(text)?,
+    };
+    index.newest.validate().map(|()| index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn index(path: &str) -> Index {
+        let file = DataFile {
+            path: path.to_owned(),
+            bytes: 70,
+            records: 1,
+            next_offset: 1,
+            crc32: Some(7),
+        };
+        let partition = PartitionCopy { files: vec![file], ..PartitionCopy::default() };
+        let topic = TopicCopy {
+            id: "1".to_owned(),
+            replication_factor: 1,
+            config: BTreeMap::new(),
+            partitions: vec![partition],
+        };
+        let newest = Run { topics: [("a".to_owned(), topic)].into(), ..Run::default() };
+        Index { format: FORMAT, runs: vec![1], last_run: 1, newest }
+    }
+
+    #[test]
+    fn every_changed_byte_and_every_truncation_is_detected() {
+        let text = encode(&index("topics/a-1/0.log")).unwrap();
+        decode_index(&text).unwrap();
+        for at in 0..text.len() {
+            assert!(matches!(decode_index(&text[..at]), Err(DecodeError::Corrupt(_))), "{at}");
+            // The mask 3 turns format 2 into format 1, which has no checksum.
+            for mask in [1, 2, 3, 4, 8, 16, 32, 64, 128] {
+                let mut changed = text.clone();
+                changed[at] ^= mask;
+                assert!(matches!(decode_index(&changed), Err(DecodeError::Corrupt(_))), "{at}");
+            }
+        }
+    }
+
+    #[test]
+    fn newer_format_is_not_reported_as_damage() {
+        let text = encode(&Index { format: 3, ..index("topics/a-1/0.log") }).unwrap();
+        assert!(matches!(decode_index(&text), Err(DecodeError::NewerFormat(3))));
+    }
+
+    #[test]
+    fn paths_outside_the_topics_directory_are_rejected() {
+        for path in ["/a/b", "topics/../backup.json", "topics/a/..", "runs/a/b", "topics/a/b/c"] {
+            decode_index(&encode(&index(path)).unwrap()).unwrap_err();
+        }
+    }
+}

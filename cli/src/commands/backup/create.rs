@@ -1,0 +1,209 @@
+//! `backup create`: saves committed offsets, then partition bounds, then records.
+//!
+//! In that order, no saved offset points past the saved records, and the bounds cover everything
+//! that was committed when the command began.
+
+mod partition;
+mod source;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use futures::future::join_all;
+use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
+use serde::Serialize;
+
+use self::partition::Copied;
+use self::source::{Bounds, Source};
+use super::inspect::RunSummary;
+use super::{PARTITIONS_AT_ONCE, REQUESTS_AT_ONCE, Session};
+use super::{check_patterns, is_selected, report, warn};
+use crate::args::Out;
+use crate::backup::folder::{Access, Folder};
+use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
+use crate::env;
+use crate::failure::Failure;
+
+/// Partitions asked for their bounds at once. A failure is reported after one such round.
+const BOUNDS_AT_ONCE: usize = 256;
+
+#[derive(Serialize)]
+struct Created {
+    #[serde(flatten)]
+    run: RunSummary,
+    new_records: u64,
+    new_bytes: u64,
+}
+
+pub(super) async fn run(
+    session: &Session,
+    path: &Path,
+    mut selection: Vec<String>,
+    out: Out,
+) -> Result<(), Failure> {
+    selection.sort();
+    selection.dedup();
+    let mut run = Run { created_at_ms: env::wall_ms(), selection, ..Run::default() };
+    let admin = session.connect().await?.admin();
+    let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
+    run.cluster_id = cluster.broker.cluster_id;
+    let topics = list_topics(session, &admin, &run.selection).await?;
+
+    let mut folder = Folder::open(path, Access::Create)?;
+    if let Some(damage) = folder.index_damage().filter(|_| folder.runs().next().is_some()) {
+        warn(format!("{damage}; this run rebuilds it from the other manifests"));
+    }
+    let staging = folder.begin()?;
+    run.number = staging.run();
+    let previous = previous_copies(&folder, &topics);
+    let groups = committed_offsets(session, &admin).await?;
+    let sources: Vec<Source<'_>> = topics
+        .iter()
+        .flat_map(|topic| (0..topic.partitions).map(move |partition| (topic, partition)))
+        .map(|(topic, partition)| Source { session, admin: &admin, topic, partition })
+        .collect();
+    let bounds = all_bounds(&sources).await?;
+
+    let copy = async |(source, bounds): (&Source<'_>, Option<Bounds>)| {
+        let previous = previous.get(&source.topic.id);
+        let previous = previous.and_then(|it| it.partitions.get(source.partition as usize));
+        let copied = match bounds {
+            Some(bounds) => unless_deleted(source.copy(path, &staging, previous, bounds).await)?,
+            None => None,
+        };
+        Ok::<_, Failure>(((source.topic.name.clone(), source.partition), copied))
+    };
+    let mut copies: BTreeMap<_, _> = stream::iter(sources.iter().zip(bounds))
+        .map(copy)
+        .buffer_unordered(PARTITIONS_AT_ONCE)
+        .try_collect()
+        .await
+        .map_err(|failure| failure.context("nothing was saved"))?;
+
+    let (mut new_records, mut new_bytes) = (0, 0);
+    for TopicListing { name, id, partitions, replication_factor, config } in topics {
+        let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)).flatten());
+        let Some(copied) = copied.collect::<Option<Vec<Copied>>>() else {
+            run.missing.push(format!("topic '{name}'"));
+            continue;
+        };
+        new_records += copied.iter().map(|it| it.new_records).sum::<u64>();
+        new_bytes += copied.iter().map(|it| it.new_bytes).sum::<u64>();
+        run.missing.extend(copied.iter().filter_map(|it| it.missing.clone()));
+        let partitions = copied.into_iter().map(|it| it.copy).collect();
+        run.topics.insert(name, TopicCopy { id, replication_factor, config, partitions });
+    }
+    add_offsets(&mut run, groups);
+    folder.commit(staging, &run)?;
+
+    let created = Created { run: RunSummary::of(&run), new_records, new_bytes };
+    let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
+    report(session, out, &created, &summary)?;
+    if run.missing.is_empty() {
+        return Ok(());
+    }
+    let (number, missing) = (run.number, run.missing.join("; "));
+    let what = format!("run {number} is incomplete; deleted while the backup ran: {missing}");
+    Err(Failure::error(what).mend("everything else was saved; run the command again"))
+}
+
+async fn list_topics(
+    session: &Session,
+    admin: &Admin,
+    patterns: &[String],
+) -> Result<Vec<TopicListing>, Failure> {
+    let mut topics = session.within("listing topics", admin.list_topics_at_leader()).await?;
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    check_patterns(patterns, &names, "the cluster")?;
+    topics.retain(|topic| is_selected(patterns, &topic.name));
+    Ok(topics)
+}
+
+/// The newest saved copy of each of these topics, by topic id.
+fn previous_copies(folder: &Folder, topics: &[TopicListing]) -> BTreeMap<String, TopicCopy> {
+    let mut wanted: BTreeMap<&str, &str> =
+        topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect();
+    let mut previous = BTreeMap::new();
+    for number in folder.runs().rev() {
+        if wanted.is_empty() {
+            break;
+        }
+        let Ok(run) = folder.load(number).inspect_err(|damage| warn(damage)) else { continue };
+        for (name, copy) in run.topics {
+            match wanted.remove(name.as_str()) {
+                Some(id) if id == copy.id => _ = previous.insert(copy.id.clone(), copy),
+                Some(_) => warn(format!(
+                    "'{name}' was deleted and created again; the deleted topic stays in run {number}"
+                )),
+                None => {}
+            }
+        }
+    }
+    previous
+}
+
+async fn committed_offsets(
+    session: &Session,
+    admin: &Admin,
+) -> Result<Vec<(String, Vec<CommittedOffset>)>, Failure> {
+    let groups = session.within("nothing was saved: listing groups", admin.list_groups()).await?;
+    let fetch = async |group: String| {
+        let doing = format!("nothing was saved: reading group '{}'", group.escape_debug());
+        let offsets = session.within(&doing, admin.committed_offsets(&group)).await?;
+        Ok((group, offsets))
+    };
+    stream::iter(groups).map(|it| fetch(it.group)).buffered(REQUESTS_AT_ONCE).try_collect().await
+}
+
+/// Adds the offsets that belong to the run's partitions.
+fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
+    for (group, offsets) in groups {
+        let is_saved = |it: &CommittedOffset| {
+            run.topics.get(&it.topic).is_some_and(|topic| {
+                topic.id == it.topic_id && (it.partition as usize) < topic.partitions.len()
+            })
+        };
+        let save = |CommittedOffset { topic, partition, offset, metadata, .. }| SavedOffset {
+            topic,
+            partition,
+            offset,
+            metadata,
+        };
+        let offsets: Vec<_> = offsets.into_iter().filter(is_saved).map(save).collect();
+        if !offsets.is_empty() {
+            run.groups.insert(group, offsets);
+        }
+    }
+}
+
+/// The bounds of every partition; `None` where the topic was deleted after it was listed.
+async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failure> {
+    let mut all = Vec::with_capacity(sources.len());
+    for round in sources.chunks(BOUNDS_AT_ONCE) {
+        let mut failed = Vec::new();
+        let mut first_failure = None;
+        for (source, bounds) in round.iter().zip(join_all(round.iter().map(Source::bounds)).await) {
+            match unless_deleted(bounds) {
+                Ok(bounds) => all.push(bounds),
+                Err(failure) => {
+                    failed.push(source.to_string());
+                    first_failure.get_or_insert(failure);
+                }
+            }
+        }
+        if let Some(failure) = first_failure {
+            let failed = failed.join(", ");
+            return Err(failure.context(&format!("nothing was saved: cannot read {failed}")));
+        }
+    }
+    Ok(all)
+}
+
+/// `None` if the partition's topic no longer exists.
+fn unless_deleted<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(it) if it.is(reason::UNKNOWN_TOPIC) || it.is(reason::TOPIC_ID_MISMATCH) => Ok(None),
+        result => result.map(Some),
+    }
+}

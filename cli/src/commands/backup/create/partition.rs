@@ -1,0 +1,209 @@
+//! Copying one partition: which files of the previous run still apply, and what is written.
+
+use std::path::Path;
+
+use highwater_client::StoredBatch;
+
+use super::source::{Bounds, Reader, Source};
+use crate::backup::data::{self, Digest, Scan};
+use crate::backup::manifest::{BatchId, DataFile, PartitionCopy, topic_directory};
+use crate::backup::staging::Staging;
+use crate::commands::backup::warn;
+use crate::failure::Failure;
+
+/// How often a partition is read before the backup gives up on retention or compaction.
+const ATTEMPTS_MAX: usize = 8;
+
+/// The result for one partition.
+pub(super) struct Copied {
+    pub(super) copy: PartitionCopy,
+    pub(super) new_records: u64,
+    pub(super) new_bytes: u64,
+    /// The offsets that were deleted before they could be read.
+    pub(super) missing: Option<String>,
+}
+
+enum Attempt {
+    Done(Copied),
+    /// This offset was no longer in the partition when the copy reached it.
+    OutOfRange(i64),
+    /// Compaction changed the partition between two reads.
+    Compacted,
+}
+
+/// A file of the previous run that passed its checks.
+struct Candidate {
+    file: DataFile,
+    scan: Scan,
+    /// Format 1 appended without checking the history, so its last batch proves nothing.
+    is_format_1: bool,
+}
+
+impl Source<'_> {
+    pub(super) async fn copy(
+        &self,
+        folder: &Path,
+        staging: &Staging,
+        previous: Option<&PartitionCopy>,
+        initial: Bounds,
+    ) -> Result<Copied, Failure> {
+        let mut bounds = initial;
+        for _ in 0..ATTEMPTS_MAX {
+            match self.attempt(folder, staging, previous, bounds).await? {
+                Attempt::Done(copied) => {
+                    let (first, next) = (initial.start, bounds.start.min(initial.end));
+                    let missing = (first < next)
+                        .then(|| format!("offsets {first} to {} of {self}", next - 1));
+                    return Ok(Copied { missing, ..copied });
+                }
+                Attempt::OutOfRange(position) => {
+                    bounds = self.bounds().await?;
+                    if bounds.start <= position || bounds.end < initial.end {
+                        return Err(self.truncated());
+                    }
+                }
+                Attempt::Compacted => {}
+            }
+        }
+        let what =
+            format!("retention or compaction changed {self} in each of {ATTEMPTS_MAX} reads");
+        Err(Failure::error(what)
+            .mend("raise its retention or min.compaction.lag.ms, and try again"))
+    }
+
+    async fn attempt(
+        &self,
+        folder: &Path,
+        staging: &Staging,
+        previous: Option<&PartitionCopy>,
+        bounds: Bounds,
+    ) -> Result<Attempt, Failure> {
+        let mut reader = Reader::new(self, bounds);
+        let candidates = candidates(folder, previous, bounds).await;
+        let reused = self.still_valid(&mut reader, candidates, bounds.start).await?;
+        let reused_records: u64 = reused.iter().map(|it| it.scan.records).sum();
+        let mut files: Vec<DataFile> = reused.into_iter().map(|it| it.file).collect();
+
+        let directory = topic_directory(&self.topic.name, &self.topic.id);
+        let mut writer = staging.writer(&directory, self.partition, previous.is_none());
+        let mut position = files.last().map_or(bounds.start, |file| file.next_offset);
+        let (mut new_records, mut new_bytes) = (0, 0);
+        let mut may_lack_tombstones = false;
+        while position < reader.end {
+            let has_earlier_data = position > bounds.start;
+            let Some(batches) = reader.read(&mut position).await? else {
+                return Ok(Attempt::OutOfRange(position));
+            };
+            may_lack_tombstones |= reader.found_gap && has_earlier_data;
+            for batch in batches.iter().take_while(|batch| batch.first_offset() < reader.end) {
+                writer.write(batch).await?;
+                new_records += data::records_from(batch, bounds.start);
+                new_bytes += batch.bytes().len() as u64;
+            }
+        }
+        files.extend(writer.finish().await?);
+        let next_offset = files.last().map_or(reader.end, |file| file.next_offset.max(reader.end));
+
+        // A gap may hide an expired tombstone whose key was read earlier, and a restore would bring
+        // that key back. Compaction removes the key before the tombstone, so the copy is consistent
+        // if the same replica still has everything that was read.
+        if may_lack_tombstones {
+            let unchanged = matching_prefix(&mut reader, files.iter(), bounds.start).await?;
+            if unchanged < files.len() || reader.leader_changed {
+                return Ok(Attempt::Compacted);
+            }
+        }
+        let copy = PartitionCopy {
+            records: reused_records + new_records,
+            bytes: files.iter().map(|file| file.bytes).sum(),
+            first_offset: bounds.start,
+            next_offset,
+            files,
+        };
+        Ok(Attempt::Done(Copied { copy, new_records, new_bytes, missing: None }))
+    }
+
+    /// The leading files whose contents the cluster still has.
+    async fn still_valid(
+        &self,
+        reader: &mut Reader<'_>,
+        mut candidates: Vec<Candidate>,
+        start: i64,
+    ) -> Result<Vec<Candidate>, Failure> {
+        if self.is_compacted() || candidates.iter().any(|it| it.is_format_1) {
+            let files = candidates.iter().map(|it| &it.file);
+            let valid = matching_prefix(reader, files, start).await?;
+            candidates.truncate(valid);
+            return Ok(candidates);
+        }
+        // In an append-only log, one matching batch vouches for all before it.
+        while let Some(last) = candidates.last() {
+            let batch = self.batch_at(last.file.next_offset - 1).await?;
+            if batch.as_ref().map(BatchId::of) == last.scan.last_batch {
+                break;
+            }
+            candidates.pop();
+        }
+        Ok(candidates)
+    }
+}
+
+/// The leading intact files of the previous copy that lie within the partition's bounds.
+async fn candidates(
+    folder: &Path,
+    previous: Option<&PartitionCopy>,
+    bounds: Bounds,
+) -> Vec<Candidate> {
+    // A recovery can move the start of a partition back.
+    let Some(previous) = previous.filter(|it| it.first_offset <= bounds.start) else {
+        return Vec::new();
+    };
+    let mut candidates = Vec::new();
+    for file in previous.files.iter().filter(|file| file.next_offset > bounds.start) {
+        let scan = match data::scan(folder, file, bounds.start).await {
+            Ok(scan) => scan,
+            Err(damage) => {
+                warn(format!("{damage}; this run copies its records again"));
+                break;
+            }
+        };
+        let next_offset = scan.digest.next_offset;
+        if scan.has_trailing_bytes || next_offset <= bounds.start || next_offset > bounds.end {
+            break;
+        }
+        let is_format_1 = file.crc32.is_none();
+        candidates.push(Candidate { file: scan.digest.file(file.path.clone()), scan, is_format_1 });
+    }
+    candidates
+}
+
+/// Reads the partition from `start`, and counts the leading files that it equals byte for byte.
+async fn matching_prefix(
+    reader: &mut Reader<'_>,
+    files: impl Iterator<Item = &DataFile>,
+    start: i64,
+) -> Result<usize, Failure> {
+    let mut position = start;
+    let mut pending = Vec::<StoredBatch>::new().into_iter().peekable();
+    let mut matching = 0;
+    for file in files {
+        let mut digest = Digest::default();
+        loop {
+            while let Some(batch) = pending.next_if(|it| it.first_offset() < file.next_offset) {
+                digest.add(&batch);
+            }
+            if position >= file.next_offset {
+                break;
+            }
+            match reader.read(&mut position).await? {
+                Some(batches) => pending = batches.into_iter().peekable(),
+                None => return Ok(matching),
+            }
+        }
+        if digest.file(file.path.clone()) != *file {
+            break;
+        }
+        matching += 1;
+    }
+    Ok(matching)
+}

@@ -1,0 +1,170 @@
+//! `backup list` and `backup verify`. Neither contacts a cluster or changes the folder.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde::Serialize;
+
+use super::{Session, count, report, warn};
+use crate::args::{Out, RunChoice};
+use crate::backup::folder::{Access, Folder};
+use crate::backup::manifest::{DataFile, Run};
+use crate::backup::{Damage, data};
+use crate::failure::Failure;
+use crate::output::{self, human_bytes};
+use crate::position::Moment;
+
+/// A run as `list` and `create` print it.
+#[derive(Serialize)]
+pub(super) struct RunSummary {
+    run: u64,
+    created_at_ms: i64,
+    selection: Vec<String>,
+    topics: Vec<String>,
+    groups: usize,
+    records: u64,
+    /// Includes the files that it shares with other runs.
+    bytes: u64,
+    missing: Vec<String>,
+}
+
+impl RunSummary {
+    pub(super) fn of(run: &Run) -> Self {
+        Self {
+            run: run.number,
+            created_at_ms: run.created_at_ms,
+            selection: run.selection.clone(),
+            topics: run.topics.keys().cloned().collect(),
+            groups: run.groups.len(),
+            records: run.records(),
+            bytes: run.files().map(|file| file.bytes).fold(0, u64::saturating_add),
+            missing: run.missing.clone(),
+        }
+    }
+
+    pub(super) fn contents(&self) -> String {
+        let (records, topics) = (count(self.records, "record"), count(self.topics.len(), "topic"));
+        format!("{records} of {topics}, and the offsets of {}", count(self.groups, "group"))
+    }
+
+    fn row(&self) -> [String; 8] {
+        let selection = self.selection.join(" ").escape_debug().to_string();
+        [
+            self.run.to_string(),
+            Moment(self.created_at_ms).to_string(),
+            if self.missing.is_empty() { "complete" } else { "incomplete" }.to_owned(),
+            self.topics.len().to_string(),
+            self.groups.to_string(),
+            self.records.to_string(),
+            human_bytes(self.bytes),
+            if selection.is_empty() { "*".to_owned() } else { selection },
+        ]
+    }
+}
+
+#[derive(Serialize)]
+struct Listing {
+    runs: Vec<RunSummary>,
+    damaged: Vec<Damage>,
+}
+
+pub(super) fn list(session: &Session, path: &Path, out: Out) -> Result<(), Failure> {
+    let folder = Folder::open(path, Access::Read)?;
+    let damaged = folder.index_damage().cloned().into_iter().collect();
+    let mut listing = Listing { runs: Vec::new(), damaged };
+    for number in folder.runs() {
+        match folder.load(number) {
+            Ok(run) => listing.runs.push(RunSummary::of(&run)),
+            Err(damage) => listing.damaged.push(damage),
+        }
+    }
+    output::show(session.format(out), &listing, |listing| {
+        let headings =
+            ["run", "started", "state", "topics", "groups", "records", "size", "selection"];
+        output::table(&headings, listing.runs.iter().map(RunSummary::row))
+    })?;
+    listing.damaged.iter().for_each(warn);
+    match listing.damaged.len() {
+        0 => Ok(()),
+        damaged => Err(Failure::error(format!("cannot read {}", count(damaged, "manifest")))),
+    }
+}
+
+#[derive(Serialize)]
+struct Verified {
+    intact: bool,
+    runs: Vec<u64>,
+    files: usize,
+    damaged: Vec<DamagedFile>,
+}
+
+#[derive(Serialize)]
+struct DamagedFile {
+    #[serde(flatten)]
+    damage: Damage,
+    /// The topic of a data file.
+    topic: Option<String>,
+    /// The runs that use the file.
+    runs: BTreeSet<u64>,
+}
+
+pub(super) async fn verify(
+    session: &Session,
+    path: &Path,
+    choice: Option<RunChoice>,
+    out: Out,
+) -> Result<(), Failure> {
+    let folder = Folder::open(path, Access::Read)?;
+    let runs = match choice {
+        Some(choice) => vec![folder.resolve(choice)?],
+        None => folder.runs().collect(),
+    };
+    let mut damaged = Vec::new();
+    if let Some(damage) = folder.index_damage().cloned() {
+        damaged.push(DamagedFile { damage, topic: None, runs: BTreeSet::new() });
+    }
+    // Each file is read once. A damaged one maps to its position in `damaged`.
+    let mut checked: BTreeMap<DataFile, Option<usize>> = BTreeMap::new();
+    let mut newest = String::new();
+    for &number in &runs {
+        if let Err(damage) = folder.check_manifest(number) {
+            damaged.push(DamagedFile { damage, topic: None, runs: [number].into() });
+        }
+        let Ok(run) = folder.load(number) else { continue };
+        for (name, topic) in &run.topics {
+            for file in topic.files() {
+                if !checked.contains_key(file) {
+                    let position = data::scan(path, file, 0).await.err().map(|damage| {
+                        let topic = Some(name.clone());
+                        damaged.push(DamagedFile { damage, topic, runs: BTreeSet::new() });
+                        damaged.len() - 1
+                    });
+                    checked.insert(file.clone(), position);
+                }
+                if let Some(position) = checked[file] {
+                    damaged[position].runs.insert(number);
+                }
+            }
+        }
+        if !run.missing.is_empty() {
+            warn(format!("run {number} is incomplete; it lacks {}", run.missing.join("; ")));
+        }
+        newest = format!("run {number} has {}", RunSummary::of(&run).contents());
+    }
+    if folder.is_format_1() {
+        warn("this backup has format 1, which has no checksums for its manifest and offsets");
+    }
+    let verified = Verified { intact: damaged.is_empty(), runs, files: checked.len(), damaged };
+    if verified.intact {
+        let summary = format!("intact: {}; {newest}", count(verified.runs.len(), "run"));
+        return report(session, out, &verified, &summary);
+    }
+    let describe = |DamagedFile { damage, runs, .. }: &DamagedFile| match runs.len() {
+        0 => damage.to_string(),
+        _ => format!("{damage} (used by run {})", output::list(&Vec::from_iter(runs))),
+    };
+    let lines: Vec<String> = verified.damaged.iter().map(describe).collect();
+    report(session, out, &verified, &lines.join("\n"))?;
+    Err(Failure::error(format!("the backup has {}", count(lines.len(), "damaged file")))
+        .mend("other topics and runs can be restored; 'backup create' makes a new, intact run"))
+}

@@ -1,0 +1,134 @@
+//! `backup prune`: the only command that deletes anything from a backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::{Session, count, report};
+use crate::args::{Prune, RunChoice};
+use crate::backup::folder::{Access, Folder};
+use crate::backup::manifest::Run;
+use crate::env;
+use crate::failure::Failure;
+use crate::output::{self, human_bytes};
+
+#[derive(Default, Serialize)]
+struct Pruned {
+    dry_run: bool,
+    kept_runs: Vec<u64>,
+    deleted_runs: Vec<u64>,
+    /// Topics of which no copy remains.
+    deleted_topics: Vec<String>,
+    deleted_files: usize,
+    deleted_bytes: u64,
+}
+
+/// Decides which runs `--keep-last` and `--keep-within` keep, given the newest run first.
+struct Policy {
+    keep_last: u32,
+    keep_from_ms: i64,
+    /// Counted per selection, so that frequent runs of one topic do not displace the others.
+    complete_runs: BTreeMap<Vec<String>, u32>,
+}
+
+impl Policy {
+    fn keeps(&mut self, run: &Run) -> bool {
+        let newer = self.complete_runs.entry(run.selection.clone()).or_default();
+        let keeps = *newer < self.keep_last || run.created_at_ms >= self.keep_from_ms;
+        *newer += u32::from(run.missing.is_empty());
+        keeps
+    }
+}
+
+pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
+    let mut folder = Folder::open(&arguments.folder, Access::Prune)?;
+    for number in &arguments.runs {
+        folder.resolve(RunChoice::Number(*number))?;
+    }
+    let keep_from_ms = arguments.keep_within.map_or(i64::MAX, |age| {
+        env::wall_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
+    });
+    let keep_last = arguments.keep_last.unwrap_or(1);
+    let mut policy = Policy { keep_last, keep_from_ms, complete_runs: BTreeMap::new() };
+
+    let mut pruned = Pruned { dry_run: arguments.dry_run, ..Pruned::default() };
+    let mut used_files = BTreeSet::new();
+    let (mut kept_topics, mut pruned_topics) = (BTreeSet::new(), BTreeSet::new());
+    for number in folder.runs().rev() {
+        let is_named = arguments.runs.contains(&number);
+        let run = match folder.load(number) {
+            Ok(run) => run,
+            Err(_) if is_named => Run::default(),
+            // The files that it uses are unknown, so none can be deleted safely.
+            Err(damage) => {
+                let hint = format!("put back a copy of it, or delete that run with --run {number}");
+                return Err(Failure::from(damage).context("nothing was deleted").mend(hint));
+            }
+        };
+        let topics = run.topics.iter().map(|(name, topic)| (name.clone(), topic.id.clone()));
+        let is_kept = if arguments.runs.is_empty() { policy.keeps(&run) } else { !is_named };
+        if is_kept {
+            pruned.kept_runs.insert(0, number);
+            kept_topics.extend(topics);
+            used_files.extend(run.files().map(|file| file.path.clone()));
+        } else {
+            pruned.deleted_runs.insert(0, number);
+            pruned_topics.extend(topics);
+        }
+    }
+    if pruned.kept_runs.is_empty() {
+        return Err(Failure::usage("nothing was deleted: no run would remain")
+            .mend("to delete the whole backup, delete its folder"));
+    }
+    let files = folder.unused_files(&used_files)?;
+    pruned.deleted_topics = pruned_topics.difference(&kept_topics).map(|it| it.0.clone()).collect();
+    pruned.deleted_files = files.len();
+    pruned.deleted_bytes = files.iter().map(|(_, bytes)| bytes).sum();
+
+    let loss = pruned.loss();
+    if !arguments.dry_run {
+        if !pruned.deleted_runs.is_empty() || !files.is_empty() {
+            output::confirm(session.yes, &format!("deletes {loss}"))?;
+        }
+        folder.prune(&pruned.deleted_runs, &files)?;
+    }
+    let verb = if arguments.dry_run { "would delete" } else { "deleted" };
+    let summary = format!("{verb} {loss}; {} left", count(pruned.kept_runs.len(), "run"));
+    report(session, arguments.out, &pruned, &summary)
+}
+
+impl Pruned {
+    fn loss(&self) -> String {
+        let runs = match self.deleted_runs.as_slice() {
+            [] => "no run".to_owned(),
+            runs => format!("run {}", output::list(runs)),
+        };
+        let (files, size) =
+            (count(self.deleted_files, "data file"), human_bytes(self.deleted_bytes));
+        match self.deleted_topics.join("', '").as_str() {
+            "" => format!("{runs} and {files} ({size})"),
+            topics => format!("{runs} and {files} ({size}), with the last copy of '{topics}'"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn policy_counts_complete_runs_of_each_selection() {
+        let mut policy = Policy { keep_last: 1, keep_from_ms: 90, complete_runs: BTreeMap::new() };
+        let mut keeps = |created_at_ms, selection: &str, is_complete: bool| {
+            let missing = if is_complete { Vec::new() } else { vec!["topic 'a'".to_owned()] };
+            let selection = vec![selection.to_owned()];
+            policy.keeps(&Run { created_at_ms, selection, missing, ..Run::default() })
+        };
+        assert!(keeps(100, "a", true));
+        assert!(keeps(90, "a", true), "recent");
+        assert!(!keeps(80, "a", true));
+        assert!(keeps(70, "b", false));
+        assert!(keeps(60, "b", true), "the newest complete run of its selection");
+        assert!(!keeps(50, "b", true));
+    }
+}

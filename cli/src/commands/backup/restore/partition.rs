@@ -1,0 +1,203 @@
+//! Restoring one partition, with every record at its original offset.
+//!
+//! Each write is conditional on where the partition ends. Whenever that is in doubt, after an
+//! error or an interruption, the records found there are compared with the backup first.
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use highwater_client::{Admin, FetchedBatches, Start, StoredBatch, reason};
+
+use crate::backup::Damage;
+use crate::backup::data::{self, PartitionBatches};
+use crate::backup::manifest::PartitionCopy;
+use crate::commands::Session;
+use crate::commands::backup::REQUEST_BYTES;
+use crate::env;
+use crate::failure::Failure;
+
+const REQUEST_BATCHES_MAX: usize = 1_000;
+const BACKOFF: Duration = Duration::from_millis(200);
+/// The least time that a restore waits for a new leader.
+const PATIENCE_MIN: Duration = Duration::from_secs(30);
+
+/// What the check of a saved partition found.
+pub(super) struct Contents {
+    /// The log start offset to restore.
+    pub(super) start: i64,
+    pub(super) bytes: u64,
+    pub(super) oldest_timestamp_ms: Option<i64>,
+}
+
+/// Reads every file of a saved partition, and returns all damage if there is any.
+pub(super) async fn check(
+    folder: &Path,
+    copy: &PartitionCopy,
+    is_compacted: bool,
+) -> Result<Contents, Vec<Damage>> {
+    let (mut scans, mut damaged) = (Vec::new(), Vec::new());
+    for file in &copy.files {
+        match data::scan(folder, file, copy.first_offset).await {
+            Ok(scan) => scans.push(scan),
+            Err(damage) => damaged.push(damage),
+        }
+    }
+    if !damaged.is_empty() {
+        return Err(damaged);
+    }
+    // Format 1 did not always record the start, which the first batch then gives.
+    let is_format_1 = copy.files.iter().any(|file| file.crc32.is_none());
+    let first_batch = scans.iter().find_map(|scan| scan.first_offset).unwrap_or(copy.next_offset);
+    let start = if is_format_1 && !is_compacted { first_batch } else { 0 };
+    Ok(Contents {
+        start: start.max(copy.first_offset),
+        bytes: scans.iter().map(|scan| scan.bytes).sum(),
+        oldest_timestamp_ms: scans.iter().filter_map(|scan| scan.oldest_timestamp_ms).min(),
+    })
+}
+
+/// A saved partition and the partition in the cluster that receives it.
+pub(super) struct Target<'a> {
+    pub(super) session: &'a Session,
+    pub(super) admin: &'a Admin,
+    pub(super) folder: &'a Path,
+    pub(super) topic: &'a str,
+    pub(super) topic_id: &'a str,
+    pub(super) partition: u32,
+    pub(super) copy: &'a PartitionCopy,
+    pub(super) start: i64,
+}
+
+impl fmt::Display for Target<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "partition {} of '{}'", self.partition, self.topic)
+    }
+}
+
+impl Target<'_> {
+    /// Fills the partition from `position`, up to which it is known to match the backup.
+    pub(super) async fn restore(&self, mut position: i64) -> Result<(), Failure> {
+        let mut batches = self.saved_batches(position);
+        let mut next = batches.next_batch()?;
+        while position < self.copy.next_offset {
+            let (mut request, mut bytes) = (Vec::new(), 0);
+            while let Some(batch) = next.take_if(|batch| {
+                bytes += batch.bytes().len();
+                request.is_empty()
+                    || (bytes <= REQUEST_BYTES as usize && request.len() < REQUEST_BATCHES_MAX)
+            }) {
+                request.push(batch);
+                next = batches.next_batch()?;
+            }
+            let to = match (&next, request.last()) {
+                (Some(_), Some(last)) => last.next_offset(),
+                _ => self.copy.next_offset,
+            };
+            self.write(position, &request, to).await?;
+            position = to;
+        }
+        if self.start > 0 {
+            let trim = self.admin.trim(self.topic, self.partition, Start::Offset(self.start));
+            self.session.within(&format!("trimming {self}"), trim).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes `from..to`. After a leader failure, continues with what the new leader lacks.
+    async fn write(
+        &self,
+        mut from: i64,
+        mut batches: &[StoredBatch],
+        to: i64,
+    ) -> Result<(), Failure> {
+        let doing = format!("restoring {self}");
+        let deadline = env::now() + self.session.timeout.max(PATIENCE_MIN);
+        loop {
+            let write = self.admin.restore_batches(self.topic, self.partition, from, batches, to);
+            let Err(error) = write.await else { return Ok(()) };
+            let is_transient = error.is_retriable() || error.may_have_been_written();
+            // The partition ends elsewhere: an earlier request arrived late, or a producer wrote.
+            let may_have_moved = error.reason() == reason::INVALID_ARGUMENT;
+            if env::now() >= deadline || !(is_transient || may_have_moved) {
+                return Err(Failure::from(error).context(&doing));
+            }
+            tokio::time::sleep(BACKOFF).await;
+            let end = match self.restored_to(from).await {
+                Ok(Some(end)) if end <= to => end,
+                Ok(_) => return Err(self.diverged()),
+                Err(_) if env::now() < deadline => continue,
+                Err(failure) => return Err(failure),
+            };
+            if end == to {
+                return Ok(());
+            }
+            if end == from && !is_transient {
+                return Err(Failure::from(error).context(&doing));
+            }
+            batches = &batches[batches.partition_point(|batch| batch.next_offset() <= end)..];
+            from = end;
+        }
+    }
+
+    /// Where the partition ends, if from `from` to there it holds exactly the saved records.
+    pub(super) async fn restored_to(&self, from: i64) -> Result<Option<i64>, Failure> {
+        let bounds = self.fetch(Start::Latest, 1).await?;
+        let (start, end) = (bounds.log_start_offset, bounds.high_watermark);
+        let is_within = start <= self.start && (from..=self.copy.next_offset).contains(&end);
+        Ok((is_within && self.matches(from.max(start), end).await?).then_some(end))
+    }
+
+    /// Whether an earlier attempt finished this partition. Its own settings apply since then, so
+    /// it may have been extended, trimmed or compacted.
+    pub(super) async fn is_finished(&self, is_compacted: bool) -> Result<bool, Failure> {
+        let bounds = self.fetch(Start::Latest, 1).await?;
+        let end = self.copy.next_offset;
+        Ok(bounds.high_watermark >= end
+            && (is_compacted || self.matches(bounds.log_start_offset, end).await?))
+    }
+
+    /// Compares `from..to` with the backup, ignoring the empty batches that stand for gaps.
+    async fn matches(&self, mut from: i64, to: i64) -> Result<bool, Failure> {
+        if from >= to {
+            return Ok(true);
+        }
+        let mut saved = self.saved_batches(from);
+        let is_compared =
+            |batch: &StoredBatch| batch.record_count() > 0 && batch.first_offset() < to;
+        let mut next_saved = || loop {
+            match saved.next_batch()? {
+                Some(batch) if batch.record_count() == 0 && batch.next_offset() <= to => {}
+                batch => return Ok::<_, Damage>(batch.filter(|batch| batch.first_offset() < to)),
+            }
+        };
+        while from < to {
+            let fetched = self.fetch(Start::Offset(from), REQUEST_BYTES).await?;
+            for found in fetched.batches.iter().filter(|batch| is_compared(batch)) {
+                if !next_saved()?.is_some_and(|saved| saved.has_same_records(found)) {
+                    return Ok(false);
+                }
+            }
+            if fetched.next_offset <= from {
+                return Ok(false);
+            }
+            from = fetched.next_offset;
+        }
+        Ok(next_saved()?.is_none())
+    }
+
+    fn saved_batches(&self, from: i64) -> PartitionBatches<'_> {
+        PartitionBatches::new(self.folder, &self.copy.files, from.max(self.start))
+    }
+
+    async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
+        let Self { topic, topic_id, partition, .. } = *self;
+        let fetch = self.admin.fetch_batches_by_id(topic, topic_id, partition, from, bytes_max);
+        self.session.within(&format!("reading {self}"), fetch).await
+    }
+
+    pub(super) fn diverged(&self) -> Failure {
+        Failure::error(format!("{self} differs from the backup: another client has changed it"))
+            .mend(format!("stop its producers and delete '{}'", self.topic))
+    }
+}

@@ -1,0 +1,280 @@
+//! The checks before a restore changes anything, and how far an earlier attempt got.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::stream::{self, StreamExt};
+use highwater_client::{Auth, NewTopic, NodeState, Right, TopicListing, reason};
+
+use super::Restorer;
+use super::partition::{self, Contents, Target};
+use super::select::Selected;
+use super::settings::{self, Config, Marker};
+use crate::backup::manifest::is_compacted;
+use crate::commands::backup::{PARTITIONS_AT_ONCE, warn};
+use crate::env;
+use crate::failure::{Exit, Failure};
+use crate::output::notice;
+
+/// The feature level from which brokers accept restored batches.
+const FEATURE_LEVEL_MIN: u32 = 5;
+const EXISTS_HINT: &str = "delete it first, or restore under another name: --as 'restored-{topic}'";
+
+pub(super) struct Plan {
+    pub(super) marker: Marker,
+    pub(super) jobs: Vec<Job>,
+    /// Left out because of `--skip-damaged`.
+    pub(super) damaged_topics: Vec<String>,
+}
+
+/// The restore of one topic.
+pub(super) struct Job {
+    pub(super) topic: Selected,
+    /// The id of the topic in the cluster; empty until it is created.
+    pub(super) topic_id: String,
+    pub(super) progress: Progress,
+    /// The settings that the topic ends up with.
+    pub(super) config: Config,
+    /// See [`settings::hold_back_retention`].
+    pub(super) held_back: Config,
+    replication_factor: u32,
+    contents: Vec<Contents>,
+}
+
+/// What an earlier attempt at the same restore did to a topic.
+#[derive(PartialEq, Eq)]
+pub(super) enum Progress {
+    New,
+    /// Each partition matches the backup up to its end, given here.
+    Partial(Vec<i64>),
+    Finished,
+}
+
+impl Plan {
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.iter().filter(|job| job.progress != Progress::Finished)
+    }
+}
+
+impl Job {
+    pub(super) fn new_topic(&self) -> NewTopic {
+        NewTopic {
+            name: self.topic.name.clone(),
+            partitions: u32::try_from(self.topic.copy.partitions.len()).unwrap_or(u32::MAX),
+            replication_factor: self.replication_factor,
+            config: self.config.clone(),
+        }
+    }
+}
+
+/// The groups that have offsets in these topics.
+pub(super) fn groups<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<&'a str> {
+    jobs.flat_map(|job| &job.topic.offsets).map(|(group, _)| group.as_str()).collect()
+}
+
+impl Restorer<'_> {
+    pub(super) async fn plan(&self, topics: Vec<Selected>) -> Result<Plan, Failure> {
+        let Self { session, admin, .. } = self;
+        let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
+        let level = cluster.broker.feature_level;
+        if level < FEATURE_LEVEL_MIN {
+            let what = format!("the cluster has feature level {level}, not {FEATURE_LEVEL_MIN}");
+            return Err(Failure::error(what).mend("upgrade all nodes"));
+        }
+        let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+
+        let mut plan =
+            Plan { marker: Marker::new(&topics), jobs: Vec::new(), damaged_topics: Vec::new() };
+        for topic in topics {
+            let mut config = topic.copy.config.clone();
+            config.extend(self.arguments.config.iter().cloned());
+            plan.jobs.push(Job {
+                replication_factor: topic.copy.replication_factor.min(nodes),
+                topic,
+                topic_id: String::new(),
+                progress: Progress::New,
+                config,
+                held_back: Config::new(),
+                contents: Vec::new(),
+            });
+        }
+        self.check_files(&mut plan).await?;
+        self.check_existing_topics(&mut plan).await?;
+        self.check_settings(&mut plan).await?;
+        self.check_groups(&plan).await?;
+        Ok(plan)
+    }
+
+    /// Reads every file that the restore needs, and reports all damage.
+    async fn check_files(&self, plan: &mut Plan) -> Result<(), Failure> {
+        for mut job in std::mem::take(&mut plan.jobs) {
+            let copy = &job.topic.copy;
+            let checked: Vec<_> = stream::iter(&copy.partitions)
+                .map(|it| partition::check(&self.arguments.folder, it, is_compacted(&copy.config)))
+                .buffered(PARTITIONS_AT_ONCE)
+                .collect()
+                .await;
+            for result in checked {
+                match result {
+                    Ok(contents) => job.contents.push(contents),
+                    Err(damaged) => damaged.iter().for_each(|it| notice(&it.to_string())),
+                }
+            }
+            if job.contents.len() == copy.partitions.len() {
+                plan.jobs.push(job);
+            } else {
+                plan.damaged_topics.push(job.topic.source);
+            }
+        }
+        if plan.damaged_topics.is_empty() || self.arguments.skip_damaged {
+            return Ok(());
+        }
+        let names = plan.damaged_topics.join("', '");
+        Err(Failure::error(format!("the backup of '{names}' is damaged"))
+            .mend("restore the other topics with --skip-damaged, or an earlier run with --run"))
+    }
+
+    /// Accepts an existing topic only if an earlier attempt at this restore created it.
+    async fn check_existing_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
+        let listed = self.session.within("listing topics", self.admin.list_topics_at_leader());
+        let existing: BTreeMap<String, TopicListing> =
+            listed.await?.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
+        let mut unmarked = Vec::new();
+        for (index, job) in plan.jobs.iter_mut().enumerate() {
+            let Some(found) = existing.get(&job.topic.name) else { continue };
+            job.topic_id.clone_from(&found.id);
+            let has_same_partitions = found.partitions == job.new_topic().partitions;
+            match Marker::of(&found.config) {
+                Some(marker) if marker == plan.marker && has_same_partitions => {
+                    job.progress = Progress::Partial(self.restored_ends(job).await?);
+                }
+                Some(_) => {
+                    let what = format!("'{}' is left from another, unfinished restore", found.name);
+                    return Err(Failure::error(what)
+                        .mend("resume that with its own --run, --topics and --as, or delete it"));
+                }
+                None => unmarked.push((index, has_same_partitions)),
+            }
+        }
+        // Markers are removed last, one topic at a time. So a topic without one can be ours only
+        // if all others exist and are full, and one of them is still marked.
+        let is_full = |job: &Job| match &job.progress {
+            Progress::Partial(ends) => {
+                ends.iter().eq(job.topic.copy.partitions.iter().map(|it| &it.next_offset))
+            }
+            _ => false,
+        };
+        let full = plan.jobs.iter().filter(|job| is_full(job)).count();
+        let was_finishing = full > 0 && full + unmarked.len() == plan.jobs.len();
+        let mut taken = Vec::new();
+        for (index, has_same_partitions) in unmarked {
+            let job = &mut plan.jobs[index];
+            if was_finishing && has_same_partitions && self.is_finished(job).await? {
+                job.progress = Progress::Finished;
+            } else {
+                taken.push(format!("topic '{}' already exists", job.topic.name));
+            }
+        }
+        if taken.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::error(taken.join("; ")).mend(EXISTS_HINT))
+        }
+    }
+
+    async fn restored_ends(&self, job: &Job) -> Result<Vec<i64>, Failure> {
+        let mut ends = Vec::new();
+        for target in self.targets(job) {
+            ends.push(target.restored_to(0).await?.ok_or_else(|| target.diverged())?);
+        }
+        Ok(ends)
+    }
+
+    async fn is_finished(&self, job: &Job) -> Result<bool, Failure> {
+        for target in self.targets(job) {
+            if !target.is_finished(is_compacted(&job.topic.copy.config)).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn targets<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = Target<'a>> {
+        let partitions = job.topic.copy.partitions.iter().zip(&job.contents);
+        (0..).zip(partitions).map(move |(partition, (copy, contents))| Target {
+            session: self.session,
+            admin: &self.admin,
+            folder: &self.arguments.folder,
+            topic: &job.topic.name,
+            topic_id: &job.topic_id,
+            partition,
+            copy,
+            start: contents.start,
+        })
+    }
+
+    /// Has the cluster validate each topic's name, settings, limits and permissions.
+    async fn check_settings(&self, plan: &mut Plan) -> Result<(), Failure> {
+        let Self { session, admin, .. } = self;
+        let options = session.within("listing topic settings", admin.topic_options()).await?;
+        let defaults: Config = options.into_iter().map(|it| (it.key, it.default_value)).collect();
+        let overrides: Config = self.arguments.config.iter().cloned().collect();
+        for job in plan.jobs.iter_mut().filter(|job| job.progress != Progress::Finished) {
+            let name = &job.topic.name;
+            let doing = format!("checking '{}'", name.escape_debug());
+            let planned = match job.progress {
+                Progress::New => session.within(&doing, admin.plan_topic(job.new_topic())).await,
+                _ => {
+                    let update = admin.plan_topic_update(name, job.config.clone(), [], 0);
+                    session.within(&doing, update).await
+                }
+            };
+            let planned = planned.map_err(|it| it.mend_if(reason::TOPIC_EXISTS, EXISTS_HINT))?;
+            // The broker returns values such as '7d' in their stored form.
+            job.config
+                .extend(planned.config.into_iter().filter(|it| overrides.contains_key(&it.0)));
+            let (config, contents, now_ms) = (&mut job.config, &job.contents, env::wall_ms());
+            job.held_back =
+                settings::hold_back_retention(config, &defaults, &overrides, contents, now_ms);
+            let (saved, possible) = (job.topic.copy.replication_factor, job.replication_factor);
+            if possible < saved {
+                warn(format!("'{name}' gets replication factor {possible} instead of {saved}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Offsets can be committed only for a group without members, and only with permission.
+    async fn check_groups(&self, plan: &Plan) -> Result<(), Failure> {
+        let Self { session, admin, .. } = self;
+        let groups = groups(plan.unfinished());
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let listed = session.within("listing groups", admin.list_groups()).await?;
+        let active: Vec<String> = listed
+            .iter()
+            .filter(|it| it.members > 0 && groups.contains(it.group.as_str()))
+            .map(|it| format!("group '{}' has active members", it.group.escape_debug()))
+            .collect();
+        if !active.is_empty() {
+            return Err(Failure::error(active.join("; "))
+                .mend("stop them, or leave a group's offsets alone with --skip-groups NAME"));
+        }
+        if session.within("checking permissions", admin.auth()).await?.0 != Auth::On {
+            return Ok(());
+        }
+        for group in groups {
+            // The commit itself checks a name that a permission cannot spell.
+            let Ok(right) = format!("consume group {group}").parse::<Right>() else { continue };
+            let explained = session.within("checking permissions", admin.explain(None, &right));
+            if !explained.await?.is_allowed {
+                let what =
+                    format!("permission 'consume group {}' is missing", group.escape_debug());
+                return Err(Failure::new(Exit::NotAllowed, what)
+                    .mend("grant it, or leave the group's offsets alone with --skip-groups NAME"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! Which saved topics a restore takes, from which runs, and under which names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::args::Restore;
+use crate::backup::folder::Folder;
+use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
+use crate::commands::backup::{check_patterns, is_selected, warn};
+use crate::failure::Failure;
+use crate::manifest::covers;
+
+const TOPIC_NAME_CHARS_MAX: usize = 249;
+
+/// A saved topic to restore.
+pub(super) struct Selected {
+    /// Its name in the backup.
+    pub(super) source: String,
+    /// Its name in the cluster.
+    pub(super) name: String,
+    pub(super) run: u64,
+    pub(super) copy: TopicCopy,
+    /// Committed offsets, each with its group.
+    pub(super) offsets: Vec<(String, SavedOffset)>,
+}
+
+/// Collects the newest copy of each topic, given the newest run first.
+struct Selection<'a> {
+    arguments: &'a Restore,
+    topics: Vec<Selected>,
+    seen_ids: BTreeSet<String>,
+    /// The cluster that the newest topic of each name came from.
+    clusters: BTreeMap<String, String>,
+}
+
+pub(super) fn select(folder: &Folder, arguments: &Restore) -> Result<Vec<Selected>, Failure> {
+    let (topics, seen_ids, clusters) = Default::default();
+    let mut selection = Selection { arguments, topics, seen_ids, clusters };
+    if let Some(damage) = folder.index_damage() {
+        warn(format!("{damage}; using the manifests in runs/"));
+    }
+    match arguments.run {
+        Some(choice) => selection.add(folder.load(folder.resolve(choice)?)?),
+        None => {
+            let mut has_full_run = false;
+            for number in folder.runs().rev() {
+                match folder.load(number) {
+                    Ok(run) => {
+                        has_full_run |= run.selection.is_empty();
+                        selection.add(run);
+                    }
+                    Err(damage) if has_full_run || selection.has_all_named_topics() => {
+                        warn(format!("{damage}; topics that only this run has are not restored"));
+                    }
+                    // Falling back to an older run would silently restore stale data.
+                    Err(damage) => {
+                        return Err(Failure::from(damage).mend("choose another run with --run"));
+                    }
+                }
+            }
+        }
+    }
+    let Selection { mut topics, clusters, .. } = selection;
+    let names: Vec<&str> = clusters.keys().map(String::as_str).collect();
+    check_patterns(&arguments.topics, &names, "the backup")?;
+    if names.len() > 1 && !arguments.name.contains("{topic}") {
+        return Err(Failure::usage("several topics would get one name: put {topic} into --as"));
+    }
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    if let Some([a, b]) = topics.windows(2).find(|pair| pair[0].name == pair[1].name) {
+        let what = format!("'{}' and '{}' would both be named '{}'", a.source, b.source, a.name);
+        return Err(Failure::usage(what).mend("restore them separately, with --topics or --run"));
+    }
+    Ok(topics)
+}
+
+impl Selection<'_> {
+    fn has_all_named_topics(&self) -> bool {
+        let patterns = &self.arguments.topics;
+        !patterns.is_empty() && patterns.iter().all(|name| self.clusters.contains_key(name))
+    }
+
+    fn add(&mut self, run: Run) {
+        let mut offsets: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (group, saved) in run.groups {
+            for offset in saved.into_iter().filter(|_| !covers(&self.arguments.skip_groups, &group))
+            {
+                offsets.entry(offset.topic.clone()).or_default().push((group.clone(), offset));
+            }
+        }
+        let selected_before = self.topics.len();
+        for (source, copy) in run.topics {
+            if !is_selected(&self.arguments.topics, &source)
+                || !self.seen_ids.insert(copy.id.clone())
+            {
+                continue;
+            }
+            let mut name = self.arguments.name.replace("{topic}", &source);
+            match self.clusters.get(&source) {
+                None => _ = self.clusters.insert(source.clone(), run.cluster_id.clone()),
+                // A producer can re-create a topic that was deleted by mistake. The deleted one is
+                // then what the user needs, so both are restored.
+                Some(cluster) if *cluster == run.cluster_id || run.cluster_id.is_empty() => {
+                    name = deleted_name(&name, &copy.id);
+                    warn(format!(
+                        "'{source}' was deleted and created again; the deleted topic from run {} is restored as '{name}'",
+                        run.number
+                    ));
+                }
+                // Typically the cluster that the current one was restored from.
+                Some(_) => {
+                    warn(format!(
+                        "run {} has a '{source}' from another cluster; restore it with --run",
+                        run.number
+                    ));
+                    continue;
+                }
+            }
+            let offsets = offsets.remove(&source).unwrap_or_default();
+            self.topics.push(Selected { source, name, run: run.number, copy, offsets });
+        }
+        if self.topics.len() > selected_before && !run.missing.is_empty() {
+            warn(format!("run {} is incomplete; it lacks {}", run.number, run.missing.join("; ")));
+        }
+    }
+}
+
+/// The name for a deleted topic whose own name a newer topic has taken.
+fn deleted_name(name: &str, id: &str) -> String {
+    let suffix = format!(".deleted-{}", id.get(..8).unwrap_or(id));
+    name.chars().take(TOPIC_NAME_CHARS_MAX - suffix.len()).chain(suffix.chars()).collect()
+}

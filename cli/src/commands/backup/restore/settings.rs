@@ -1,0 +1,133 @@
+//! The settings of a topic during and after its restore.
+//!
+//! Retention and compaction are suspended while a topic is being filled. The value that suspends
+//! compaction also identifies the restore, so a repeated command recognizes its own topics without
+//! any state outside the cluster.
+
+use std::collections::BTreeMap;
+
+use super::partition::Contents;
+use super::select::Selected;
+use crate::backup::manifest::is_compacted;
+
+pub(super) type Config = BTreeMap<String, String>;
+
+const POLICY: &str = "cleanup.policy";
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
+const UNLIMITED: &str = "-1";
+/// The settings that [`while_restoring`] may change.
+pub(super) const SUSPENDED: [&str; 4] = [POLICY, COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES];
+
+/// A marker is this compaction lag, 285 million years, plus a 32-bit fingerprint.
+const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
+
+/// Identifies a restore by the data that it writes and the names that it writes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Marker(u32);
+
+impl Marker {
+    pub(super) fn new(topics: &[Selected]) -> Self {
+        let mut hasher = crc32fast::Hasher::new();
+        for Selected { name, copy, .. } in topics {
+            hasher.update(format!("{name} {}\n", copy.id).as_bytes());
+            for it in &copy.partitions {
+                let (first, next, records) = (it.first_offset, it.next_offset, it.records);
+                hasher.update(format!("{first} {next} {records}\n").as_bytes());
+            }
+        }
+        Self(hasher.finalize())
+    }
+
+    /// The marker of the unfinished restore that created a topic, if any.
+    pub(super) fn of(config: &Config) -> Option<Self> {
+        let lag: u64 = config.get(COMPACTION_LAG)?.parse().ok()?;
+        u32::try_from(lag.checked_sub(MARKER_BASE)?).ok().map(Self)
+    }
+}
+
+/// The settings that a topic is created with.
+pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
+    let mut config = config.clone();
+    let mut set = |key: &str, value: &str| config.insert(key.to_owned(), value.to_owned());
+    set(RETENTION_MS, UNLIMITED);
+    set(RETENTION_BYTES, UNLIMITED);
+    set(COMPACTION_LAG, &(MARKER_BASE + u64::from(marker.0)).to_string());
+    // Only a policy that includes `delete` allows the trim that restores the log start offset.
+    if is_compacted(&config) {
+        config.insert(POLICY.to_owned(), "compact,delete".to_owned());
+    }
+    config
+}
+
+/// Turns off each retention setting that would delete restored records at once, unless it is among
+/// the `overrides`. Returns those settings with their saved values.
+pub(super) fn hold_back_retention(
+    config: &mut Config,
+    defaults: &Config,
+    overrides: &Config,
+    partitions: &[Contents],
+    now_ms: i64,
+) -> Config {
+    let limit = |key: &str| config.get(key).or(defaults.get(key))?.parse::<u64>().ok();
+    // Compacted segments expire by their records' timestamps, others by the time of the append.
+    let oldest_ms = partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
+    let age_ms = oldest_ms.and_then(|oldest| u64::try_from(now_ms.saturating_sub(oldest)).ok());
+    let too_old = limit(RETENTION_MS).filter(|ms| is_compacted(config) && age_ms > Some(*ms));
+    // A full partition normally exceeds its limit by up to one segment.
+    let bytes = partitions.iter().map(|it| it.bytes).max().unwrap_or(0);
+    let excess = bytes.saturating_sub(limit("segment.bytes").unwrap_or(0));
+    let too_large = limit(RETENTION_BYTES).filter(|limit| excess > *limit);
+
+    let deletes = config.get(POLICY).is_none_or(|policy| policy.contains("delete"));
+    let mut held_back = Config::new();
+    for (key, value) in [(RETENTION_MS, too_old), (RETENTION_BYTES, too_large)] {
+        if let Some(value) = value.filter(|_| deletes && !overrides.contains_key(key)) {
+            held_back.insert(key.to_owned(), value.to_string());
+            config.insert(key.to_owned(), UNLIMITED.to_owned());
+        }
+    }
+    held_back
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(pairs: &[(&str, &str)]) -> Config {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn marker_is_recognized_and_ordinary_lags_are_not() {
+        for marker in [Marker(0), Marker(u32::MAX)] {
+            assert_eq!(Marker::of(&while_restoring(&Config::new(), marker)), Some(marker));
+        }
+        for lag in ["0", "86400000", "9223372036854775807"] {
+            assert_eq!(Marker::of(&config(&[(COMPACTION_LAG, lag)])), None);
+        }
+    }
+
+    #[test]
+    fn only_retention_that_would_delete_at_once_is_held_back() {
+        let defaults = config(&[(RETENTION_MS, "1000"), ("segment.bytes", "100")]);
+        let contents = [Contents { start: 0, bytes: 500, oldest_timestamp_ms: Some(0) }];
+        let held = |saved: &[(&str, &str)], overrides: &[(&str, &str)], now_ms| {
+            hold_back_retention(
+                &mut config(saved),
+                &defaults,
+                &config(overrides),
+                &contents,
+                now_ms,
+            )
+        };
+        let both = (POLICY, "compact,delete");
+        assert_eq!(held(&[both], &[], 1001), config(&[(RETENTION_MS, "1000")]));
+        assert_eq!(held(&[both], &[], 1000), config(&[]));
+        assert_eq!(held(&[both], &[(RETENTION_MS, "1000")], 1001), config(&[]));
+        assert_eq!(held(&[(POLICY, "compact")], &[], 1001), config(&[]));
+        assert_eq!(held(&[(RETENTION_BYTES, "400")], &[], 1001), config(&[]));
+        assert_eq!(held(&[(RETENTION_BYTES, "399")], &[], 0), config(&[(RETENTION_BYTES, "399")]));
+    }
+}

@@ -1,0 +1,229 @@
+//! Backups and restores that are paused at a chosen request while the cluster changes.
+
+use std::fs;
+use std::process::{Child, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+
+use highwater_broker::config::Config;
+use highwater_broker::error::BrokerError;
+use highwater_broker::{Broker, BrokerOptions, FaultHook, FaultPoint};
+use highwater_client::{Start, StoredBatch};
+use highwater_testing::until;
+
+use super::{admin, assert_exit, contents, create, files, folder_of, publish, spawn};
+use crate::cluster::Cluster;
+
+/// A broker that can make requests of one kind fail with a retriable error.
+struct Gated {
+    cluster: Cluster,
+    /// The requests that may still pass; negative once one was rejected.
+    budget: Arc<AtomicI64>,
+}
+
+impl Gated {
+    fn start(gated: FaultPoint) -> Self {
+        let budget = Arc::new(AtomicI64::new(i64::MAX));
+        let left = Arc::clone(&budget);
+        let hook: FaultHook = Arc::new(move |point, _| match point {
+            _ if point != gated || left.fetch_sub(1, SeqCst) > 0 => Ok(()),
+            _ => Err(BrokerError::NotReady { why: "paused by the test".to_owned() }),
+        });
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut config = Config::in_process(folder.path().join("data"));
+        config.topics.retention_check_ms = 10;
+        let options = BrokerOptions { screen: Some(hook), ..BrokerOptions::default() };
+        let broker = runtime.block_on(Broker::start_with(config, options)).expect("a broker");
+        runtime.block_on(broker.wait_ready());
+        let server = broker.client_addr().to_string();
+        Self { cluster: Cluster { broker: Some(broker), runtime, folder, server }, budget }
+    }
+
+    /// Starts a command, and returns once it is stuck after `requests` gated requests.
+    fn pause_after(&self, requests: i64, arguments: &[&str]) -> Child {
+        let Self { cluster, budget } = self;
+        budget.store(requests, SeqCst);
+        let arguments = [&["--server", &cluster.server, "--timeout", "5m"], arguments].concat();
+        let child = spawn(cluster.folder.path(), &arguments);
+        cluster
+            .runtime
+            .block_on(until("the command is paused", || async { budget.load(SeqCst) < 0 }));
+        child
+    }
+
+    fn resume(&self, child: Child) -> Output {
+        self.budget.store(i64::MAX, SeqCst);
+        child.wait_with_output().expect("the command exits")
+    }
+
+    fn kill(&self, mut child: Child) {
+        child.kill().expect("the command is killed");
+        self.resume(child);
+    }
+}
+
+#[test]
+fn partition_that_does_not_respond_fails_the_run() {
+    let gated = Gated::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    cluster.done(&["topic", "create", "orders", "-p", "2"]);
+    gated.budget.store(0, SeqCst);
+    let arguments = ["--server", &cluster.server, "--timeout", "3s", "backup", "create", path];
+    let failed = crate::cli(cluster.folder.path(), &arguments);
+    assert_exit(&failed, 5, "partition 0 of 'orders', partition 1 of 'orders'");
+    assert_exit(&cluster.cli(&["backup", "verify", path]), 3, "no completed backup");
+}
+
+#[test]
+fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
+    let gated = Gated::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    create(cluster, "a", "one\n");
+    cluster.done(&["backup", "create", path]);
+    let before = files(path);
+    create(cluster, "b", &format!("{}\n", "x".repeat(500_000)).repeat(10));
+    // The bounds, and the first of two fetches.
+    gated.kill(gated.pause_after(2, &["backup", "create", path, "--topics", "b"]));
+    let mut after = files(path);
+    assert!(after.len() > before.len());
+    after.retain(|file, _| !file.to_string_lossy().contains(".incomplete-run"));
+    assert_eq!(after, before);
+    cluster.done(&["backup", "create", path]);
+    assert!(!fs::exists(format!("{path}/.incomplete-run")).unwrap());
+    cluster.done(&["backup", "verify", path]);
+}
+
+#[test]
+fn records_deleted_during_a_run_are_named_and_the_rest_is_saved() {
+    let gated = Gated::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    create(cluster, "orders", "one\ntwo\nthree\n");
+    create(cluster, "temporary", "one\n");
+    let backup = gated.pause_after(2, &["backup", "create", path]);
+    cluster.done(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
+    cluster.done(&["topic", "delete", "temporary", "--yes"]);
+    let missing = "offsets 0 to 1 of partition 0 of 'orders'; topic 'temporary'";
+    assert_exit(&gated.resume(backup), 1, missing);
+    assert_exit(&cluster.cli(&["backup", "restore", path, "--as", "copy"]), 0, missing);
+    assert_eq!(cluster.done(&["consume", "copy"]), "three\n");
+}
+
+#[test]
+fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
+    let gated = Gated::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let settings = ["cleanup.policy=compact", "segment.bytes=1048576", "delete.retention.ms=0"];
+    let mut arguments = vec!["topic", "create", "table", "-c", "min.compaction.lag.ms=86400000"];
+    arguments.extend(settings.iter().flat_map(|setting| ["-c", setting]));
+    cluster.done(&arguments);
+    let write = |key: &str, value: Option<&str>| {
+        let line = serde_json::json!({"key": key, "value": value}).to_string();
+        assert_exit(
+            &cluster.produce(&["produce", "table", "--input", "json"], line.as_bytes()),
+            0,
+            "",
+        );
+    };
+    let filler = "x".repeat(900_000);
+    write("deleted", Some("1"));
+    (0..5).for_each(|_| write("filler", Some(&filler)));
+    write("deleted", None);
+    write("updated", Some("1"));
+
+    // The first fetch has read 'deleted', but neither its tombstone nor 'updated'.
+    let backup = gated.pause_after(2, &["backup", "create", path]);
+    write("updated", Some("2"));
+    (0..3).for_each(|_| write("filler", Some(&filler)));
+    cluster.done(&["topic", "alter", "table", "-c", "min.compaction.lag.ms=0", "--yes"]);
+    // Subscriptions are gated too, so this reads the broker's files.
+    cluster.runtime.block_on(until("the tombstone has expired", || async {
+        !has_key(&cluster.folder.path().join("data/groups"), b"deleted")
+    }));
+    assert_exit(&gated.resume(backup), 0, "");
+
+    cluster.done(&["backup", "restore", path, "--as", "copy", "-c", "cleanup.policy=delete"]);
+    let restored = cluster.done(&["consume", "copy", "-f", "%k=%v\\n"]);
+    let restored: Vec<&str> = restored.lines().filter(|it| !it.starts_with("filler")).collect();
+    assert_eq!(restored, ["updated=2"]);
+}
+
+/// Whether a segment below `directory` may contain `key`; true if it changes while it is read.
+fn has_key(directory: &std::path::Path, key: &[u8]) -> bool {
+    let Ok(entries) = fs::read_dir(directory) else { return true };
+    entries.flatten().map(|entry| entry.path()).any(|path| match path.is_dir() {
+        true => has_key(&path, key),
+        false if path.extension().is_none_or(|extension| extension != "log") => false,
+        false => fs::read(path).map_or(true, |it| it.windows(key.len()).any(|it| it == key)),
+    })
+}
+
+/// Saves topics 'a' and 'b' with a committed offset, and kills a restore before its commit.
+fn interrupted_restore(gated: &Gated, path: &str) {
+    let source = Cluster::start();
+    for topic in ["a", "b"] {
+        source.done(&["topic", "create", topic, "-c", "retention.ms=86400000"]);
+        publish(&source, topic, "one\n");
+        publish(&source, topic, "two\n");
+    }
+    source.done(&["consume", "a", "-g", "billing", "-o", "start", "-n", "1"]);
+    source.done(&["backup", "create", path]);
+    gated.kill(gated.pause_after(0, &["backup", "restore", path]));
+}
+
+fn settings_of(cluster: &Cluster, topic: &str) -> Vec<(String, String)> {
+    let topics = cluster.runtime.block_on(admin(cluster).list_topics(false)).expect("topics");
+    topics.into_iter().filter(|it| it.name == topic).flat_map(|it| it.config).collect()
+}
+
+/// Replaces 'b' with what a restore has made of it after only one batch, and returns its batches.
+fn rewind_b(cluster: &Cluster) -> Vec<StoredBatch> {
+    let admin = admin(cluster);
+    let mut new = highwater_client::NewTopic::new("b");
+    new.config.extend(settings_of(cluster, "b"));
+    let rewind = async {
+        let batches = admin.fetch_batches_by_id("b", "", 0, Start::Earliest, 0).await?.batches;
+        admin.delete_topic("b").await?;
+        admin.create_topic(new).await?;
+        admin.restore_batches("b", 0, 0, &batches[..1], 1).await.map(|()| batches)
+    };
+    cluster.runtime.block_on(rewind).expect("the topic is replaced")
+}
+
+#[test]
+fn killed_restore_keeps_retention_suspended_and_resumes() {
+    let gated = Gated::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    interrupted_restore(&gated, path);
+    assert!(settings_of(cluster, "a").contains(&("retention.ms".into(), "-1".into())));
+    let complete = contents(cluster, "b");
+    assert_eq!(rewind_b(cluster).len(), 2);
+
+    assert_exit(&cluster.cli(&["backup", "restore", path, "--topics", "a"]), 1, "unfinished");
+    cluster.done(&["backup", "restore", path]);
+    assert_eq!(contents(cluster, "b"), complete);
+    assert_eq!(settings_of(cluster, "a"), [("retention.ms".into(), "86400000".into())]);
+    assert_eq!(cluster.done(&["consume", "a", "-g", "billing", "-n", "1"]), "two\n");
+    assert_exit(&cluster.cli(&["backup", "restore", path]), 1, "already exists");
+}
+
+#[test]
+fn restore_resumes_while_it_applies_the_settings() {
+    let gated = Gated::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    interrupted_restore(&gated, path);
+    cluster.done(&["topic", "alter", "a", "--unset", "min.compaction.lag.ms", "--yes"]);
+    cluster.done(&["backup", "restore", path]);
+    assert_eq!(settings_of(cluster, "b"), [("retention.ms".into(), "86400000".into())]);
+}
+
+#[test]
+fn restore_does_not_resume_over_another_clients_record() {
+    let gated = Gated::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    interrupted_restore(&gated, path);
+    rewind_b(cluster);
+    publish(cluster, "b", "foreign\n");
+    let refused = cluster.cli(&["backup", "restore", path]);
+    assert_exit(&refused, 1, "partition 0 of 'b' differs from the backup");
+}

@@ -1,0 +1,96 @@
+//! What a restore checks before it begins, and the state that it leaves.
+
+use highwater_client::CommittedOffset;
+use highwater_testing::until;
+use serde_json::json;
+
+use super::{admin, assert_exit, create, folder_of, spawn, topic_names};
+use crate::cluster::Cluster;
+
+#[test]
+fn commit_metadata_is_restored() {
+    let cluster = Cluster::start();
+    let path = &folder_of(&cluster);
+    create(&cluster, "orders", "one\ntwo\n");
+    let mut offset = CommittedOffset::default();
+    (offset.topic, offset.offset, offset.metadata) =
+        ("orders".into(), 1, "checkpoint \"7\"".into());
+    let (admin, offsets) = (admin(&cluster), [offset]);
+    cluster.runtime.block_on(admin.restore_committed_offsets("billing", &offsets)).unwrap();
+    cluster.done(&["backup", "create", path]);
+    cluster.done(&["backup", "restore", path, "--as", "copy"]);
+    let found = cluster.runtime.block_on(admin.committed_offsets("billing")).unwrap();
+    let copy = found.iter().find(|it| it.topic == "copy").unwrap();
+    assert_eq!((copy.offset, &copy.metadata), (1, &offsets[0].metadata));
+}
+
+#[test]
+fn active_group_stops_a_restore_before_it_begins() {
+    let cluster = Cluster::start();
+    let path = &folder_of(&cluster);
+    create(&cluster, "orders", "one\ntwo\n");
+    for group in ["billing", "shipping"] {
+        cluster.done(&["consume", "orders", "-g", group, "-o", "start", "-n", "1"]);
+    }
+    cluster.done(&["backup", "create", path]);
+    let consume = cluster.with_server(&["consume", "orders", "-g", "billing"]);
+    let mut member = spawn(cluster.folder.path(), &consume);
+    let admin = admin(&cluster);
+    cluster.runtime.block_on(until("the member has joined", || async {
+        admin.list_groups().await.unwrap().iter().any(|group| group.members > 0)
+    }));
+    let refused = cluster.cli(&["backup", "restore", path, "--as", "copy"]);
+    let topics = topic_names(&cluster);
+    let skipped =
+        cluster.cli(&["backup", "restore", path, "--as", "copy", "--skip-groups", "bill*"]);
+    member.kill().unwrap();
+    member.wait().unwrap();
+
+    assert_exit(&refused, 1, "group 'billing' has active members");
+    assert_eq!(topics, ["orders"]);
+    assert_exit(&skipped, 0, "the offsets of 1 group");
+    assert_eq!(cluster.done(&["consume", "copy", "-g", "shipping", "-n", "1"]), "two\n");
+}
+
+#[test]
+fn restore_that_cannot_finish_leaves_no_topics() {
+    let cluster = Cluster::start();
+    let path = &folder_of(&cluster);
+    for topic in ["a", "b", "c"] {
+        create(&cluster, topic, "one\n");
+    }
+    cluster.done(&["backup", "create", path]);
+
+    let target = Cluster::start_with(|config| config.limits.topics = 2);
+    let restore = |more: &[&str]| target.cli(&[&["backup", "restore", path], more].concat());
+    assert_exit(&restore(&[]), 1, "limits.topics");
+    assert_exit(&restore(&["--as", "copy"]), 2, "several topics");
+    assert_exit(&restore(&["--as", "a/{topic}"]), 2, "nothing was restored");
+    assert_exit(&restore(&["-c", "retention.ms=soon"]), 2, "nothing was restored");
+    assert_exit(&restore(&["--topics", "a", "--dry-run"]), 0, "would restore 'a'");
+    assert!(topic_names(&target).is_empty());
+    target.done(&["topic", "create", "c"]);
+    assert_exit(&restore(&[]), 1, "topic 'c' already exists");
+    assert_eq!(topic_names(&target), ["c"]);
+}
+
+#[test]
+fn retention_that_would_delete_restored_records_is_held_back() {
+    let cluster = Cluster::start();
+    let path = &folder_of(&cluster);
+    cluster.done(&["topic", "create", "table", "-c", "cleanup.policy=compact,delete"]);
+    let old = br#"{"key": "a", "value": "1", "timestamp_ms": 1000}"#;
+    assert_exit(&cluster.produce(&["produce", "table", "--input", "json"], old), 0, "");
+    cluster.done(&["backup", "create", path]);
+
+    let restored = cluster.json(&["backup", "restore", path, "--as", "held", "-o", "json"]);
+    assert_eq!(restored["topics"][0]["held_back"], json!({"retention.ms": "604800000"}));
+    cluster.done(&["backup", "restore", path, "--as", "set", "-c", "retention.ms=1d"]);
+    for (topic, retention_ms) in [("held", "-1"), ("set", "86400000")] {
+        let config = &cluster.json(&["topic", "describe", topic, "-o", "json"])["config"];
+        assert_eq!(
+            [&config["retention.ms"], &config["min.compaction.lag.ms"]],
+            [retention_ms, "0"]
+        );
+    }
+}

@@ -14,11 +14,11 @@ mod web;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use highwater_proto::batch::BATCH_BYTES_MAX;
-use highwater_proto::typed::{self, excerpt};
+use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
 use crate::cluster::{NodeConfig, NodeId};
@@ -789,14 +789,4 @@ const HELD_BY_FILE: &str = "what the file holds";
 fn is_from_secret_file(key: &str, origin: &Origin) -> bool {
     matches!(origin, Origin::Environment(name) if name.ends_with(sources::FILE_SUFFIX))
         && !key.ends_with("_file")
-}
-
-/// Reads a text file that a key or flag names.
-fn read_text(path: &Path, place: &Origin) -> Result<String, ConfigError> {
-    let unreadable =
-        |source| ConfigError::Unreadable { path: path.to_owned(), place: place.clone(), source };
-    let content = std::fs::File::open(path)
-        .and_then(highwater_proto::bounded::read_config)
-        .map_err(unreadable)?;
-    typed::text(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
 }

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use highwater_client::Right;
-use highwater_proto::bounded;
+use highwater_client::bounded;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;

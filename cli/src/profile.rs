@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use highwater_client::bounded;
 use highwater_client::{Client, ClientBuilder};
-use highwater_proto::bounded;
 use serde::{Deserialize, Serialize};
 
 use crate::args;

@@ -122,6 +122,9 @@ pub use group::{
     Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
     GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
 };
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
+pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};

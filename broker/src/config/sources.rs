@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use highwater_proto::typed;
+use highwater_proto::{bounded, typed};
 
-use super::{ConfigError, Origin, keys, read_text};
+use super::{ConfigError, Origin, keys};
 use crate::maps::IntoMap;
 use crate::sorting::sort_by_key;
 
@@ -209,6 +209,14 @@ fn refuse_mistyped(
         }
         _ => Ok(()),
     }
+}
+
+/// Reads a text file that a key or flag names.
+fn read_text(path: &Path, place: &Origin) -> Result<String, ConfigError> {
+    let unreadable =
+        |source| ConfigError::Unreadable { path: path.to_owned(), place: place.clone(), source };
+    let content = std::fs::File::open(path).and_then(bounded::read_config).map_err(unreadable)?;
+    typed::text(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
 }
 
 fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {

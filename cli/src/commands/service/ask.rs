@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use highwater_client::ask::{AskError, Payload};
+use highwater_client::bounded;
 use highwater_client::reason;
-use highwater_proto::bounded;
 
 use crate::args::Ask;
 use crate::commands::Session;

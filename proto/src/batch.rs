@@ -34,6 +34,7 @@ mod compact;
 mod header;
 mod record;
 mod returned;
+mod split;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -46,6 +47,7 @@ pub use compact::{CompactRecord, Compacted};
 pub use header::{BatchHeader, restamp_producer, sequence_add, stamped_checksum, stamped_prefix};
 pub use record::RecordView;
 pub use returned::{check_stored, gap, take_back};
+pub use split::BatchPart;
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
 

@@ -73,7 +73,7 @@ pub struct Records {
 }
 
 impl Records {
-    fn new(header: BatchHeader, data: Bytes) -> Self {
+    pub(super) fn new(header: BatchHeader, data: Bytes) -> Self {
         Self { header, data, position: 0, index: 0, last_offset_delta: -1, ended: false }
     }
 

@@ -10,7 +10,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchError, BatchView, CompactRecord, Compacted};
+use highwater_proto::batch::{
+    BatchError, BatchHeader, BatchView, CompactRecord, Compacted, Compression,
+};
 use highwater_storage::{SegmentInfo, StagedCompaction, StorageError, StoredEntry};
 use tokio::sync::oneshot;
 
@@ -26,6 +28,9 @@ use crate::metrics::Metrics;
 
 /// Read at once.
 const STEP_BYTES: u64 = 1 << 20;
+
+/// The least work that is followed by a rest. Shorter sleeps would mostly be timer slack.
+const WORK_MIN: Duration = Duration::from_millis(2);
 
 /// What a node's compactor works with.
 #[derive(Clone, Debug)]
@@ -127,6 +132,9 @@ struct Pace<'a> {
 impl Pace<'_> {
     fn rest(&mut self) -> Result<(), PassError> {
         let worked = self.config.clock.monotonic().saturating_sub(self.since);
+        if worked < WORK_MIN {
+            return Ok(());
+        }
         if self.stopping.within(worked) {
             return Err(PassError::Stopped);
         }
@@ -225,6 +233,7 @@ impl<'a> Plan<'a> {
                 return Err(moved(reader));
             }
             for entry in stored.entries {
+                rest_if_compressed(&entry, rest)?;
                 report.bytes_read += entry.payload.len() as u64;
                 if let Some(entry) = cleaning.clean(entry, &mut report.records_dropped)? {
                     report.bytes_written += entry.payload.len() as u64;
@@ -254,6 +263,7 @@ impl<'a> Plan<'a> {
                 return Err(moved(reader));
             }
             for entry in &stored.entries {
+                rest_if_compressed(entry, rest)?;
                 report.bytes_read += entry.payload.len() as u64;
                 let mut full_at = None;
                 visit(entry, |offset, record| {
@@ -272,6 +282,17 @@ impl<'a> Plan<'a> {
             rest()?;
         }
         Ok(to)
+    }
+}
+
+/// A step of compressed batches can expand to gigabytes, so each of them is paced by itself.
+fn rest_if_compressed(
+    entry: &StoredEntry,
+    rest: &mut dyn FnMut() -> Result<(), PassError>,
+) -> Result<(), PassError> {
+    match BatchHeader::read(&entry.payload).and_then(|header| header.compression()) {
+        Ok(Compression::None) => Ok(()),
+        _ => rest(),
     }
 }
 

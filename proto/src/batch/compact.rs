@@ -61,48 +61,50 @@ impl BatchView {
         delete_horizon_ms: Option<i64>,
     ) -> Result<Compacted, BatchError> {
         let data = self.decompressed()?;
+        // One flag per record: a million parsed records would take several times the batch's size.
         let mut kept = Vec::new();
         let mut has_tombstone = false;
-        let mut records = 0_usize;
         for record in RawRecords::new(self.header(), &data) {
-            let record = record?;
-            records += 1;
-            if keep(record.seen) {
-                has_tombstone |= record.seen.is_tombstone;
-                kept.push(record);
-            }
+            let record = record?.seen;
+            let stays = keep(record);
+            has_tombstone |= stays && record.is_tombstone;
+            kept.push(stays);
         }
-        if kept.is_empty() {
+        if !kept.contains(&true) {
             return Ok(Compacted::Empty);
         }
         let unstamped = self.header().delete_horizon_ms().is_none();
         let horizon = delete_horizon_ms.filter(|_| has_tombstone && unstamped);
         if let Some(horizon) = horizon
-            && let Some(batch) = self.rebuild(&kept, Some(horizon))?
+            && let Some(batch) = self.rebuild(&data, &kept, Some(horizon))?
         {
             return Ok(Compacted::Rebuilt(batch));
         }
         // Also where the horizon would make a batch larger than anybody reads: its tombstones stay.
-        if kept.len() == records {
+        if !kept.contains(&false) {
             return Ok(Compacted::Unchanged);
         }
-        match self.rebuild(&kept, None)? {
+        match self.rebuild(&data, &kept, None)? {
             Some(batch) => Ok(Compacted::Rebuilt(batch)),
             None => Ok(Compacted::Unchanged),
         }
     }
 
-    /// A batch of these records; `None` if it would be beyond a limit.
+    /// A batch of those `records` whose flag in `kept` is set; `None` if it would be beyond a limit.
     fn rebuild(
         &self,
-        kept: &[RawRecord<'_>],
+        records: &[u8],
+        kept: &[bool],
         horizon_ms: Option<i64>,
     ) -> Result<Option<Bytes>, BatchError> {
         let old = *self.header();
         let base_timestamp_ms = horizon_ms.unwrap_or(old.base_timestamp_ms);
-        let mut data = Vec::with_capacity(kept.iter().map(|record| record.whole.len() + 8).sum());
+        let mut data = Vec::with_capacity(records.len());
+        let mut record_count = 0;
         let mut max_timestamp_ms = i64::MIN;
-        for record in kept {
+        for (record, _) in RawRecords::new(&old, records).zip(kept).filter(|(_, stays)| **stays) {
+            let record = record?;
+            record_count += 1;
             let Some(timestamp_ms) = old.base_timestamp_ms.checked_add(record.timestamp_delta)
             else {
                 return Ok(None);
@@ -126,12 +128,7 @@ impl BatchView {
         if old.is_log_append_time() {
             max_timestamp_ms = old.max_timestamp_ms;
         }
-        let header = BatchHeader {
-            base_timestamp_ms,
-            max_timestamp_ms,
-            record_count: i32::try_from(kept.len()).unwrap_or(i32::MAX),
-            ..old
-        };
+        let header = BatchHeader { base_timestamp_ms, max_timestamp_ms, record_count, ..old };
         let header = if horizon_ms.is_some() { header.with_delete_horizon() } else { header };
         header::seal(&mut batch, &header);
         Ok(Some(Bytes::from(batch)))

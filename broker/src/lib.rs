@@ -17,6 +17,7 @@
 
 mod access;
 mod broker;
+mod budget;
 pub mod cluster;
 pub mod config;
 pub mod env;

@@ -4,6 +4,7 @@
 //! figures of a partition come from (the scraper hands them in).
 
 mod access;
+mod budget;
 mod groups;
 mod names;
 mod plain;
@@ -21,6 +22,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use access::AccessSeries;
+use budget::BudgetSeries;
 pub use groups::GroupGauges;
 use groups::GroupSeries;
 use names::TopicSeries;
@@ -177,6 +179,7 @@ pub struct Metrics {
     tls_certificate_expires: Family<PortLabels, Gauge>,
     groups: GroupSeries,
     access: AccessSeries,
+    budget: BudgetSeries,
     topics: TopicSeries,
 }
 
@@ -240,12 +243,14 @@ impl Metrics {
             tls_certificate_expires: Family::default(),
             groups: GroupSeries::default(),
             access: AccessSeries::default(),
+            budget: BudgetSeries::default(),
             topics: TopicSeries::new(series_max),
         };
         metrics.register_log_and_raft();
         metrics.register_requests();
         metrics.groups.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
+        metrics.budget.register(&mut metrics.registry);
         metrics
     }
 

@@ -35,6 +35,7 @@ use super::staging::remove_unfinished;
 use super::syncer::Syncer;
 use super::wall_clock::WallClock;
 use super::worker::Worker;
+use crate::budget::Decompressor;
 use crate::env::{self, Clock};
 use crate::locks::{Ordered, Rank};
 use crate::metrics::Metrics;
@@ -121,6 +122,7 @@ pub(super) struct Inner {
     wall_clock: Arc<WallClock>,
     spares: RecycledFiles,
     open_sealed: OpenSealed,
+    decompressor: Arc<Decompressor>,
     logger: slog::Logger,
     /// The disk that all replicas use.
     appends: JournaledDisk,
@@ -168,6 +170,7 @@ impl Engine {
         let inner = Inner {
             spares: RecycledFiles::new(config.spare_bytes),
             open_sealed: OpenSealed::new(OPEN_SEALED_MAX),
+            decompressor: Arc::new(Decompressor::new(Arc::clone(&config.metrics))),
             node: AtomicU64::new(config.node),
             feature_level: AtomicU32::new(1),
             config,
@@ -346,7 +349,9 @@ impl Engine {
         let group = core.group();
         let replica = Replica::new(core, settings, self.node());
         let shared = Arc::clone(&replica.shared);
-        let handle = PartitionHandle { shared, inbox: Arc::clone(&self.worker(group).inbox) };
+        let inbox = Arc::clone(&self.worker(group).inbox);
+        let decompressor = Arc::clone(&self.inner.decompressor);
+        let handle = PartitionHandle { shared, inbox, decompressor };
         // Nobody may look between the two: once the worker has it the replica may lead, and then it must be found.
         let mut replicas = self.inner.replicas.write();
         handle.inbox.push(Input::Add(Box::new(replica)));

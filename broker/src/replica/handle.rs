@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView};
+use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::MembersChange;
 use highwater_proto::v1;
 use highwater_storage::{Origin, StorageError, StoredEntry};
@@ -22,6 +22,8 @@ use super::input::{Input, MaySync, Queue};
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
 use super::published::Shared;
+use super::time_lookup;
+use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;
 
@@ -96,6 +98,7 @@ pub enum Source {
 pub struct PartitionHandle {
     pub(crate) shared: Arc<Shared>,
     pub(crate) inbox: Arc<Inbox>,
+    pub(super) decompressor: Arc<Decompressor>,
 }
 
 impl PartitionHandle {
@@ -493,6 +496,11 @@ impl PartitionHandle {
         self.shared.traffic.get_or_init(find)
     }
 
+    /// The node's decompressor, which all replicas share.
+    pub(crate) fn decompressor(&self) -> &Arc<Decompressor> {
+        &self.decompressor
+    }
+
     /// The group.
     pub fn group(&self) -> u64 {
         self.shared.group
@@ -523,7 +531,7 @@ impl PartitionHandle {
                 Ok(offset)
             }
             Some(At::TimestampMs(timestamp_ms)) => {
-                self.resolve_time(timestamp_ms, &self.prove_leadership().await?)
+                self.resolve_time(timestamp_ms, &self.prove_leadership().await?).await
             }
         }
     }
@@ -533,18 +541,18 @@ impl PartitionHandle {
         &self,
         timestamp_ms: i64,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
-        self.find_time(timestamp_ms, &self.prove_leadership().await?)
+        self.find_time(timestamp_ms, &self.prove_leadership().await?).await
     }
 
     /// The record with the largest time, with that time.
     pub(crate) async fn newest_record(&self) -> Result<Option<(u64, i64)>, BrokerError> {
         let visible = self.prove_leadership().await?;
         // There is a record at or behind `low`, and none behind `high`: the index answers each of some sixty questions at once.
-        let Some(mut found) = self.find_time(i64::MIN, &visible)? else { return Ok(None) };
+        let Some(mut found) = self.find_time(i64::MIN, &visible).await? else { return Ok(None) };
         let (mut low, mut high) = (found.1.max(0), i64::MAX);
         while low < high {
             let middle = low + (high - low) / 2 + 1;
-            match self.find_time(middle, &visible)? {
+            match self.find_time(middle, &visible).await? {
                 Some(later) => (found, low) = (later, later.1.max(middle)),
                 None => high = middle - 1,
             }
@@ -552,17 +560,16 @@ impl PartitionHandle {
         Ok(Some(found))
     }
 
-    fn resolve_time(&self, timestamp_ms: i64, visible: &Visible) -> Result<u64, BrokerError> {
-        let found = self.find_time(timestamp_ms, visible)?;
+    async fn resolve_time(&self, timestamp_ms: i64, visible: &Visible) -> Result<u64, BrokerError> {
+        let found = self.find_time(timestamp_ms, visible).await?;
         Ok(found.map_or(visible.high_watermark, |(offset, _)| offset))
     }
 
-    fn find_time(
+    async fn find_time(
         &self,
         timestamp_ms: i64,
         visible: &Visible,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
-        let internal = |error: String| BrokerError::Internal(error);
         // What is below the start of the log may still be on the disk, and is not there for anybody.
         let (start, end) = (visible.log_start_offset, visible.high_watermark);
         let mut from = start;
@@ -572,14 +579,9 @@ impl PartitionHandle {
                 return Ok(None);
             };
             from = entry.end_offset();
-            let batch =
-                BatchView::parse(entry.payload).map_err(|error| internal(error.to_string()))?;
-            for record in batch.records().map_err(|error| internal(error.to_string()))? {
-                let record = record.map_err(|error| internal(error.to_string()))?;
-                let offset = u64::try_from(record.offset).unwrap_or(entry.base_offset);
-                if record.timestamp_ms >= timestamp_ms && offset >= start {
-                    return Ok(Some((offset, record.timestamp_ms)));
-                }
+            let found = time_lookup::first_in_batch(self, entry, timestamp_ms, start).await?;
+            if found.is_some() {
+                return Ok(found);
             }
         }
     }

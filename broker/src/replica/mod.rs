@@ -54,6 +54,7 @@ mod scrubber;
 pub(crate) mod simulation;
 mod staging;
 mod syncer;
+mod time_lookup;
 mod wall_clock;
 mod worker;
 

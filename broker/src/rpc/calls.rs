@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::any_message::{AnyMessage, Untyped};
+use super::unsent;
 
 /// What a method answers with that has several messages to send.
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -112,7 +113,9 @@ impl Calls {
         let (service, bytes_max) = (service.clone(), self.bytes_max);
         let call = move |request| {
             let service = service.clone();
-            grpc::answer(request, bytes_max, move |request| method(service, request)).boxed()
+            let answered =
+                grpc::answer(request, bytes_max, move |request| method(service, request));
+            answered.map(|response| response.map(unsent::track)).boxed()
         };
         self.add(path, Box::new(call));
     }
@@ -153,5 +156,5 @@ async fn answer(
     bytes_max: usize,
 ) -> Result<http::Response<Body>, Infallible> {
     let grpc = Grpc::new(Untyped).max_decoding_message_size(bytes_max);
-    Ok(grpc.max_encoding_message_size(bytes_max).unary(method, request).await)
+    Ok(unsent::track(grpc.max_encoding_message_size(bytes_max).unary(method, request).await))
 }

@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
-use super::{caller_of, subscribe};
+use super::{caller_of, subscribe, unsent};
 use crate::access::{Resource, Right};
 use crate::service::Charge;
 
@@ -24,10 +24,11 @@ async fn fetch(
     let topic = &request.get_ref().topic;
     let caller = caller_of(&request)?;
     door.allow(&caller, Right::Consume, Resource::Topic(topic))?;
-    let fetched = door.fetch(request.into_inner()).await;
-    let bytes = || fetched.as_ref().map_or(0, Message::encoded_len) as u64;
+    let fetched = door.fetch_reserved(request.into_inner()).await;
+    let bytes = || fetched.as_ref().map_or(0, |(response, _)| response.encoded_len()) as u64;
     door.rest(&caller, Charge::Consume, bytes).await;
-    door.answer(fetched)
+    let (response, memory) = fetched.map_err(|error| door.status(&error))?;
+    Ok(unsent::response(response, memory))
 }
 
 async fn subscribe(
@@ -36,8 +37,7 @@ async fn subscribe(
 ) -> Result<Response<Answers<v1::SubscribeResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let pushed = subscribe::serve(door, caller, request.into_inner(), time_left);
-    Ok(Response::new(pushed))
+    Ok(subscribe::serve(door, caller, request.into_inner(), time_left))
 }
 
 async fn find_epoch(

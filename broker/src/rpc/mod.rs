@@ -25,6 +25,7 @@ mod serving;
 mod status;
 mod subscribe;
 mod topics;
+mod unsent;
 
 use std::sync::Arc;
 use std::time::Duration;

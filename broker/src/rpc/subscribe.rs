@@ -16,7 +16,9 @@ use v1::subscribe_response::Message as Response;
 use super::calls::Answers;
 use super::listener_context::{ListenerContext, expired, rights_changed};
 use super::turned_on;
+use super::unsent::Unsent;
 use crate::access::Principal;
+use crate::budget::Reservation;
 use crate::error::BrokerError;
 use crate::service::NodeId;
 use crate::service::subscription::{End, Event, Subscription};
@@ -30,7 +32,7 @@ pub(super) fn serve(
     caller: Principal,
     inbound: Streaming<v1::SubscribeRequest>,
     deadline: Option<Duration>,
-) -> Answers<v1::SubscribeResponse> {
+) -> tonic::Response<Answers<v1::SubscribeResponse>> {
     let (outbound, pushed) = mpsc::channel(QUEUED_MAX);
     let guard = door.metrics.stream_opened("subscribe");
     let tasks = door.tasks.clone();
@@ -51,7 +53,16 @@ pub(super) fn serve(
             let _ = client.outbound.send(Err(status)).await;
         }
     });
-    Box::pin(ReceiverStream::new(pushed))
+    let unsent = Unsent::default();
+    let encoding = unsent.clone();
+    let messages = ReceiverStream::new(pushed).map(move |queued| {
+        let (message, memory) = queued?;
+        encoding.set(memory);
+        Ok(message)
+    });
+    let mut response = tonic::Response::new(messages.boxed());
+    response.extensions_mut().insert(unsent);
+    response
 }
 
 /// Why a stream ends other than by a drain.
@@ -71,7 +82,7 @@ impl From<Status> for Ended {
 /// The way to the client of one stream.
 struct Client {
     door: ListenerContext,
-    outbound: mpsc::Sender<Result<v1::SubscribeResponse, Status>>,
+    outbound: mpsc::Sender<Result<(v1::SubscribeResponse, Reservation), Status>>,
 }
 
 impl Client {
@@ -154,9 +165,13 @@ impl Client {
     }
 
     async fn send_events(&self, subscription: &mut Subscription) -> Result<(), Ended> {
-        while let Some(event) = subscription.next_event() {
+        while let Some(mut event) = subscription.next_event() {
+            let memory = match &mut event {
+                Event::Batch(_, memory) => std::mem::take(memory),
+                _ => Reservation::default(),
+            };
             let response = v1::SubscribeResponse { message: Some(self.message(event)) };
-            self.outbound.send(Ok(response)).await.map_err(|_| Ended::Gone)?;
+            self.outbound.send(Ok((response, memory))).await.map_err(|_| Ended::Gone)?;
         }
         Ok(())
     }
@@ -167,7 +182,7 @@ impl Client {
                 let broker = Some(self.door.broker_info());
                 Response::Assigned(v1::Assigned { broker, ..assigned })
             }
-            Event::Batch(batch) => Response::Batch(batch),
+            Event::Batch(batch, _) => Response::Batch(batch),
             Event::Heartbeat => Response::Heartbeat(v1::Heartbeat {}),
             Event::Ended { topic, partition, why } => self.last_message(topic, partition, why),
         }

@@ -28,9 +28,6 @@ const KAFKA_OVERHEAD_BYTES: usize = 12;
 /// Largest record that is taken in a batch of Kafka's, where the limit is one of whole, compressed batches: one that all our readers can be sent.
 pub(super) const ADOPTED_RECORD_BYTES_MAX: usize = 3 << 20;
 
-/// Compressed batches from this size on are checked off the runtime's threads: they may grow to 32 MiB.
-const CHECK_INLINE_BYTES_MAX: usize = 16 << 10;
-
 /// Whose rules a batch follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Customs {
@@ -81,7 +78,8 @@ impl Service {
         let (topic, handle) =
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);
-        let (batch, header) = self.checked(produce.batch, &config, customs).await?;
+        let (batch, header) =
+            self.checked(&topic.name, &handle, produce.batch, &config, customs).await?;
         let bytes = batch.len();
         // Who sends the next batch before it has heard of the last is not in a hurry for this one alone: the syncer gathers them. This
         // thread would sync each by itself, while the answers, and the readers that it has woken, wait for their turn.
@@ -144,6 +142,8 @@ impl Service {
     /// The batch as it will be stored: checked in every byte, with the topic's codec if that has one.
     async fn checked(
         &self,
+        topic: &str,
+        handle: &PartitionHandle,
         batch: Bytes,
         config: &TopicConfig,
         customs: Customs,
@@ -159,11 +159,14 @@ impl Service {
         let codec = config.compression;
         let header = BatchHeader::read(&batch)?;
         let compression = header.compression()?;
-        let is_quick = compression == Compression::None || batch.len() <= CHECK_INLINE_BYTES_MAX;
-        if is_quick && codec.is_none_or(|codec| codec == compression) {
+        if compression == Compression::None && codec.is_none_or(|codec| codec == compression) {
             return check(batch, codec, &limits, customs);
         }
-        self.run_blocking("checking a batch", move || check(batch, codec, &limits, customs)).await
+        let bytes = batch.len();
+        let check_within = move |decompressed_bytes_max| {
+            check(batch.clone(), codec, &BatchLimits { decompressed_bytes_max, ..limits }, customs)
+        };
+        handle.decompressor().check_published(&self.tasks, topic, bytes, check_within).await
     }
 }
 
@@ -187,6 +190,8 @@ fn check(
 }
 
 /// The same records with another codec; producer and sequence stay, so that a retry is recognised.
+///
+/// The batch has been validated, so it decompresses within the limit of the caller's slot.
 fn recompressed(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), BrokerError> {
     let view = BatchView::parse(batch)?;
     let header = *view.header();

@@ -1,54 +1,100 @@
-//! Reading all partitions of a topic as one, for doors whose clients know no partitions.
+//! Reading all partitions of a topic as one, for protocols whose clients know no partitions.
 //!
-//! Owns: where such a reader stands, and waiting in all partitions at once. Never: who reads; nobody's progress moves.
+//! A cursor is held by the client. Reading with it commits no offsets.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+use std::ops::Range;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
+use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
-use super::Service;
 use super::error::CallError;
+use super::{Service, decode, wire_offset};
+use crate::budget::Reservation;
 use crate::error::BrokerError;
 
-/// Partitions that one reader may follow: each waits, and where the reader stands is told with each event.
+/// The most partitions that a new cursor may have: every event carries the whole cursor.
 const CURSOR_PARTITIONS_MAX: usize = 256;
+/// The most partitions that a cursor may grow to. It must still fit into an HTTP request head.
+const GROWN_CURSOR_PARTITIONS_MAX: u32 = 2_048;
 
-/// Partitions looked at at once for a position.
-const LOOKS_AT_ONCE: usize = 16;
-/// How long one look for new records waits; between two a reader finds out about new partitions.
-const WAIT: Duration = Duration::from_secs(20);
-/// Bytes of one read: what a reader that takes its time holds in memory, for each partition.
-const PIECE_BYTES: u32 = 256 << 10;
-/// Pause after a partition could not be read because its leader is about to be elected.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Partitions whose positions are looked up concurrently.
+const LOOKUPS_AT_ONCE: usize = 16;
+/// The payload of one piece.
+const PIECE_BYTES_MAX: u32 = 256 << 10;
+/// The records of one piece, and their memory: empty records and headers have no payload.
+const PIECE_RECORDS_MAX: u32 = 4_096;
+const PIECE_MEMORY_BYTES_MAX: usize = 768 << 10;
 
-/// Where somebody stands in a topic.
+/// The feature level from which all nodes accept cursors with leader epochs.
+const CURSOR_EPOCHS_LEVEL: u32 = 6;
+
+/// A reader's position in a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) topic: String,
-    /// So that a topic of the same name that was made anew is not taken for it.
+    /// Distinguishes the topic from a later one of the same name.
     pub(crate) topic_id: String,
     /// The next offset of each partition.
     pub(crate) next: BTreeMap<u32, i64>,
-    /// Whether partitions that are added belong to it.
+    /// For each partition where it is known, a leader epoch in which the offset was valid.
+    pub(crate) epochs: BTreeMap<u32, u64>,
+    /// Whether it covers all partitions, including those that are added later.
     pub(crate) is_whole: bool,
 }
 
-/// Records that follow one another in a partition.
+/// A reader's position in one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogPosition {
+    pub(crate) offset: i64,
+    /// A leader epoch in which the offset was valid, if one is known.
+    pub(crate) epoch: Option<u64>,
+}
+
+impl Cursor {
+    /// A cursor without partitions.
+    pub(crate) fn new(topic: &str, topic_id: &str, is_whole: bool) -> Self {
+        let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
+        Self { topic, topic_id, next: BTreeMap::new(), epochs: BTreeMap::new(), is_whole }
+    }
+
+    pub(crate) fn position(&self, partition: u32) -> LogPosition {
+        let offset = self.next.get(&partition).copied().unwrap_or_default();
+        LogPosition { offset, epoch: self.epochs.get(&partition).copied() }
+    }
+
+    pub(crate) fn set(&mut self, partition: u32, position: LogPosition) {
+        self.next.insert(partition, position.offset);
+        match position.epoch {
+            Some(epoch) => self.epochs.insert(partition, epoch),
+            None => self.epochs.remove(&partition),
+        };
+    }
+}
+
+/// Consecutive records of a partition, or a gap.
 #[derive(Debug)]
 pub(crate) struct Piece {
     pub(crate) partition: u32,
     pub(crate) from: i64,
     pub(crate) records: Vec<v1::FetchedRecord>,
-    /// Where to go on.
-    pub(crate) next_offset: i64,
-    /// Retention had passed `from`: the records up to `next_offset` are gone.
+    /// Where to continue. Its epoch also holds for the position after each record.
+    pub(crate) next: LogPosition,
+    /// The records between `from` and `next` are gone: deleted by retention if `next` is higher,
+    /// truncated by a recovery if it is lower.
     pub(crate) is_lost: bool,
+    /// Whether the partition can be read at `next` without waiting.
+    pub(crate) has_more: bool,
+    /// Covers `records`.
+    pub(crate) memory: Reservation,
+}
+
+impl Piece {
+    fn lost(partition: u32, from: i64, next: LogPosition) -> Self {
+        let (records, memory) = (Vec::new(), Reservation::default());
+        Self { partition, from, records, next, is_lost: true, has_more: true, memory }
+    }
 }
 
 impl Service {
@@ -74,17 +120,20 @@ impl Service {
             return refuse(format!("the topic has {count}, and an offset is one's own: name one"));
         }
         let found = &found;
-        let next = stream::iter(partitions)
+        let positions: Vec<(u32, LogPosition)> = stream::iter(partitions)
             .map(|partition| async move {
-                let offset = self.offset_of(topic, &found.id, partition, position).await?;
-                Ok::<_, CallError>((partition, offset))
+                let resolve = || self.resolve_position(topic, &found.id, partition, position);
+                Ok::<_, CallError>((partition, self.retry_until_leader(resolve).await?))
             })
-            .buffered(LOOKS_AT_ONCE)
+            .buffered(LOOKUPS_AT_ONCE)
             .try_collect()
             .boxed()
             .await?;
-        let (topic, topic_id) = (topic.to_owned(), found.id.clone());
-        Ok(Cursor { topic, topic_id, next, is_whole: partition.is_none() })
+        let mut cursor = Cursor::new(topic, &found.id, partition.is_none());
+        for (partition, position) in positions {
+            cursor.set(partition, position);
+        }
+        Ok(cursor)
     }
 
     /// Where a group stands; in partitions that it has read nothing of, at this position.
@@ -96,14 +145,47 @@ impl Service {
         position: v1::Position,
     ) -> Result<Cursor, CallError> {
         let mut cursor = self.cursor(topic, partition, position).await?;
-        for progress in self.fetch_offsets_anywhere(group).await?.offsets {
-            // What was read of another topic of this name says nothing of this one.
-            let is_here = progress.topic == topic && progress.topic_id == cursor.topic_id;
-            if let Some(next) = cursor.next.get_mut(&progress.partition).filter(|_| is_here) {
-                *next = progress.offset;
+        let mut committed = self.fetch_offsets_anywhere(group).await?.offsets;
+        // Offsets in an earlier topic of this name do not apply.
+        committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
+        // A commit of a whole cursor covers partitions 0 to n - 1. Any others were added later, so
+        // starting them at the end would skip events that the group is waiting for.
+        let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
+        let is_end = matches!(position.at, Some(v1::position::At::End(_)));
+        if cursor.is_whole && is_end && is_prefix && !committed.is_empty() {
+            cursor.next.values_mut().for_each(|next| *next = 0);
+        }
+        for committed in committed {
+            if let Some(next) = cursor.next.get_mut(&committed.partition) {
+                *next = committed.offset;
             }
         }
         Ok(cursor)
+    }
+
+    /// Extends a whole cursor by the partitions that were added since, from their first offset.
+    /// Returns their numbers.
+    pub(super) fn add_new_partitions(
+        &self,
+        cursor: &mut Cursor,
+    ) -> Result<Range<u32>, BrokerError> {
+        let view = self.node.shared_view();
+        let topic = view.topics.get(&cursor.topic);
+        let Some(topic) = topic.filter(|topic| cursor.is_whole && topic.id == cursor.topic_id)
+        else {
+            return Ok(0..0);
+        };
+        let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        if count > GROWN_CURSOR_PARTITIONS_MAX {
+            let why = format!(
+                "the topic has grown to {count} partitions, and a reader can follow at most \
+                 {GROWN_CURSOR_PARTITIONS_MAX}: read each partition separately"
+            );
+            return Err(BrokerError::InvalidArgument { field: "partition".to_owned(), why });
+        }
+        let added = u32::try_from(cursor.next.len()).unwrap_or(u32::MAX)..count;
+        cursor.next.extend(added.clone().map(|partition| (partition, 0)));
+        Ok(added)
     }
 
     /// Refuses a cursor into a topic that is not there any more, whatever has its name now.
@@ -125,126 +207,87 @@ impl Service {
         partition: u32,
         position: v1::Position,
     ) -> Result<i64, CallError> {
-        let fetch = v1::FetchRequest {
-            topic: topic.to_owned(),
-            topic_id: topic_id.to_owned(),
-            partition,
-            position: Some(position),
-            bytes_max: 1,
-            records_max: 1,
-            ..Default::default()
-        };
-        let fetched = self.fetch(fetch).await?;
-        Ok(fetched.records.first().map_or(fetched.next_offset, |record| record.offset))
+        let fetched = self.fetch(first_record(topic, topic_id, partition, position)).await?;
+        Ok(first_offset(&fetched))
     }
 
-    /// What follows in a partition from an offset on, after waiting for it for so long. Where retention has passed the offset, the answer says
-    /// where to go on.
+    /// Resolves a position, without decoding a record if this node leads the partition.
+    async fn resolve_position(
+        &self,
+        topic: &str,
+        topic_id: &str,
+        partition: u32,
+        position: v1::Position,
+    ) -> Result<LogPosition, CallError> {
+        let (offset, epoch) = match self.node.route(topic, topic_id, partition) {
+            Ok((_, handle)) => {
+                (wire_offset(handle.resolve(&position).await?), handle.leader_epoch())
+            }
+            Err(_) => {
+                let request = first_record(topic, topic_id, partition, position);
+                let (fetched, _) = self.fetch_at_leader(&request).await?;
+                (first_offset(&fetched), fetched.leader_epoch)
+            }
+        };
+        Ok(LogPosition { offset, epoch: self.cursor_epoch(epoch) })
+    }
+
+    /// The epoch to put into a cursor; none while an older node may receive the cursor.
+    fn cursor_epoch(&self, leader_epoch: u64) -> Option<u64> {
+        (self.node.feature_level() >= CURSOR_EPOCHS_LEVEL).then_some(leader_epoch)
+    }
+
+    /// Reads what follows a position, without waiting for new records or for a leader.
     pub(super) async fn piece(
         &self,
         cursor: &Cursor,
         partition: u32,
-        from: i64,
+        position: LogPosition,
         records_max: u32,
-        wait: Duration,
     ) -> Result<Piece, CallError> {
-        let fetch = v1::FetchRequest {
+        let from = position.offset;
+        let request = v1::FetchRequest {
             topic: cursor.topic.clone(),
             topic_id: cursor.topic_id.clone(),
             partition,
             position: Some(v1::Position { at: Some(v1::position::At::Offset(from)) }),
-            bytes_max: PIECE_BYTES,
-            records_max,
-            wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            bytes_max: PIECE_BYTES_MAX,
+            records_max: records_max.min(PIECE_RECORDS_MAX),
             ..Default::default()
         };
-        match self.fetch(fetch).await {
-            Ok(fetched) => {
-                let v1::FetchResponse { records, next_offset, .. } = fetched;
-                Ok(Piece { partition, from, records, next_offset, is_lost: false })
+        let (mut fetched, memory) = match self.fetch_at_leader(&request).await {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                let offset = error.log_start_behind(from).ok_or(error)?;
+                return Ok(Piece::lost(partition, from, LogPosition { offset, epoch: None }));
             }
-            Err(error) => match error.log_start_behind(from) {
-                Some(next_offset) => {
-                    Ok(Piece { partition, from, records: Vec::new(), next_offset, is_lost: true })
-                }
-                None => Err(error),
-            },
-        }
-    }
-}
-
-/// Follows a topic from a cursor on. Dropped, it leaves nothing behind.
-pub(crate) struct Tail {
-    service: Arc<Service>,
-    cursor: Cursor,
-    waiting: FuturesUnordered<BoxFuture<'static, (u32, Result<Piece, CallError>)>>,
-    /// The partitions in which nobody waits yet.
-    idle: Vec<u32>,
-}
-
-impl Tail {
-    pub(crate) fn new(service: Arc<Service>, cursor: Cursor) -> Self {
-        let idle = cursor.next.keys().copied().collect();
-        Self { service, cursor, waiting: FuturesUnordered::new(), idle }
-    }
-
-    /// Where it stands: behind all pieces that were taken.
-    pub(crate) fn cursor(&self) -> &Cursor {
-        &self.cursor
-    }
-
-    /// The next records, of whichever partition has some first. Fails where waiting does not help.
-    pub(crate) async fn next(&mut self) -> Result<Piece, CallError> {
-        loop {
-            self.look_for_partitions();
-            for partition in std::mem::take(&mut self.idle) {
-                self.wait_in(partition, Duration::ZERO);
-            }
-            let Some((partition, outcome)) = self.waiting.next().await else {
-                return Err(BrokerError::UnknownTopic { topic: self.cursor.topic.clone() }.into());
-            };
-            match outcome {
-                Ok(piece) => {
-                    self.cursor.next.insert(partition, piece.next_offset);
-                    self.idle.push(partition);
-                    if piece.is_lost || !piece.records.is_empty() {
-                        return Ok(piece);
-                    }
-                }
-                Err(error) if is_passing(&error) => self.wait_in(partition, RETRY_PAUSE),
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// New partitions belong to who reads the whole topic, from their beginning.
-    fn look_for_partitions(&mut self) {
-        let view = self.service.node.shared_view();
-        let Some(topic) = view.topics.get(&self.cursor.topic).filter(|_| self.cursor.is_whole)
-        else {
-            return;
         };
-        let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        let known = u32::try_from(self.cursor.next.len()).unwrap_or(u32::MAX);
-        for partition in known..count {
-            self.cursor.next.insert(partition, 0);
-            self.idle.push(partition);
-        }
-    }
-
-    fn wait_in(&mut self, partition: u32, pause: Duration) {
-        let (service, cursor) = (Arc::clone(&self.service), self.cursor.clone());
-        let from = cursor.next.get(&partition).copied().unwrap_or_default();
-        self.waiting.push(Box::pin(async move {
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
-            (partition, service.piece(&cursor, partition, from, u32::MAX, WAIT).await)
-        }));
+        decode::truncate(&mut fetched, PIECE_MEMORY_BYTES_MAX);
+        let v1::FetchResponse { records, next_offset, high_watermark, leader_epoch, .. } = fetched;
+        let epoch = position.epoch.max(self.cursor_epoch(leader_epoch));
+        let next = LogPosition { offset: next_offset, epoch };
+        let has_more = from < next_offset && next_offset < high_watermark;
+        Ok(Piece { partition, from, records, next, is_lost: false, has_more, memory })
     }
 }
 
-/// Whether a partition can be read again by itself: it is between two leaders.
-fn is_passing(error: &CallError) -> bool {
-    matches!(error.reason(), "NOT_LEADER" | "NOT_READY" | "TIMEOUT" | "QUARANTINED")
+fn first_record(
+    topic: &str,
+    topic_id: &str,
+    partition: u32,
+    position: v1::Position,
+) -> v1::FetchRequest {
+    v1::FetchRequest {
+        topic: topic.to_owned(),
+        topic_id: topic_id.to_owned(),
+        partition,
+        position: Some(position),
+        bytes_max: 1,
+        records_max: 1,
+        ..Default::default()
+    }
+}
+
+fn first_offset(fetched: &v1::FetchResponse) -> i64 {
+    fetched.records.first().map_or(fetched.next_offset, |record| record.offset)
 }

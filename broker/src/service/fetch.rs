@@ -2,17 +2,19 @@
 //!
 //! Owns: how much goes into one answer and where the next one starts. Never: credit, or who reads what.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
 use highwater_proto::v1;
-use prost::Message;
 
+use super::decode::{self, Acquired, Attempt, Decoder};
 use super::error::{CallError, from_peer};
 use super::fault_hook::FaultPoint;
 use super::{FETCH_BYTES_MAX, Service, wire_offset};
+use crate::budget::{ReadLimits, Reservation};
 use crate::cluster::TopicView;
+use crate::env::Tasks;
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, Source, Stored};
 
@@ -24,10 +26,10 @@ const BYTES_DEFAULT: u64 = 1 << 20;
 
 /// Most bytes of an answer as it travels, unless one batch or record alone is larger: gRPC libraries take 4 MiB unless told otherwise. The
 /// rest is for what goes around batches and records.
-const ANSWER_BYTES_MAX: u64 = (4 << 20) - (64 << 10);
+pub(super) const ANSWER_BYTES_MAX: u64 = (4 << 20) - (64 << 10);
 
 /// What goes around a batch or a record in an answer, at most.
-const AROUND_BYTES: u64 = 5;
+pub(super) const AROUND_BYTES: u64 = 5;
 
 /// What one read is bounded by.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +55,12 @@ pub(crate) struct Chunk {
     pub(crate) record_count: u64,
     /// Offsets were passed over that hold no records any more.
     pub(crate) has_gaps: bool,
+    /// Covers the decompressed records. Keep it until they are sent.
+    pub(crate) memory: Reservation,
 }
+
+/// A response, and the reservation that covers its records. Keep that until they are sent.
+pub(crate) type Fetched = (v1::FetchResponse, Reservation);
 
 /// The format asked for.
 pub(crate) fn format(number: i32) -> Result<v1::FetchFormat, BrokerError> {
@@ -67,25 +74,72 @@ pub(crate) fn format(number: i32) -> Result<v1::FetchFormat, BrokerError> {
     }
 }
 
-/// Reads from an offset on; an empty chunk if nothing is readable there yet. Stored batches are slices of the mapping.
-pub(crate) fn read(
-    handle: &PartitionHandle,
-    source: Source,
-    from: u64,
-    format: v1::FetchFormat,
-    bounds: ReadBounds,
-) -> Result<Chunk, BrokerError> {
-    let Stored { entries, next_offset } = handle.read(from, bounds.bytes_max, source)?;
-    if entries.is_empty() {
-        return Ok(Chunk { next_offset, has_gaps: next_offset > from, ..Chunk::default() });
+/// One read of a partition on this node.
+#[derive(Clone)]
+pub(super) struct Read {
+    pub(super) limits: Arc<ReadLimits>,
+    pub(super) topic: Arc<TopicView>,
+    pub(super) handle: PartitionHandle,
+    pub(super) source: Source,
+    pub(super) from: u64,
+    pub(super) format: v1::FetchFormat,
+    pub(super) bounds: ReadBounds,
+}
+
+impl Read {
+    /// Reads on this thread. The chunk is empty if nothing is readable yet. Stored batches are
+    /// slices of the mapping.
+    pub(super) fn attempt(&self, acquired: Acquired) -> Result<Attempt, BrokerError> {
+        let Self { from, bounds, .. } = *self;
+        let Stored { entries, next_offset } =
+            self.handle.read(from, bounds.bytes_max, self.source)?;
+        if entries.is_empty() {
+            let chunk = Chunk { next_offset, has_gaps: next_offset > from, ..Chunk::default() };
+            return Ok(Attempt::Done(chunk));
+        }
+        let stored = entries.into_iter().map(|entry| {
+            let end = entry.base_offset + u64::from(entry.meta.offset_span);
+            (entry.base_offset, end, entry.payload)
+        });
+        if self.format == v1::FetchFormat::Batches {
+            return Ok(Attempt::Done(as_batches(from, stored, bounds)));
+        }
+        let decoder = Decoder {
+            decompressor: self.handle.decompressor(),
+            budget: &self.limits.records,
+            topic: &self.topic.name,
+            raft_group: self.handle.group(),
+            from,
+            bounds,
+        };
+        decoder.decode(stored, acquired)
     }
-    let stored = entries.into_iter().map(|entry| {
-        let end = entry.base_offset + u64::from(entry.meta.offset_span);
-        (entry.base_offset, end, entry.payload)
-    });
-    match format {
-        v1::FetchFormat::Batches => Ok(as_batches(from, stored, bounds)),
-        _ => as_records(from, stored, bounds),
+
+    /// Reads on a blocking thread, and waits for decompression and memory where necessary.
+    pub(super) async fn run(self, tasks: &Tasks) -> Result<Chunk, BrokerError> {
+        let topic = &self.topic.name;
+        let mut acquired = Acquired::default();
+        loop {
+            let read = self.clone();
+            let attempt = move || read.attempt(acquired);
+            let attempt = match self.format {
+                v1::FetchFormat::Batches => tasks.run_blocking(attempt).await.map_err(|error| {
+                    BrokerError::Internal(format!("reading a partition failed: {error}"))
+                }),
+                _ => self.limits.threads.run(tasks, topic, attempt).await,
+            };
+            acquired = match attempt?? {
+                Attempt::Done(chunk) => return Ok(chunk),
+                Attempt::NeedsParts(key, batch, memory) => {
+                    let parts = self.handle.decompressor().parts(tasks, topic, key, batch).await?;
+                    Acquired { parts: Some((key, parts)), memory }
+                }
+                Attempt::NeedsMemory(bytes) => {
+                    let memory = self.limits.records.reserve(topic, bytes).await?;
+                    Acquired { parts: None, memory }
+                }
+            };
+        }
     }
 }
 
@@ -115,49 +169,6 @@ fn as_batches(
     chunk
 }
 
-/// Takes single records, skipping those before `from`: a batch that decompresses to much is sent in parts.
-fn as_records(
-    from: u64,
-    stored: impl Iterator<Item = (u64, u64, Bytes)>,
-    bounds: ReadBounds,
-) -> Result<Chunk, BrokerError> {
-    let damaged = |base_offset: u64, error: &dyn std::fmt::Display| {
-        BrokerError::Internal(format!(
-            "stored batch at offset {base_offset} cannot be read: {error}"
-        ))
-    };
-    let mut chunk = Chunk { next_offset: from, ..Chunk::default() };
-    let mut answer_bytes = 0;
-    for (base_offset, end, batch) in stored {
-        let view = BatchView::parse(batch).map_err(|error| damaged(base_offset, &error))?;
-        let records = view.records().map_err(|error| damaged(base_offset, &error))?;
-        chunk.has_gaps |= base_offset > chunk.next_offset;
-        for record in records {
-            let record = record.map_err(|error| damaged(base_offset, &error))?;
-            let Some(offset) = u64::try_from(record.offset).ok().filter(|offset| *offset >= from)
-            else {
-                continue;
-            };
-            let bytes = record.payload_bytes() as u64;
-            let record = v1::FetchedRecord::from(record);
-            answer_bytes += record.encoded_len() as u64 + AROUND_BYTES;
-            let over = chunk.record_count >= bounds.records_max
-                || chunk.bytes.saturating_add(bytes) > bounds.bytes_max
-                || answer_bytes > ANSWER_BYTES_MAX;
-            if over && !chunk.records.is_empty() {
-                return Ok(chunk);
-            }
-            chunk.bytes += bytes;
-            chunk.record_count += 1;
-            chunk.next_offset = offset + 1;
-            chunk.records.push(record);
-        }
-        // Behind the last record there may be offsets without one.
-        chunk.next_offset = end;
-    }
-    Ok(chunk)
-}
-
 fn check_wait(request: &v1::FetchRequest) -> Result<(), BrokerError> {
     if request.wait_ms_max <= WAIT_MS_MAX {
         return Ok(());
@@ -175,16 +186,24 @@ pub(crate) fn start() -> v1::Position {
 
 impl Service {
     /// Fetches for a client: any partition, wherever its leader is.
-    pub(crate) async fn fetch(
+    pub(crate) async fn fetch_reserved(
         &self,
         request: v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, CallError> {
+    ) -> Result<Fetched, CallError> {
         if request.from_replica
             && let Ok(answer) = self.fetch_from_replica(&request).await
         {
             return Ok(answer);
         }
         self.retry_until_leader(|| self.fetch_at_leader(&request)).await
+    }
+
+    /// Fetches records that the caller inspects and drops, without waiting for a client.
+    pub(crate) async fn fetch(
+        &self,
+        request: v1::FetchRequest,
+    ) -> Result<v1::FetchResponse, CallError> {
+        Ok(self.fetch_reserved(request).await?.0)
     }
 
     /// Counts what is sent to a consumer.
@@ -206,7 +225,7 @@ impl Service {
     pub(super) async fn fetch_at_leader(
         &self,
         request: &v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, CallError> {
+    ) -> Result<Fetched, CallError> {
         let leader = match self.fetch_here(request).await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
                 leader
@@ -214,14 +233,41 @@ impl Service {
             outcome => return Ok(outcome?),
         };
         let address = self.internal_address_of(leader)?;
-        self.calls.forward_fetch(&address, request.clone()).await.map_err(from_peer)
+        self.fetch_forwarded(&address, request).await
+    }
+
+    /// Fetches from another node. Its records wait for the client here, so they count here too.
+    async fn fetch_forwarded(
+        &self,
+        address: &str,
+        request: &v1::FetchRequest,
+    ) -> Result<Fetched, CallError> {
+        let budget = &self.read_limits.records;
+        let memory_of = |it: &v1::FetchResponse| it.records.iter().map(decode::memory_bytes).sum();
+        let mut memory = Reservation::default();
+        loop {
+            let forwarded = self.calls.forward_fetch(address, request.clone()).await;
+            let mut response = forwarded.map_err(from_peer)?;
+            if budget.try_cover(&request.topic, &mut memory, memory_of(&response)) {
+                return Ok((response, memory));
+            }
+            decode::truncate(&mut response, memory.bytes_max());
+            let bytes = memory_of(&response);
+            if bytes <= memory.bytes_max() {
+                response.records.iter_mut().for_each(decode::detach);
+                return Ok((response, memory));
+            }
+            // One large record. Fetch it again later rather than hold it while waiting.
+            drop((response, memory));
+            memory = budget.reserve(&request.topic, bytes).await?;
+        }
     }
 
     /// Fetches from a partition that this node leads; what other nodes pass on ends here.
     pub(crate) async fn fetch_here(
         &self,
         request: &v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, BrokerError> {
+    ) -> Result<Fetched, BrokerError> {
         check_wait(request)?;
         self.check(FaultPoint::Read, &request.topic)?;
         self.topic(&request.topic, &request.topic_id, false).await?;
@@ -234,10 +280,7 @@ impl Service {
     }
 
     /// Fetches from the replica on this node, leading or not. Whatever fails, the leader is to be asked.
-    async fn fetch_from_replica(
-        &self,
-        request: &v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, BrokerError> {
+    async fn fetch_from_replica(&self, request: &v1::FetchRequest) -> Result<Fetched, BrokerError> {
         check_wait(request)?;
         self.check(FaultPoint::Read, &request.topic)?;
         let (topic, handle) =
@@ -253,11 +296,11 @@ impl Service {
     async fn fetch_from(
         &self,
         request: &v1::FetchRequest,
-        topic: &TopicView,
+        topic: &Arc<TopicView>,
         handle: &PartitionHandle,
         source: Source,
         from: u64,
-    ) -> Result<v1::FetchResponse, BrokerError> {
+    ) -> Result<Fetched, BrokerError> {
         let format = format(request.format)?;
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
         // Polled at least once, so that an offset out of range is told even without waiting.
@@ -269,11 +312,18 @@ impl Service {
             bytes_max: or_default(request.bytes_max, BYTES_DEFAULT).min(FETCH_BYTES_MAX),
             records_max: or_default(request.records_max, u64::MAX),
         };
-        let reader = handle.clone();
-        let read = move || read(&reader, source, from, format, bounds);
-        let chunk = self.run_blocking("reading a partition", read).await?;
+        let read = Read {
+            limits: Arc::clone(&self.read_limits),
+            topic: Arc::clone(topic),
+            handle: handle.clone(),
+            source,
+            from,
+            format,
+            bounds,
+        };
+        let chunk = read.run(&self.tasks).await?;
         self.count_fetched(&topic.name, handle, chunk.record_count, chunk.bytes);
-        Ok(v1::FetchResponse {
+        let response = v1::FetchResponse {
             topic_id: topic.id.clone(),
             high_watermark: wire_offset(handle.high_watermark()),
             log_start_offset: wire_offset(handle.log_start_offset()),
@@ -281,63 +331,24 @@ impl Service {
             records: chunk.records,
             batches: chunk.batches,
             leader_epoch: handle.leader_epoch(),
-        })
+        };
+        Ok((response, chunk.memory))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, Compression, stamped_prefix};
-
     use super::*;
 
-    const UNBOUNDED: ReadBounds = ReadBounds { bytes_max: u64::MAX, records_max: u64::MAX };
-
-    /// A stored batch of ten-byte records at an offset.
-    fn stored(base_offset: u64, records: u64) -> (u64, u64, Bytes) {
-        let mut builder = BatchBuilder::new(Compression::Lz4);
-        for _ in 0..records {
-            builder.push(0, None, Some(b"0123456789"), &[]).unwrap();
-        }
-        let batch = builder.build().unwrap();
-        let mut bytes = batch.to_vec();
-        bytes[..16].copy_from_slice(&stamped_prefix(&batch, wire_offset(base_offset), 1));
-        (base_offset, base_offset + records, Bytes::from(bytes))
-    }
-
-    fn offsets(chunk: &Chunk) -> Vec<i64> {
-        chunk.records.iter().map(|record| record.offset).collect()
-    }
-
-    #[test]
-    fn records_before_the_position_are_skipped() {
-        let chunk = as_records(12, [stored(10, 4)].into_iter(), UNBOUNDED).unwrap();
-        assert_eq!(offsets(&chunk), [12, 13]);
-        assert_eq!((chunk.next_offset, chunk.record_count, chunk.bytes), (14, 2, 20));
-    }
-
-    #[test]
-    fn a_bound_within_a_batch_continues_there() {
-        let bounds = ReadBounds { bytes_max: 25, ..UNBOUNDED };
-        let chunk = as_records(0, [stored(0, 4)].into_iter(), bounds).unwrap();
-        assert_eq!((offsets(&chunk), chunk.next_offset), (vec![0, 1], 2));
-        let bounds = ReadBounds { records_max: 3, ..UNBOUNDED };
-        let chunk = as_records(2, [stored(0, 4), stored(4, 4)].into_iter(), bounds).unwrap();
-        assert_eq!((offsets(&chunk), chunk.next_offset), (vec![2, 3, 4], 5));
-    }
-
-    #[test]
-    fn one_record_is_sent_however_small_the_bound() {
-        let bounds = ReadBounds { bytes_max: 1, records_max: 1 };
-        let chunk = as_records(0, [stored(0, 2)].into_iter(), bounds).unwrap();
-        assert_eq!((offsets(&chunk), chunk.next_offset), (vec![0], 1));
+    fn stored(base_offset: u64, records: u64, bytes: usize) -> (u64, u64, Bytes) {
+        (base_offset, base_offset + records, Bytes::from(vec![0; bytes]))
     }
 
     #[test]
     fn batches_go_out_whole_and_untouched() {
-        let all = [stored(0, 4), stored(4, 4)];
+        let all = [stored(0, 4, 100), stored(4, 4, 100)];
         let first = all[0].2.clone();
-        let bounds = ReadBounds { records_max: 2, ..UNBOUNDED };
+        let bounds = ReadBounds { bytes_max: u64::MAX, records_max: 2 };
         let chunk = as_batches(1, all.into_iter(), bounds);
         assert_eq!(chunk.batches.len(), 1);
         assert_eq!(chunk.batches[0].as_ptr(), first.as_ptr());
@@ -347,25 +358,11 @@ mod tests {
     #[test]
     fn an_answer_is_no_larger_than_clients_take_where_that_can_be() {
         let bounds = ReadBounds { bytes_max: 8 << 20, records_max: u64::MAX };
-        // Ten bytes of payload each, and more around them.
-        let all = (0..10).map(|n| stored(n * 50_000, 50_000));
-        let chunk = as_records(0, all, bounds).unwrap();
-        let records = chunk.records;
-        let answer = v1::FetchResponse { records, ..Default::default() }.encoded_len();
-        assert!((3 << 20..4 << 20).contains(&answer), "{answer}");
-        let large = |at: u64, bytes: usize| (at, at + 1, Bytes::from(vec![0; bytes]));
         let batches = |sizes: [usize; 3]| {
-            let all = (0..).zip(sizes).map(|(at, bytes)| large(at, bytes));
+            let all = (0..).zip(sizes).map(|(at, bytes)| stored(at, 1, bytes));
             as_batches(0, all, bounds).batches.len()
         };
         assert_eq!(batches([1 << 20, 2 << 20, 2 << 20]), 2);
         assert_eq!(batches([4 << 20, 1, 1]), 1, "alone, however large");
-    }
-
-    #[test]
-    fn a_damaged_stored_batch_is_an_error_not_a_panic() {
-        let junk = (0, 1, Bytes::from_static(b"junk"));
-        let error = as_records(0, [junk].into_iter(), UNBOUNDED).unwrap_err();
-        assert_eq!(error.reason(), "INTERNAL");
     }
 }

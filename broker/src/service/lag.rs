@@ -180,7 +180,7 @@ impl Service {
             ..Default::default()
         };
         // Retention may pass it meanwhile: then its age is not known, and that is all.
-        let fetched = self.fetch_at_leader(&request).await.ok()?;
+        let (fetched, _) = self.fetch_at_leader(&request).await.ok()?;
         fetched.records.first().map(|record| record.timestamp_ms)
     }
 }

@@ -13,6 +13,7 @@ mod authorize;
 mod coordinators;
 mod credit;
 mod cursor;
+mod decode;
 mod deeds;
 mod deletion;
 mod describe;
@@ -40,6 +41,7 @@ mod responders;
 mod restore;
 mod scan;
 pub(crate) mod subscription;
+mod tail;
 mod topics;
 mod users;
 
@@ -54,7 +56,8 @@ use tokio::sync::watch;
 pub(crate) use accounts::Charge;
 pub(crate) use append::{Customs, Enqueued, TIMEOUT_MS_DEFAULT};
 pub(crate) use authorize::{Allowed, READABLE};
-pub(crate) use cursor::{Cursor, Piece, Tail};
+pub(crate) use cursor::{Cursor, LogPosition, Piece};
+pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offsets_of, replication_factor};
 pub(crate) use error::{CallError, facts, may_pass};
 pub use fault_hook::{FaultHook, FaultPoint};
@@ -67,6 +70,7 @@ pub(crate) use provider::Provider;
 pub(crate) use quotas::in_words as quota_in_words;
 pub(crate) use responders::Line;
 pub(crate) use scan::{Page, PageBounds, Way};
+pub(crate) use tail::Tail;
 pub(crate) use topics::summary;
 
 use self::accounts::Accounts;
@@ -74,6 +78,7 @@ use self::askers::Askers;
 use self::deeds::Audit;
 use self::responders::Responders;
 use crate::access::Attempts;
+use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, check_topic_name};
@@ -108,6 +113,7 @@ pub(crate) struct Service {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) config: Config,
     pub(crate) groups: Groups,
+    pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
     lags: tokio::sync::Mutex<lag::LagBook>,
@@ -144,6 +150,7 @@ impl Service {
         );
         let would_refuse = Seldom::new(Arc::clone(&clock));
         Self {
+            read_limits: Arc::new(ReadLimits::new(&metrics)),
             node,
             calls,
             clock,

@@ -6,18 +6,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
 use super::Service;
-use super::cursor::{Cursor, Piece};
+use super::cursor::{Cursor, LogPosition, Piece};
+use super::decode::memory_bytes;
 use super::error::CallError;
-use crate::maps::IntoMap;
+use crate::budget::Reservation;
 
 /// Partitions read at once.
 const READS_AT_ONCE: usize = 8;
-/// Bytes of records on one page, unless one alone is larger.
+/// Memory of the records on one page, unless one alone is larger.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 /// The same for one partition while the page is put together.
 const LANE_BYTES_MAX: usize = 1 << 20;
@@ -50,122 +50,231 @@ pub(crate) struct Page {
     /// Where the next page begins.
     pub(crate) cursor: Cursor,
     pub(crate) looked_at: u64,
-    /// Where retention had passed the cursor: partition, where it stood, where reading went on.
+    /// Gaps left by retention or a recovery: the partition, the cursor's offset, the new offset.
     pub(crate) lost: Vec<(u32, i64, i64)>,
     /// Nothing is left in this direction, for now.
     pub(crate) is_over: bool,
+    /// Covers `records`. Keep it until they are sent.
+    pub(crate) memory: Reservation,
 }
 
+/// Selects the records of a page.
+type Filter<'a> = &'a (dyn Fn(&v1::FetchedRecord) -> bool + Sync);
+
 /// One partition of a page that is put together.
+#[derive(Default)]
 struct Lane {
     partition: u32,
-    next: i64,
+    next: LogPosition,
     found: VecDeque<v1::FetchedRecord>,
     found_bytes: usize,
     is_over: bool,
+    /// What follows in this partition is left for the next page.
+    is_closed: bool,
 }
 
 /// What one step in a lane has brought.
 struct Step {
-    records: Vec<v1::FetchedRecord>,
-    next: i64,
+    /// The records that match, in the order of the page.
+    found: VecDeque<v1::FetchedRecord>,
+    looked_at: u64,
+    next: LogPosition,
     lost: Option<(i64, i64)>,
     is_over: bool,
 }
 
+enum Assembled {
+    Page(Page),
+    /// The page's first record needs a reservation of this many bytes.
+    NeedsMemory(usize),
+}
+
 impl Service {
-    /// Reads on from a cursor, or back, for records that match.
+    /// Reads on from a cursor, or back, for records that match. The page is shorter while memory
+    /// is scarce.
     pub(crate) async fn page(
         &self,
         cursor: &Cursor,
         way: Way,
         bounds: PageBounds,
-        matches: &(dyn Fn(&v1::FetchedRecord) -> bool + Sync),
+        matches: Filter<'_>,
     ) -> Result<Page, CallError> {
+        let budget = &self.read_limits.pages;
+        let mut cursor = cursor.clone();
+        let mut memory = match way {
+            Way::Onwards => {
+                self.add_new_partitions(&mut cursor)?;
+                Reservation::default()
+            }
+            // A step back collects the records of several reads before they reach a lane.
+            Way::Back => budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?,
+        };
+        loop {
+            match self.assemble(&cursor, way, bounds, matches, memory).await? {
+                Assembled::Page(page) => return Ok(page),
+                Assembled::NeedsMemory(bytes) => {
+                    memory = budget.reserve(&cursor.topic, bytes).await?
+                }
+            }
+        }
+    }
+
+    async fn assemble(
+        &self,
+        cursor: &Cursor,
+        way: Way,
+        bounds: PageBounds,
+        matches: Filter<'_>,
+        mut memory: Reservation,
+    ) -> Result<Assembled, CallError> {
         let give_up_at = self.clock.monotonic() + bounds.time_max;
-        let mut lanes: Vec<Lane> =
-            cursor.next.iter().map(|(&at, &next)| Lane::new(at, next)).collect();
+        let lane =
+            |&partition| Lane { partition, next: cursor.position(partition), ..Lane::default() };
+        let mut lanes: Vec<Lane> = cursor.next.keys().map(lane).collect();
         let (mut looked_at, mut lost) = (0, Vec::new());
         loop {
-            let open = lanes.iter_mut().filter(|lane| lane.wants_more(bounds.records_max));
-            let steps: Vec<Result<(), CallError>> = stream::iter(open)
-                .map(|lane| async {
+            let open: Vec<(usize, u32, LogPosition)> = (lanes.iter().enumerate())
+                .filter(|(_, lane)| lane.wants_more(bounds.records_max))
+                .map(|(index, lane)| (index, lane.partition, lane.next))
+                .collect();
+            if open.is_empty() {
+                break;
+            }
+            let mut steps = stream::iter(open)
+                .map(|(index, partition, from)| async move {
                     let step = match way {
-                        Way::Onwards => self.step_on(cursor, lane, bounds.step).await?,
-                        Way::Back => self.step_back(cursor, lane, bounds.step).await?,
+                        Way::Onwards => {
+                            self.step_on(cursor, partition, from, bounds, matches).await
+                        }
+                        Way::Back => self.step_back(cursor, partition, from, bounds, matches).await,
                     };
-                    Ok((lane, step))
+                    (index, step)
                 })
                 .buffer_unordered(READS_AT_ONCE)
-                .map(|stepped: Result<_, CallError>| {
-                    let (lane, step) = stepped?;
-                    looked_at += step.records.len() as u64;
-                    lost.extend(step.lost.map(|(from, to)| (lane.partition, from, to)));
-                    lane.take(step, matches);
-                    Ok(())
-                })
-                .collect()
-                .boxed()
-                .await;
-            let is_done = steps.is_empty()
-                || looked_at >= bounds.looked_at_max
-                || self.clock.monotonic() >= give_up_at;
-            steps.into_iter().collect::<Result<(), CallError>>()?;
-            if is_done {
+                .boxed();
+            while let Some((index, step)) = steps.next().await {
+                let (lane, step) = (&mut lanes[index], step?);
+                looked_at += step.looked_at;
+                lost.extend(lane.take(step));
+                let bytes = self.fit(&cursor.topic, &mut lanes, way, bounds, &mut memory);
+                if bytes > memory.bytes_max() {
+                    return Ok(Assembled::NeedsMemory(bytes));
+                }
+            }
+            if looked_at >= bounds.looked_at_max || self.clock.monotonic() >= give_up_at {
                 break;
             }
         }
-        let records = merge(&mut lanes, way, bounds.records_max);
+        let records = merge(&mut lanes, way, bounds.records_max, PAGE_BYTES_MAX);
         let is_over = lanes.iter().all(|lane| lane.is_over && lane.found.is_empty());
-        let next = lanes.iter().map(|lane| (lane.partition, lane.resumes_at(way))).into_map();
-        let cursor = Cursor { next, ..cursor.clone() };
-        Ok(Page { records, cursor, looked_at, lost, is_over })
+        let mut cursor = cursor.clone();
+        for lane in &lanes {
+            cursor.set(lane.partition, LogPosition { offset: lane.resumes_at(way), ..lane.next });
+        }
+        Ok(Assembled::Page(Page { records, cursor, looked_at, lost, is_over, memory }))
     }
 
-    async fn step_on(&self, cursor: &Cursor, lane: &Lane, step: u32) -> Result<Step, CallError> {
-        let piece = self.piece(cursor, lane.partition, lane.next, step, Duration::ZERO).await?;
-        let Piece { from, records, next_offset: next, is_lost, .. } = piece;
-        // Behind the last record there may be offsets without one: then there is another step.
-        let is_over = records.is_empty() && !is_lost && next == from;
-        Ok(Step { records, next, lost: is_lost.then_some((from, next)), is_over })
+    /// Makes the lanes fit into `memory`, and returns their size. That is larger only if a single
+    /// record does not fit.
+    fn fit(
+        &self,
+        topic: &str,
+        lanes: &mut [Lane],
+        way: Way,
+        bounds: PageBounds,
+        memory: &mut Reservation,
+    ) -> usize {
+        let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.found_bytes).sum::<usize>();
+        if bytes(lanes) > memory.bytes_max() {
+            trim(lanes, way, bounds.records_max, PAGE_BYTES_MAX);
+            if !self.read_limits.pages.try_cover(topic, memory, bytes(lanes)) {
+                trim(lanes, way, bounds.records_max, memory.bytes_max());
+            }
+        }
+        bytes(lanes)
+    }
+
+    async fn step_on(
+        &self,
+        cursor: &Cursor,
+        partition: u32,
+        from: LogPosition,
+        bounds: PageBounds,
+        matches: Filter<'_>,
+    ) -> Result<Step, CallError> {
+        let Piece { records, next, is_lost, .. } =
+            self.retry_until_leader(|| self.piece(cursor, partition, from, bounds.step)).await?;
+        Ok(Step {
+            looked_at: records.len() as u64,
+            // Behind the last record there may be offsets without one: then there is another step.
+            is_over: records.is_empty() && !is_lost && next.offset == from.offset,
+            found: records.into_iter().filter(|record| matches(record)).collect(),
+            next,
+            lost: is_lost.then_some((from.offset, next.offset)),
+        })
     }
 
     /// The log is read onwards only: what is before an offset is read from a little further back.
-    async fn step_back(&self, cursor: &Cursor, lane: &Lane, step: u32) -> Result<Step, CallError> {
-        let end = lane.next;
-        let start = (end - i64::from(step)).max(0);
-        let (mut at, mut records) = (start, Vec::new());
-        let mut log_start = 0;
+    async fn step_back(
+        &self,
+        cursor: &Cursor,
+        partition: u32,
+        LogPosition { offset: end, .. }: LogPosition,
+        bounds: PageBounds,
+        matches: Filter<'_>,
+    ) -> Result<Step, CallError> {
+        let mut start = (end - i64::from(bounds.step)).max(0);
+        let (mut at, mut log_start) = (start, 0);
+        let (mut found, mut found_bytes, mut looked_at) = (VecDeque::new(), 0, 0);
         while at < end {
-            let piece = self.piece(cursor, lane.partition, at, step, Duration::ZERO).await?;
+            let from = LogPosition { offset: at, epoch: None };
+            let piece = self
+                .retry_until_leader(|| self.piece(cursor, partition, from, bounds.step))
+                .await?;
             if piece.is_lost {
-                log_start = piece.next_offset;
-            } else if piece.next_offset <= at {
+                log_start = piece.next.offset;
+            } else if piece.next.offset <= at {
                 break;
             }
-            at = piece.next_offset;
-            records.extend(piece.records.into_iter().filter(|record| record.offset < end));
+            at = piece.next.offset;
+            for record in piece.records.into_iter().filter(|record| record.offset < end) {
+                looked_at += 1;
+                if matches(&record) {
+                    found_bytes += memory_bytes(&record);
+                    found.push_front(record);
+                }
+            }
+            // The oldest records are left for a later step.
+            while found_bytes > LANE_BYTES_MAX
+                && found.len() > 1
+                && let Some(oldest) = found.pop_back()
+            {
+                found_bytes -= memory_bytes(&oldest);
+                start = oldest.offset + 1;
+            }
         }
-        records.reverse();
-        Ok(Step { records, next: start, lost: None, is_over: start <= log_start })
+        let next = LogPosition { offset: start, epoch: None };
+        Ok(Step { found, looked_at, next, lost: None, is_over: start <= log_start })
     }
 }
 
 impl Lane {
-    fn new(partition: u32, next: i64) -> Self {
-        Self { partition, next, found: VecDeque::new(), found_bytes: 0, is_over: false }
-    }
-
     fn wants_more(&self, records_max: usize) -> bool {
-        !self.is_over && self.found.len() < records_max && self.found_bytes < LANE_BYTES_MAX
+        let is_full = self.found.len() >= records_max || self.found_bytes >= LANE_BYTES_MAX;
+        !self.is_over && !self.is_closed && !is_full
     }
 
-    fn take(&mut self, step: Step, matches: &(dyn Fn(&v1::FetchedRecord) -> bool + Sync)) {
-        for record in step.records.into_iter().filter(|record| matches(record)) {
-            self.found_bytes += bytes_of(&record);
-            self.found.push_back(record);
+    /// Adds a step, and returns the gap that the page has to report, if any.
+    fn take(&mut self, step: Step) -> Option<(u32, i64, i64)> {
+        // A page reports a gap only before a partition's records, so that their order is clear.
+        self.is_closed |= step.lost.is_some() && !self.found.is_empty();
+        if self.is_closed {
+            return None;
         }
+        self.found_bytes += step.found.iter().map(memory_bytes).sum::<usize>();
+        self.found.extend(step.found);
         (self.next, self.is_over) = (step.next, step.is_over);
+        step.lost.map(|(from, to)| (self.partition, from, to))
     }
 
     /// Where the next page begins: at the first record that is not on this one.
@@ -173,15 +282,36 @@ impl Lane {
         match (self.found.front(), way) {
             (Some(left), Way::Onwards) => left.offset,
             (Some(left), Way::Back) => left.offset + 1,
-            (None, _) => self.next,
+            (None, _) => self.next.offset,
         }
     }
 }
 
+/// Drops the records that would not be on a page of this size, and closes their lanes. `lanes` is
+/// ordered by partition.
+fn trim(lanes: &mut [Lane], way: Way, records_max: usize, bytes_max: usize) {
+    let kept = merge(lanes, way, records_max, bytes_max);
+    for lane in lanes.iter_mut().filter(|lane| !lane.found.is_empty()) {
+        lane.next.offset = lane.resumes_at(way);
+        (lane.found, lane.found_bytes) = (VecDeque::new(), 0);
+        (lane.is_over, lane.is_closed) = (false, true);
+    }
+    for (partition, record) in kept {
+        let lane = &mut lanes[lanes.partition_point(|lane| lane.partition < partition)];
+        lane.found_bytes += memory_bytes(&record);
+        lane.found.push_back(record);
+    }
+}
+
 /// Takes records off the lanes by time; those of one lane keep their order whatever their times say.
-fn merge(lanes: &mut [Lane], way: Way, records_max: usize) -> Vec<(u32, v1::FetchedRecord)> {
+fn merge(
+    lanes: &mut [Lane],
+    way: Way,
+    records_max: usize,
+    bytes_max: usize,
+) -> Vec<(u32, v1::FetchedRecord)> {
     let (mut merged, mut bytes) = (Vec::new(), 0);
-    while merged.len() < records_max && (bytes < PAGE_BYTES_MAX || merged.is_empty()) {
+    while merged.len() < records_max {
         let time = |lane: &&mut Lane| lane.found.front().map_or(0, |record| record.timestamp_ms);
         let waiting = lanes.iter_mut().filter(|lane| !lane.found.is_empty());
         let first = match way {
@@ -189,21 +319,15 @@ fn merge(lanes: &mut [Lane], way: Way, records_max: usize) -> Vec<(u32, v1::Fetc
             Way::Back => waiting.max_by_key(time),
         };
         let Some(lane) = first else { break };
-        let partition = lane.partition;
-        merged.extend(lane.found.pop_front().map(|record| {
-            bytes += bytes_of(&record);
-            (partition, record)
-        }));
+        let record_bytes = lane.found.front().map_or(0, memory_bytes);
+        bytes += record_bytes;
+        if bytes > bytes_max && !merged.is_empty() {
+            break;
+        }
+        lane.found_bytes -= record_bytes;
+        merged.extend(lane.found.pop_front().map(|record| (lane.partition, record)));
     }
     merged
-}
-
-fn bytes_of(record: &v1::FetchedRecord) -> usize {
-    let headers =
-        record.headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()));
-    record.value.as_ref().map_or(0, |it| it.len())
-        + record.key.as_ref().map_or(0, |it| it.len())
-        + headers.sum::<usize>()
 }
 
 #[cfg(test)]
@@ -216,11 +340,11 @@ mod tests {
             timestamp_ms,
             ..Default::default()
         };
-        Lane {
-            found: records.iter().map(record).collect(),
-            is_over: true,
-            ..Lane::new(partition, 9)
-        }
+        let mut lane = Lane { partition, ..Lane::default() };
+        let (found, next) =
+            (records.iter().map(record).collect(), LogPosition { offset: 9, epoch: None });
+        lane.take(Step { found, looked_at: 0, next, lost: None, is_over: true });
+        lane
     }
 
     fn places(merged: &[(u32, v1::FetchedRecord)]) -> Vec<(u32, i64)> {
@@ -231,7 +355,7 @@ mod tests {
     fn a_page_is_in_the_order_of_time_but_never_against_that_of_a_partition() {
         // In partition 0 a publisher's clock was wrong.
         let mut lanes = [lane(0, &[(4, 50), (5, 10), (6, 60)]), lane(1, &[(0, 20), (1, 55)])];
-        let merged = merge(&mut lanes, Way::Onwards, 4);
+        let merged = merge(&mut lanes, Way::Onwards, 4, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(1, 0), (0, 4), (0, 5), (1, 1)]);
         assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(Way::Onwards)), [6, 9]);
     }
@@ -239,8 +363,20 @@ mod tests {
     #[test]
     fn going_back_the_next_page_begins_before_the_last_record_shown() {
         let mut lanes = [lane(0, &[(6, 60), (5, 10)]), lane(1, &[(1, 55), (0, 20)])];
-        let merged = merge(&mut lanes, Way::Back, 2);
+        let merged = merge(&mut lanes, Way::Back, 2, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(0, 6), (1, 1)]);
         assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(Way::Back)), [6, 1]);
+    }
+
+    #[test]
+    fn a_trimmed_lane_resumes_at_its_first_dropped_record_and_takes_no_more() {
+        let mut lanes = [lane(0, &[(4, 10), (5, 60)]), lane(1, &[(0, 20)])];
+        trim(&mut lanes, Way::Onwards, 9, 2 * size_of::<v1::FetchedRecord>());
+        let Lane { found, next, .. } = lane(0, &[(6, 70)]);
+        lanes[0].take(Step { found, looked_at: 1, next, lost: None, is_over: true });
+        let merged = merge(&mut lanes, Way::Onwards, 9, PAGE_BYTES_MAX);
+        assert_eq!(places(&merged), [(0, 4), (1, 0)]);
+        let ends = lanes.each_ref().map(|lane| (lane.resumes_at(Way::Onwards), lane.is_over));
+        assert_eq!(ends, [(5, false), (9, true)]);
     }
 }

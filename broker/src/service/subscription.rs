@@ -16,13 +16,16 @@ use futures::{FutureExt, StreamExt};
 use highwater_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::credit::Credits;
-use super::fetch::{self, Chunk, ReadBounds};
+use super::decode::{Acquired, Attempt};
+use super::fetch::{self, Chunk, Read, ReadBounds};
 use super::nearest::{LOOK_PAUSE, MISSES_MAX};
 use super::{Charge, FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{GroupId, NodeId, SharedView};
+use crate::budget::Reservation;
+use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::net::{Pause, rested};
 use crate::replica::{PartitionHandle, Source};
@@ -50,7 +53,8 @@ type CanReach = Box<dyn Fn(NodeId) -> bool + Send>;
 pub(crate) enum Event {
     /// A partition is read from here on. The door adds what it says of the broker.
     Assigned(v1::Assigned),
-    Batch(v1::FetchedBatch),
+    /// Records, and the reservation to keep until they are sent.
+    Batch(v1::FetchedBatch, Reservation),
     Heartbeat,
     /// A partition is not read here any more.
     Ended {
@@ -96,8 +100,7 @@ pub(crate) enum Due {
 
 /// One partition of a stream.
 struct Cursor {
-    topic: String,
-    topic_id: String,
+    topic: Arc<TopicView>,
     partition: u32,
     handle: PartitionHandle,
     source: Source,
@@ -123,8 +126,11 @@ impl Drop for Cursor {
 /// The end of a wait: whose, and whether there is something to read.
 type Waited = (Turn, Result<Result<(), BrokerError>, Aborted>);
 
-/// Invariant: every cursor is either in `ready` once or has one wait in `waiting`. Turns of cursors that are gone may still
-/// be in either; they are passed over.
+/// A read that runs as a task, and the cursor that it is for.
+type PendingRead = (Turn, AbortOnDropHandle<Result<Chunk, BrokerError>>);
+
+/// Invariant: every cursor is in `ready` once, has one wait in `waiting`, or is the one in
+/// `reading`. Turns of cursors that are gone may still be in any of them; they are skipped.
 pub(crate) struct Subscription {
     service: Arc<Service>,
     caller: Principal,
@@ -140,6 +146,9 @@ pub(crate) struct Subscription {
     next_turn: Turn,
     ready: VecDeque<Turn>,
     waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
+    /// A read of structured records that may wait for decompression or memory. As a task, it
+    /// delays no heartbeat, and holds no slot while the client does not read.
+    reading: Option<PendingRead>,
     /// Whether a cursor was given a rack, so that there may be a better replica to read from.
     may_move: bool,
     /// The question whether replicas here that do not lead are in sync, while it is on its way.
@@ -195,6 +204,7 @@ impl Subscription {
             next_turn: 0,
             ready: VecDeque::new(),
             waiting: FuturesUnordered::new(),
+            reading: None,
             may_move: false,
             looking: None,
             has_sent: true,
@@ -228,7 +238,7 @@ impl Subscription {
         let assigned = v1::Assigned {
             broker: None,
             topic: wanted.topic.clone(),
-            topic_id: cursor.topic_id.clone(),
+            topic_id: cursor.topic.id.clone(),
             partition: wanted.partition,
             offset: wire_offset(cursor.next_offset),
             high_watermark: wire_offset(cursor.handle.high_watermark()),
@@ -282,7 +292,10 @@ impl Subscription {
     /// Waits until there is something to do. Nothing is lost if the future is dropped.
     pub(crate) async fn due(&mut self) -> Due {
         let is_resting = self.resting.is_some();
-        let may_send = self.credits.allows() && !self.ready.is_empty() && !is_resting;
+        let may_send = self.credits.allows()
+            && !self.ready.is_empty()
+            && !is_resting
+            && self.reading.is_none();
         tokio::select! {
             biased;
             _ = self.heartbeats.tick() => self.beat(),
@@ -294,6 +307,10 @@ impl Subscription {
             }
             Some((turn, outcome)) = self.waiting.next(), if !self.waiting.is_empty() => {
                 self.waited(turn, outcome);
+            }
+            (turn, outcome) = finished(&mut self.reading) => {
+                self.reading = None;
+                self.read_done(turn, outcome);
             }
             () = rested(&mut self.resting), if is_resting => {}
             () = std::future::ready(()), if may_send => return Due::Read,
@@ -354,20 +371,44 @@ impl Subscription {
             bytes_max: self.credits.bytes_to_read(MESSAGE_BYTES_MAX),
             records_max: self.credits.records_to_read(),
         };
-        let (handle, source) = (cursor.handle.clone(), cursor.source);
-        let (from, format) = (cursor.next_offset, self.format);
-        let read = move || fetch::read(&handle, source, from, format, bounds);
-        let allowed =
-            self.service.authorize(&self.caller, Right::Consume, Resource::Topic(&cursor.topic));
-        let chunk = match allowed.and_then(|()| self.service.check(FaultPoint::Read, &cursor.topic))
-        {
-            Err(error) => Err(error),
-            // What was written lately is in memory.
-            Ok(()) if cursor.reads_behind < READS_BEHIND => read(),
-            Ok(()) => self.service.run_blocking("reading a partition", read).await,
+        let name = &cursor.topic.name;
+        let allowed = self.service.authorize(&self.caller, Right::Consume, Resource::Topic(name));
+        if let Err(error) = allowed.and_then(|()| self.service.check(FaultPoint::Read, name)) {
+            return self.end(turn, error.into());
+        }
+        let read = Read {
+            limits: Arc::clone(&self.service.read_limits),
+            topic: Arc::clone(&cursor.topic),
+            handle: cursor.handle.clone(),
+            source: cursor.source,
+            from: cursor.next_offset,
+            format: self.format,
+            bounds,
         };
-        let chunk = match chunk {
+        // What was written lately is in memory.
+        if cursor.reads_behind < READS_BEHIND {
+            match read.attempt(Acquired::default()) {
+                Ok(Attempt::Done(chunk)) => return self.read_done(turn, Ok(chunk)),
+                Err(error) => return self.read_done(turn, Err(error)),
+                Ok(Attempt::NeedsParts(..) | Attempt::NeedsMemory(_)) => {}
+            }
+        }
+        if self.format == v1::FetchFormat::Batches {
+            let outcome = read.run(&self.service.tasks).await;
+            return self.read_done(turn, outcome);
+        }
+        let tasks = self.service.tasks.clone();
+        let task = self.service.tasks.spawn(async move { read.run(&tasks).await });
+        self.reading = Some((turn, AbortOnDropHandle::new(task)));
+    }
+
+    /// Sends what a cursor has read, and queues the cursor again.
+    fn read_done(&mut self, turn: Turn, outcome: Result<Chunk, BrokerError>) {
+        let Some(cursor) = self.cursors.get(&turn) else { return };
+        let chunk = match outcome {
             Ok(chunk) => chunk,
+            // No memory became free. The stream's other partitions get a turn before the retry.
+            Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(turn),
             Err(error) => return self.end(turn, error.into()),
         };
         let high_watermark = cursor.handle.high_watermark();
@@ -388,7 +429,7 @@ impl Subscription {
         let Some(cursor) = self.cursors.get_mut(&turn) else { return };
         cursor.next_offset = chunk.next_offset;
         let batch = v1::FetchedBatch {
-            topic: cursor.topic.clone(),
+            topic: cursor.topic.name.clone(),
             partition: cursor.partition,
             records: chunk.records,
             batches: chunk.batches,
@@ -400,8 +441,13 @@ impl Subscription {
         let pause = self.service.charge(&self.caller, Charge::Consume, || chunk.bytes);
         self.resting = (!pause.is_zero()).then(|| Box::pin(tokio::time::sleep(pause)));
         self.credits.spend(chunk.bytes, chunk.record_count);
-        self.service.count_fetched(&cursor.topic, &cursor.handle, chunk.record_count, chunk.bytes);
-        self.send(Event::Batch(batch));
+        self.service.count_fetched(
+            &cursor.topic.name,
+            &cursor.handle,
+            chunk.record_count,
+            chunk.bytes,
+        );
+        self.send(Event::Batch(batch, chunk.memory));
     }
 
     /// Sends the client to a replica in its rack, if one is fit to be read.
@@ -463,13 +509,13 @@ impl Subscription {
             return;
         }
         let is_gone = |cursor: &Cursor| {
-            view.topics.get(&cursor.topic).is_none_or(|topic| topic.id != cursor.topic_id)
+            view.topics.get(&cursor.topic.name).is_none_or(|topic| topic.id != cursor.topic.id)
         };
         let gone: Vec<(Turn, String)> = self
             .cursors
             .iter()
             .filter(|(_, cursor)| is_gone(cursor))
-            .map(|(turn, cursor)| (*turn, cursor.topic.clone()))
+            .map(|(turn, cursor)| (*turn, cursor.topic.name.clone()))
             .collect();
         for (turn, topic) in gone {
             self.end(turn, End::Failed(BrokerError::UnknownTopic { topic }));
@@ -479,7 +525,7 @@ impl Subscription {
     /// A cursor does not go on here.
     fn end(&mut self, turn: Turn, why: End) {
         let Some(cursor) = self.cursors.remove(&turn) else { return };
-        let place = (cursor.topic.clone(), cursor.partition);
+        let place = (cursor.topic.name.clone(), cursor.partition);
         self.turns.remove(&place);
         self.send(Event::Ended { topic: place.0, partition: place.1, why });
     }
@@ -520,8 +566,7 @@ async fn open(
         (topic, handle, Source::Leader, next_offset)
     };
     Ok(Cursor {
-        topic: topic.name.clone(),
-        topic_id: topic.id.clone(),
+        topic,
         partition,
         handle,
         source,
@@ -531,6 +576,13 @@ async fn open(
         reads_behind: 0,
         wait: None,
     })
+}
+
+/// Waits for the pending read; forever if there is none.
+async fn finished(reading: &mut Option<PendingRead>) -> (Turn, Result<Chunk, BrokerError>) {
+    let Some((turn, task)) = reading else { return std::future::pending().await };
+    let failed = |error| Err(BrokerError::Internal(format!("reading a partition failed: {error}")));
+    (*turn, task.await.unwrap_or_else(failed))
 }
 
 /// Waits for an answer; for ever if nothing was asked.

@@ -10,6 +10,8 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::TryFutureExt;
 use highwater_proto::v1;
 use prost::Message;
 use serde::Deserialize;
@@ -18,6 +20,7 @@ use super::Web;
 use super::ask::{ASK, ask};
 use super::caller::{Caller, Named};
 use super::cloud_events::{self, Brought};
+use super::json;
 use super::parameters::Parameters;
 use super::places::{self, Place};
 use super::refusal::Refusal;
@@ -195,8 +198,9 @@ async fn page(
     let mut page = read(cursor).await?;
     if page.records.is_empty() && page.lost.is_empty() && !wait.is_zero() {
         let mut tail = Tail::new(Arc::clone(&web.service), page.cursor.clone());
-        if let Ok(something) = tokio::time::timeout(wait, tail.next()).await {
-            something?;
+        if let Ok(arrived) = tokio::time::timeout(wait, tail.next().map_ok(drop)).await {
+            arrived?;
+            drop(tail);
             page = read(page.cursor).await?;
         }
     }
@@ -209,7 +213,13 @@ async fn page(
         next: places::show(&page.cursor),
         reset: lost.collect(),
     };
-    Ok(axum::Json(shape).into_response())
+    // The text replaces the records, and is usually less than twice their size.
+    let covered_bytes = 2 * page.memory.bytes_max();
+    let (text, reserved) =
+        json::render(&web.service.read_limits.json, topic, &shape, covered_bytes).await?;
+    let memory = if reserved.is_empty() { page.memory } else { reserved };
+    let body = Arc::new(memory).attach(Bytes::from(text));
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 /// A time that somebody is ready to wait, if one was said.

@@ -10,6 +10,7 @@ mod caller;
 mod cloud_events;
 mod console;
 mod guard;
+mod json;
 mod parameters;
 mod places;
 mod refusal;

@@ -2,14 +2,15 @@
 //!
 //! Owns: their grammar, and that of times. Never: what is there.
 
+use std::fmt::Write;
+
 use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
 use prost_types::Timestamp;
 
 use super::refusal::Refusal;
-use crate::maps::IntoMap;
 use crate::quantity::Quantity;
-use crate::service::Cursor;
+use crate::service::{Cursor, LogPosition};
 
 /// Where to begin.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,38 +96,50 @@ pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
     }
 }
 
-/// A cursor as one word: the topic's id, and the next offset of each partition; of one partition with its number. Nothing in it needs to be
-/// escaped in a URL.
+/// A cursor as URL-safe text: `ID.17.0` for all partitions, `ID.p2.17` for partition 2 alone. An
+/// offset whose leader epoch is known is written `17e3`.
 pub(super) fn show(cursor: &Cursor) -> String {
     let mut text = cursor.topic_id.clone();
     for (partition, offset) in &cursor.next {
-        match cursor.is_whole {
-            true => text.push_str(&format!(".{offset}")),
-            false => text.push_str(&format!(".p{partition}.{offset}")),
+        // Writing to a string cannot fail.
+        let _ = match cursor.is_whole {
+            true => write!(text, ".{offset}"),
+            false => write!(text, ".p{partition}.{offset}"),
+        };
+        if let Some(epoch) = cursor.epochs.get(partition) {
+            let _ = write!(text, "e{epoch}");
         }
     }
     text
 }
 
-/// The way back.
+/// Parses what [`show`] wrote.
 pub(super) fn cursor(topic: &str, text: &str) -> Option<Cursor> {
     let (topic_id, rest) = text.split_once('.')?;
-    let offset = |text: &str| text.parse::<i64>().ok().filter(|offset| *offset >= 0);
-    let (next, is_whole) = match rest.strip_prefix('p') {
+    let one = rest.strip_prefix('p');
+    let mut cursor = Cursor::new(topic, topic_id, one.is_none());
+    match one {
         Some(one) => {
-            let (partition, rest) = one.split_once('.')?;
-            ([(partition.parse().ok()?, offset(rest)?)].into_map(), false)
+            let (partition, position) = one.split_once('.')?;
+            cursor.set(partition.parse().ok()?, log_position(position)?);
         }
         None => {
-            let offsets = rest.split('.').zip(0_u32..);
-            let next = offsets.map(|(text, partition)| Some((partition, offset(text)?)));
-            (next.collect::<Option<Vec<_>>>()?.into_map(), true)
+            for (position, partition) in rest.split('.').zip(0..) {
+                cursor.set(partition, log_position(position)?);
+            }
         }
-    };
+    }
     let is_id = !topic_id.is_empty()
         && topic_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
-    is_id.then_some(Cursor { topic, topic_id, next, is_whole })
+    is_id.then_some(cursor)
+}
+
+fn log_position(text: &str) -> Option<LogPosition> {
+    let (offset, epoch) = match text.split_once('e') {
+        Some((offset, epoch)) => (offset, Some(epoch.parse().ok()?)),
+        None => (text, None),
+    };
+    Some(LogPosition { offset: offset.parse().ok().filter(|offset| *offset >= 0)?, epoch })
 }
 
 #[cfg(test)]
@@ -134,11 +147,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_in_all_partitions_is_read_as_it_is_shown() {
-        for (next, is_whole) in [(vec![(0, 17), (1, 0), (2, 99)], true), (vec![(2, 5)], false)] {
-            let (topic, topic_id) = ("orders".to_owned(), "5b0c-9".to_owned());
-            let place = Cursor { topic, topic_id, next: next.into_iter().collect(), is_whole };
-            assert_eq!(cursor("orders", &show(&place)), Some(place));
+    fn cursors_with_and_without_epochs_are_read_as_they_are_shown() {
+        for (text, offset, epoch) in [
+            ("5b0c-9.17.0.99", 99, None),
+            ("5b0c-9.p2.5", 5, None),
+            ("5b0c-9.17e1.0.99e1002", 99, Some(1_002)),
+            ("5b0c-9.p2.5e3", 5, Some(3)),
+        ] {
+            let parsed = cursor("orders", text).unwrap();
+            assert_eq!(parsed.position(2), LogPosition { offset, epoch }, "{text}");
+            assert_eq!(show(&parsed), text);
         }
         for wrong in [
             "",
@@ -152,6 +170,10 @@ mod tests {
             "id.p1.2.3",
             "a b.1",
             "id.1..2",
+            "id.1e",
+            "id.e1",
+            "id.1e-1",
+            "id.1e2e3",
         ] {
             assert_eq!(cursor("orders", wrong), None, "{wrong}");
         }

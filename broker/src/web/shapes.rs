@@ -68,7 +68,7 @@ pub(super) struct PlacedShape {
     pub(super) offset: i64,
 }
 
-/// Records that retention deleted before they were read.
+/// A jump in a reader's position: forward after retention, or back after a recovery.
 #[derive(Debug, Serialize)]
 pub(super) struct LostShape {
     pub(super) partition: u32,

@@ -9,37 +9,47 @@ use std::sync::Arc;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{self, StreamExt};
+use highwater_proto::v1;
 use prost::Message;
 
 use super::Web;
 use super::caller::Caller;
+use super::json;
 use super::places::show;
 use super::refusal::Refusal;
 use super::shapes::{LostShape, RecordShape};
+use crate::access::Principal;
+use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::turned_on;
-use crate::service::{CallError, Charge, Cursor, Piece, Tail};
+use crate::service::{CallError, Charge, Cursor, LogPosition, Piece, Service, Tail, memory_bytes};
+
+/// The JSON of one record that needs no reservation.
+const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
+/// The most that JSON escapes add to a record, as a factor: a control character takes six bytes.
+const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
     /// Follows a topic from a cursor on, until the visitor goes or the broker does.
     pub(super) fn follow(&self, caller: &Caller, cursor: Cursor) -> Result<Response, Refusal> {
         let first = Event::default().id(show(&cursor));
-        let tail = Tail::new(Arc::clone(&self.service), cursor);
-        let begun = (tail, Arc::clone(&self.service), caller.principal.clone());
-        let pieces = stream::unfold(Some(begun), |state| async {
-            let (mut tail, service, reader) = state?;
-            let mut cursor = tail.cursor().clone();
-            match tail.next().await {
-                Ok(piece) => {
-                    let bytes = || piece.records.iter().map(|it| it.encoded_len() as u64).sum();
-                    service.rest(&reader, Charge::Consume, bytes).await;
-                    Some((events(&mut cursor, piece), Some((tail, service, reader))))
-                }
-                Err(error) => Some((vec![problem(error)], None)),
-            }
+        let follower = Box::new(Follower {
+            tail: Tail::new(Arc::clone(&self.service), cursor.clone()),
+            service: Arc::clone(&self.service),
+            reader: caller.principal.clone(),
+            sent: cursor,
+            unsent: Unsent::default(),
+            json_memory: Reservation::default(),
+        });
+        let events = stream::unfold(Some(follower), |follower| async {
+            let mut follower = follower?;
+            Some(match follower.next().await {
+                Ok(event) => (event, Some(follower)),
+                Err(error) => (problem(error), None),
+            })
         });
         // Without data it is not shown to anybody, but who is cut off before the first event comes back to the same place.
-        self.stream(caller, stream::iter([first]).chain(pieces.flat_map(stream::iter)))
+        self.stream(caller, stream::iter([first]).chain(events))
     }
 
     /// Sends events until the broker stops, or what the visitor may do has become less.
@@ -71,21 +81,67 @@ impl Web {
     }
 }
 
-/// The events of a piece, each with the place behind it.
-fn events(cursor: &mut Cursor, piece: Piece) -> Vec<Event> {
-    let Piece { partition, from, records, next_offset, is_lost } = piece;
-    if is_lost {
-        cursor.next.insert(partition, next_offset);
-        let lost = LostShape { partition, from, to: next_offset };
-        return vec![written(Event::default().event("reset").id(show(cursor)), &lost)];
+/// The state of one stream. It renders an event only when the connection has room for one.
+struct Follower {
+    service: Arc<Service>,
+    reader: Principal,
+    tail: Tail,
+    /// The position after the last event.
+    sent: Cursor,
+    unsent: Unsent,
+    /// Covers the last event. The connection asks for the next one once that is mostly written.
+    json_memory: Reservation,
+}
+
+/// The rest of a piece.
+#[derive(Default)]
+struct Unsent {
+    partition: u32,
+    epoch: Option<u64>,
+    records: std::vec::IntoIter<v1::FetchedRecord>,
+    _memory: Reservation,
+}
+
+impl Follower {
+    async fn next(&mut self) -> Result<Event, CallError> {
+        self.json_memory = Reservation::default();
+        loop {
+            if let Some(record) = self.unsent.records.next() {
+                return self.event(&record).await;
+            }
+            self.unsent = Unsent::default();
+            let Piece { partition, from, records, next, is_lost, memory, .. } =
+                self.tail.next().await?;
+            self.sent.clone_from(self.tail.cursor());
+            if is_lost {
+                let lost = LostShape { partition, from, to: next.offset };
+                return Ok(written(Event::default().event("reset").id(show(&self.sent)), &lost));
+            }
+            let bytes = || records.iter().map(|record| record.encoded_len() as u64).sum();
+            self.service.rest(&self.reader, Charge::Consume, bytes).await;
+            let records = records.into_iter();
+            self.unsent = Unsent { partition, epoch: next.epoch, records, _memory: memory };
+        }
     }
-    let event = |record: &_| {
-        let shape = RecordShape::new(&cursor.topic, partition, record);
-        let event = written(Event::default(), &shape);
-        cursor.next.insert(partition, record.offset + 1);
-        event.id(show(cursor))
-    };
-    records.iter().map(event).collect()
+
+    async fn event(&mut self, record: &v1::FetchedRecord) -> Result<Event, CallError> {
+        let Unsent { partition, epoch, .. } = self.unsent;
+        self.sent.set(partition, LogPosition { offset: record.offset + 1, epoch });
+        let topic = &self.sent.topic;
+        let shape = RecordShape::new(topic, partition, record);
+        if memory_bytes(record) * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
+            return Ok(written(Event::default(), &shape).id(show(&self.sent)));
+        }
+        let budget = &self.service.read_limits.json;
+        let (text, memory) = loop {
+            match json::render(budget, topic, &shape, UNRESERVED_JSON_BYTES_MAX).await {
+                Err(BrokerError::Overloaded { .. }) => {}
+                rendered => break rendered?,
+            }
+        };
+        self.json_memory = memory;
+        Ok(Event::default().data(String::from_utf8_lossy(&text)).id(show(&self.sent)))
+    }
 }
 
 pub(super) fn written(event: Event, data: &impl serde::Serialize) -> Event {

@@ -1,6 +1,8 @@
 //! The HTTP API and the console as a client and as a browser see them.
 
+mod compressed;
 mod console;
+mod partitions;
 mod traces;
 
 use std::net::SocketAddr;

@@ -225,7 +225,9 @@ impl Nodes {
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.fetch_here(request.get_ref()).await)
+        let (response, memory) =
+            answer(self.door.fetch_here(request.get_ref()).await)?.into_inner();
+        Ok(crate::rpc::unsent::response(response, memory))
     }
 
     async fn forward_commit_offsets(

@@ -13,9 +13,10 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::dead_letters::{self, Origin};
-use super::text::{escaped, indented, moment, size, word};
+use super::text::{escaped, excerpt, indented, moment, size, word};
 use super::{Shown, command, events, field, go_to, head, table};
 use crate::access::{Resource, Right};
+use crate::budget::Reservation;
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
@@ -38,6 +39,16 @@ pub(super) async fn find(
     partition: u32,
     offset: i64,
 ) -> Result<v1::FetchedRecord, Refusal> {
+    Ok(find_reserved(web, topic, partition, offset).await?.0)
+}
+
+/// The record at this place, and the reservation to keep until it is sent.
+async fn find_reserved(
+    web: &Web,
+    topic: &str,
+    partition: u32,
+    offset: i64,
+) -> Result<(v1::FetchedRecord, Reservation), Refusal> {
     let fetch = v1::FetchRequest {
         topic: topic.to_owned(),
         partition,
@@ -46,9 +57,9 @@ pub(super) async fn find(
         bytes_max: 1,
         ..Default::default()
     };
-    let fetched = web.service.fetch(fetch).await?;
+    let (fetched, memory) = web.service.fetch_reserved(fetch).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
-    found.ok_or_else(|| {
+    found.map(|record| (record, memory)).ok_or_else(|| {
         Refusal::invalid("offset", format!("there is no event {partition}:{offset} (any more)"))
     })
 }
@@ -168,16 +179,17 @@ fn payload(bytes: Option<&Bytes>) -> Markup {
 }
 
 fn headers(record: &v1::FetchedRecord) -> Markup {
+    let chars_max = SHOWN_BYTES_MAX / record.headers.len().max(1);
     let rows = html! {
         table {
             (head(&[Text("Name"), Text("Value")]))
             tbody {
                 @for header in &record.headers {
                     tr {
-                        th scope="row" { (header.key) }
+                        th scope="row" { (excerpt(&header.key, chars_max)) }
                         td { @match header.value.as_deref() {
                             None => span.none { "none" },
-                            Some(value) => code { (String::from_utf8_lossy(value)) },
+                            Some(value) => code { (excerpt(&String::from_utf8_lossy(value), chars_max)) },
                         } }
                     }
                 }
@@ -228,14 +240,14 @@ pub(super) async fn download(
     caller: Caller,
 ) -> Result<Response, Refusal> {
     caller.may(Right::Consume, Resource::Topic(&topic))?;
-    let record = find(&web, &topic, partition, offset).await?;
+    let (record, memory) = find_reserved(&web, &topic, partition, offset).await?;
     // Names of topics have nothing in them that would have to be escaped.
     let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", escaped(&topic));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_DISPOSITION, name),
     ];
-    Ok((headers, record.value.unwrap_or_default()).into_response())
+    Ok((headers, Arc::new(memory).attach(record.value.unwrap_or_default())).into_response())
 }
 
 pub(super) async fn publish_again(

@@ -70,6 +70,7 @@ impl Live {
         let mut events: Vec<Event> = piece.records.iter().take(room).map(row).collect();
         self.shown += events.len();
         let beyond = piece.records.len().saturating_sub(room);
+        drop(piece);
         if beyond > 0 {
             tokio::time::sleep((self.began + SECOND).saturating_sub(now)).await;
             let left_out = beyond as u64 + self.skip_to_the_end().await?;
@@ -83,7 +84,7 @@ impl Live {
         let topic = self.tail.cursor().topic.clone();
         let now = self.service.cursor(&topic, self.partition, places::end()).await.ok()?;
         let stood = &self.tail.cursor().next;
-        let left_out = now.next.iter().map(|(at, end)| end - stood.get(at).unwrap_or(end));
+        let left_out = now.next.iter().map(|(at, end)| end - stood.get(at).unwrap_or(&0));
         let left_out = u64::try_from(left_out.sum::<i64>()).unwrap_or(0);
         self.tail = Tail::new(Arc::clone(&self.service), now);
         Some(left_out)

@@ -1,0 +1,140 @@
+//! Following the partitions of a cursor as records arrive.
+//!
+//! Waiting and reading are separate steps. All partitions wait at once, which holds no records, and
+//! only one is read at a time. A reader that stops polling therefore holds nothing but the piece
+//! that it took last.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_proto::v1;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::cursor::{Cursor, Piece};
+use super::error::CallError;
+use super::{Service, SharedView};
+use crate::replica::Source;
+
+/// The longest wait before a partition is read again, which also detects a deleted topic.
+const WAIT_MS_MAX: u32 = 20_000;
+/// The backoff after a transient error.
+const BACKOFF: Duration = Duration::from_millis(500);
+
+/// Follows a topic from a cursor on. Dropping it cancels its waits.
+///
+/// Invariant: between calls, each partition of the cursor is in `ready` or in `waiting`, once.
+pub(crate) struct Tail {
+    service: Arc<Service>,
+    cursor: Cursor,
+    views: watch::Receiver<Arc<SharedView>>,
+    ready: VecDeque<u32>,
+    waiting: FuturesUnordered<BoxFuture<'static, u32>>,
+}
+
+impl Tail {
+    pub(crate) fn new(service: Arc<Service>, cursor: Cursor) -> Self {
+        let ready = cursor.next.keys().copied().collect();
+        let views = service.node.watch_shared_view();
+        Self { service, cursor, views, ready, waiting: FuturesUnordered::new() }
+    }
+
+    /// The position after all pieces that were returned.
+    pub(crate) fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
+    /// The next records or gap of any partition. Fails only where a retry would not help.
+    ///
+    /// Poll the future to completion or drop it: it may queue for node-wide limits.
+    pub(crate) async fn next(&mut self) -> Result<Piece, CallError> {
+        loop {
+            self.ready.extend(self.service.add_new_partitions(&mut self.cursor)?);
+            while let Some(Some(partition)) = self.waiting.next().now_or_never() {
+                self.ready.push_back(partition);
+            }
+            let Some(&partition) = self.ready.front() else {
+                tokio::select! {
+                    Some(partition) = self.waiting.next() => self.ready.push_back(partition),
+                    Ok(()) = self.views.changed() => {}
+                    else => std::future::pending().await,
+                }
+                continue;
+            };
+            let position = self.cursor.position(partition);
+            let outcome = self.service.piece(&self.cursor, partition, position, u32::MAX).await;
+            self.ready.pop_front();
+            let piece = match outcome {
+                Ok(piece) => piece,
+                Err(error) if is_transient(&error) => {
+                    self.wait_in(partition, BACKOFF);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            self.cursor.set(partition, piece.next);
+            match piece.has_more {
+                true => self.ready.push_back(partition),
+                false => self.wait_in(partition, Duration::ZERO),
+            }
+            if piece.is_lost || !piece.records.is_empty() {
+                return Ok(piece);
+            }
+        }
+    }
+
+    fn wait_in(&mut self, partition: u32, backoff: Duration) {
+        let service = Arc::clone(&self.service);
+        let (topic, topic_id) = (self.cursor.topic.clone(), self.cursor.topic_id.clone());
+        let offset = self.cursor.position(partition).offset;
+        self.waiting.push(Box::pin(async move {
+            if !backoff.is_zero() {
+                tokio::time::sleep(backoff).await;
+            }
+            wait_readable(service, topic, topic_id, partition, offset).await;
+            partition
+        }));
+    }
+}
+
+/// Waits until a partition is worth reading at `offset`. The read that follows reports any error.
+async fn wait_readable(
+    service: Arc<Service>,
+    topic: String,
+    topic_id: String,
+    partition: u32,
+    offset: i64,
+) {
+    if let Ok((_, handle)) = service.node.route(&topic, &topic_id, partition) {
+        let readable = handle.wait_readable(offset.cast_unsigned(), Source::Leader);
+        let _ = tokio::time::timeout(Duration::from_millis(WAIT_MS_MAX.into()), readable).await;
+        return;
+    }
+    let probe = v1::FetchRequest {
+        topic,
+        topic_id,
+        partition,
+        position: Some(v1::Position { at: Some(v1::position::At::Offset(offset)) }),
+        bytes_max: 1,
+        records_max: 1,
+        wait_ms_max: WAIT_MS_MAX,
+        ..Default::default()
+    };
+    // A task, because a response that is not polled would fill the connection to the leader.
+    let tasks = service.tasks.clone();
+    let task = tasks.spawn(async move {
+        while service.fetch(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
+            tokio::time::sleep(BACKOFF).await;
+        }
+    });
+    let _ = AbortOnDropHandle::new(task).await;
+}
+
+/// Whether the error ends by itself: an election, a repair, or a lack of memory.
+fn is_transient(error: &CallError) -> bool {
+    matches!(error.reason(), "NOT_LEADER" | "NOT_READY" | "TIMEOUT" | "QUARANTINED" | "OVERLOADED")
+}

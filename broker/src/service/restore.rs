@@ -50,8 +50,9 @@ impl Service {
         let end = offset("from", request.from)?;
         let to = offset("to", request.to)?;
         let batches = request.batches.clone();
+        let check = move || checked(batches, end);
         let (batches, ends) =
-            self.run_blocking("checking batches", move || checked(batches, end)).await?;
+            handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
         if to < ends {
             return Err(refused("to", format!("the batches end at offset {ends}, behind {to}")));
         }

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use futures::FutureExt;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_proto::epochs::may_span_recovery;
 use highwater_proto::v1;
 
 use super::error::CallError;
@@ -237,6 +238,37 @@ impl Service {
         (self.node.feature_level() >= CURSOR_EPOCHS_LEVEL).then_some(leader_epoch)
     }
 
+    /// Where to continue if a recovery has truncated the partition before `position`.
+    async fn divergence(
+        &self,
+        cursor: &Cursor,
+        partition: u32,
+        position: LogPosition,
+    ) -> Result<Option<LogPosition>, CallError> {
+        let Some(epoch) = position.epoch.filter(|_| position.offset > 0) else { return Ok(None) };
+        let Cursor { topic, topic_id, .. } = cursor;
+        let end = self.truncated_to(topic, topic_id, partition, position.offset, epoch).await?;
+        Ok(end.map(|offset| LogPosition { offset, ..position }))
+    }
+
+    /// The cursor, with each position that a recovery has truncated moved back to the truncation.
+    pub(super) async fn rewind_truncated(&self, cursor: &Cursor) -> Result<Cursor, CallError> {
+        let partitions: Vec<u32> = cursor.epochs.keys().copied().collect();
+        let mut lookups = stream::iter(partitions)
+            .map(|partition| async move {
+                (partition, self.divergence(cursor, partition, cursor.position(partition)).await)
+            })
+            .buffer_unordered(LOOKUPS_AT_ONCE)
+            .boxed();
+        let mut rewound = cursor.clone();
+        while let Some((partition, divergence)) = lookups.next().await {
+            if let Some(position) = divergence? {
+                rewound.set(partition, position);
+            }
+        }
+        Ok(rewound)
+    }
+
     /// Reads what follows a position, without waiting for new records or for a leader.
     pub(super) async fn piece(
         &self,
@@ -255,7 +287,17 @@ impl Service {
             records_max: records_max.min(PIECE_RECORDS_MAX),
             ..Default::default()
         };
-        let (mut fetched, memory) = match self.fetch_at_leader(&request).await {
+        let outcome = self.fetch_at_leader(&request).await;
+        // Checked after the read, so that a recovery between the two cannot go unnoticed.
+        let may_be_truncated = position.epoch.is_some_and(|epoch| match &outcome {
+            Ok((fetched, _)) => may_span_recovery(epoch, fetched.leader_epoch),
+            Err(error) => error.reason() == "OFFSET_OUT_OF_RANGE",
+        });
+        if may_be_truncated && let Some(next) = self.divergence(cursor, partition, position).await?
+        {
+            return Ok(Piece::lost(partition, from, next));
+        }
+        let (mut fetched, memory) = match outcome {
             Ok(fetched) => fetched,
             Err(error) => {
                 let offset = error.log_start_behind(from).ok_or(error)?;

@@ -128,6 +128,8 @@ impl Service {
         cursor: &Cursor,
     ) -> Result<(), CallError> {
         self.check_cursor(cursor).await?;
+        // The coordinator takes a new commit to refer to the current log.
+        let cursor = &self.rewind_truncated(cursor).await?;
         let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {
             topic: cursor.topic.clone(),
             topic_id: cursor.topic_id.clone(),

@@ -32,7 +32,7 @@ impl Answer {
         self.head.lines().find(of)?.split_once(':').map(|(_, value)| value.trim())
     }
 
-    fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.body))
     }
 
@@ -76,18 +76,22 @@ impl Site {
     }
 
     async fn follow(&self, path: &str, last: &str) -> Stream {
-        let mut socket = TcpStream::connect(self.address).await.unwrap();
-        let last =
-            if last.is_empty() { String::new() } else { format!("last-event-id: {last}\r\n") };
-        // The older version has no chunks.
-        let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{last}\r\n");
-        socket.write_all(request.as_bytes()).await.unwrap();
-        let mut stream = Stream { lines: BufReader::new(socket) };
-        let status = stream.line().await;
-        assert!(status.contains("200"), "{status}");
-        while !stream.line().await.is_empty() {}
-        stream
+        follow(self.address, path, last).await
     }
+}
+
+/// Opens a stream, after the event `last` unless that is empty.
+pub(crate) async fn follow(address: SocketAddr, path: &str, last: &str) -> Stream {
+    let mut socket = TcpStream::connect(address).await.unwrap();
+    let last = if last.is_empty() { String::new() } else { format!("last-event-id: {last}\r\n") };
+    // The older version has no chunks.
+    let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{last}\r\n");
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut stream = Stream { lines: BufReader::new(socket) };
+    let status = stream.line().await;
+    assert!(status.contains("200"), "{status}");
+    while !stream.line().await.is_empty() {}
+    stream
 }
 
 pub(crate) async fn ask(
@@ -113,15 +117,15 @@ pub(crate) async fn ask(
 }
 
 /// Server-sent events.
-struct Stream {
+pub(crate) struct Stream {
     lines: BufReader<TcpStream>,
 }
 
 #[derive(Debug, Default, PartialEq)]
-struct Sent {
-    id: String,
-    event: String,
-    data: String,
+pub(crate) struct Sent {
+    pub(crate) id: String,
+    pub(crate) event: String,
+    pub(crate) data: String,
 }
 
 impl Stream {
@@ -131,7 +135,7 @@ impl Stream {
         line.trim_end().to_owned()
     }
 
-    async fn next(&mut self) -> Sent {
+    pub(crate) async fn next(&mut self) -> Sent {
         let mut sent = Sent::default();
         loop {
             let line = self.line().await;
@@ -146,7 +150,7 @@ impl Stream {
     }
 
     /// The next event with something in it: its id, and its value.
-    async fn event(&mut self) -> (String, String) {
+    pub(crate) async fn event(&mut self) -> (String, String) {
         loop {
             let sent = self.next().await;
             if !sent.data.is_empty() {

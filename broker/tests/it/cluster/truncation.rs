@@ -1,6 +1,8 @@
 //! A recovery from a replica that lacks the last events: no reader skips the events that then take
 //! their offsets.
 
+mod http;
+
 use futures::StreamExt;
 use highwater_client::{Client, ConsumeError, Events};
 use highwater_proto::v1;
@@ -27,6 +29,7 @@ impl Scenario {
     async fn start() -> Self {
         let mut nodes = Nodes::start(|config| {
             config.kafka.listen = Some("127.0.0.1:0".into());
+            config.web.listen = Some("127.0.0.1:0".into());
             config.groups.offsets_partitions = 1;
         })
         .await;

@@ -18,7 +18,8 @@ import urllib.request
 
 PARTITIONS = 16
 LARGE_BATCH_BYTES = 30_000_000
-RECORD_OVERHEAD_BYTES = 20
+# Offset deltas hardly compress, and a Kafka batch may have 1 MiB.
+LARGE_BATCH_RECORDS_MAX = 200_000
 TIMEOUT_S = 30
 
 
@@ -67,7 +68,7 @@ def connect(port: str) -> socket.socket:
 
 
 def fill(kafka_port: str, topic: str, record_bytes: str) -> None:
-    count = LARGE_BATCH_BYTES // (int(record_bytes) + RECORD_OVERHEAD_BYTES)
+    count = min(LARGE_BATCH_BYTES // int(record_bytes), LARGE_BATCH_RECORDS_MAX)
     batch = gzip_batch(count, int(record_bytes))
     with connect(kafka_port) as link:
         for partition in range(PARTITIONS):

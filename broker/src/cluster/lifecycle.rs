@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::AddressBook;
 use super::fences::Fences;
 use super::founding::{self, Founder, Round};
+use super::full_disk::FullDisk;
 use super::joined::Joined;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
@@ -30,13 +31,11 @@ use super::membership::Membership;
 use super::metadata::{Metadata, MetadataMachine, OLD_COPY, too_old_message};
 use super::metadata_client::MetadataClient;
 use super::node::{Inner, Node};
-use super::node_health::FullDisk;
 use super::options::{NodeConfig, NodeDeps, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::saved_message::SavedMessage;
 use super::shared_view::SharedView;
-use super::startup_sync::StartupSync;
 use super::{METADATA_GROUP, NodeId, commands};
 use crate::error::BrokerError;
 use crate::replica::{
@@ -128,7 +127,7 @@ impl Node {
             addresses: AddressBook::default(),
             strangers: Mutex::default(),
             fences,
-            startup_sync: StartupSync::default(),
+            replicas_behind: Mutex::default(),
             reserve,
             full_disk: FullDisk::default(),
             stopping: watch::Sender::new(false),

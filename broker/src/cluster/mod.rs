@@ -12,6 +12,7 @@ mod fences;
 mod fencing;
 mod forgetting;
 mod founding;
+mod full_disk;
 mod instances;
 mod joined;
 mod joining;

@@ -16,16 +16,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
 use super::fences::Fences;
+use super::full_disk::FullDisk;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::metadata::Metadata;
 use super::metadata_client::MetadataClient;
-use super::node_health::FullDisk;
 use super::options::{NodeConfig, NodeDeps};
 use super::peers::Peers;
 use super::shared_view::SharedView;
-use super::startup_sync::StartupSync;
 use super::view::{ReadyState, TopicView};
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
@@ -45,7 +44,8 @@ pub(super) struct Inner {
     /// Other clusters, by the addresses where nodes of this one were.
     pub(super) strangers: Mutex<BTreeMap<String, String>>,
     pub(super) fences: Fences,
-    pub(super) startup_sync: StartupSync,
+    /// Written by `startup_sync`.
+    pub(super) replicas_behind: Mutex<Option<usize>>,
     pub(super) reserve: Arc<DiskReserve>,
     pub(super) full_disk: FullDisk,
     pub(super) stopping: watch::Sender<bool>,
@@ -188,7 +188,7 @@ impl Node {
         let (in_service, assigned) =
             self.inner.replicas.in_place(&self.metadata(), self.id(), &self.inner.fences);
         check(in_service == assigned, "replicas", format!("{in_service} of {assigned} in service"));
-        match self.inner.startup_sync.replicas_behind() {
+        match self.replicas_behind() {
             None => check(false, "sync", "not begun".into()),
             Some(0) => check(true, "sync", "the replicas have caught up since the start".into()),
             Some(behind) => check(false, "sync", format!("replicas still catching up: {behind}")),

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use highwater_proto::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
-use parking_lot::Mutex;
 
 use super::NodeId;
 use super::majority::MEMBERS_TOLD_FROM;
@@ -15,12 +14,6 @@ use crate::together::join_all;
 
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a disk counts as full after a write failed, whatever it reports as free: a quota does
-/// not show there.
-const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
-/// Free space at which a disk that was full has room again: the largest batch, and the largest
-/// step by which a segment grows.
-const ROOM_BYTES_MIN: u64 = 8 << 20;
 
 /// What the nodes reported about themselves.
 #[derive(Debug, Default)]
@@ -31,42 +24,6 @@ pub(crate) struct NodeReports {
     pub(crate) unreachable: Vec<NodeId>,
     /// Nodes that are shutting down.
     pub(crate) stopping: Vec<NodeId>,
-}
-
-/// Whether the disk has had room since a write last failed for lack of it.
-///
-/// The reserve cannot tell: it takes its space back moments after giving it up, although the
-/// next write would fail again.
-#[derive(Default)]
-pub(super) struct FullDisk(Mutex<FullDiskState>);
-
-#[derive(Default)]
-struct FullDiskState {
-    failed_writes: u64,
-    /// When the last failure was noticed; `None` once there is room again.
-    failed_at: Option<Duration>,
-}
-
-impl FullDisk {
-    /// Takes the number of failed writes so far, and returns whether the disk counts as full.
-    fn update(
-        &self,
-        failed_writes: u64,
-        now: Duration,
-        free_bytes: impl FnOnce() -> Option<u64>,
-    ) -> bool {
-        let mut state = self.0.lock();
-        if failed_writes > state.failed_writes {
-            *state = FullDiskState { failed_writes, failed_at: Some(now) };
-        }
-        let Some(failed_at) = state.failed_at else { return false };
-        let has_room = now.saturating_sub(failed_at) >= FULL_DISK_HOLD
-            && free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN);
-        if has_room {
-            state.failed_at = None;
-        }
-        !has_room
-    }
 }
 
 impl Node {
@@ -84,7 +41,7 @@ impl Node {
 
     /// What is wrong with this node, apart from its replicas.
     pub(super) fn own_problems(&self) -> Vec<String> {
-        let is_starting = !self.is_caught_up() || !self.inner.startup_sync.is_done();
+        let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
         let checks = [
             (
                 self.check_disk_full(),
@@ -133,34 +90,6 @@ impl Node {
             response.await.ok().map(|_| GetMembersResponse::default())
         } else {
             calls.get_members(address, request).await.ok()
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LITTLE: Option<u64> = Some(ROOM_BYTES_MIN - 1);
-    const PLENTY: Option<u64> = Some(ROOM_BYTES_MIN);
-
-    #[test]
-    fn disk_is_full_from_a_failed_write_until_it_has_room() {
-        let disk = FullDisk::default();
-        assert!(!disk.update(0, Duration::ZERO, || LITTLE), "no write has failed");
-        assert!(disk.update(1, Duration::ZERO, || LITTLE));
-        assert!(disk.update(1, 100 * FULL_DISK_HOLD, || LITTLE));
-        assert!(!disk.update(1, 100 * FULL_DISK_HOLD, || PLENTY));
-        assert!(!disk.update(1, 101 * FULL_DISK_HOLD, || LITTLE), "no write has failed since");
-    }
-
-    #[test]
-    fn recent_failure_counts_whatever_the_disk_reports() {
-        for free_bytes in [PLENTY, None] {
-            let disk = FullDisk::default();
-            assert!(disk.update(1, Duration::ZERO, || free_bytes));
-            assert!(disk.update(2, FULL_DISK_HOLD, || free_bytes));
-            assert!(!disk.update(2, 2 * FULL_DISK_HOLD, || free_bytes));
         }
     }
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_proto::internal::GroupMembers;
-use parking_lot::Mutex;
 
 use super::majority::MemberReports;
 use super::metadata::Metadata;
@@ -20,20 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
 /// The same while a majority is down. Nodes that run may not have connected yet.
 const CONNECT_TIMEOUTS_MAX: u32 = 2;
-
-/// How many replicas the node still waits for; `None` until it knows which ones it has.
-#[derive(Default)]
-pub(super) struct StartupSync(Mutex<Option<usize>>);
-
-impl StartupSync {
-    pub(super) fn replicas_behind(&self) -> Option<usize> {
-        *self.0.lock()
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.replicas_behind() == Some(0)
-    }
-}
 
 /// What is known about a local replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +81,11 @@ impl Assignment {
 }
 
 impl Node {
+    /// How many replicas the node still waits for; `None` until it knows which ones it has.
+    pub(super) fn replicas_behind(&self) -> Option<usize> {
+        *self.inner.replicas_behind.lock()
+    }
+
     /// Waits until every replica is in sync or has no leader to catch up with. A node that has
     /// just become a member is not yet counted on by the metadata group, so only a restart waits
     /// for that one.
@@ -114,7 +104,7 @@ impl Node {
             .collect();
         let mut behind = pending.len();
         loop {
-            *self.inner.startup_sync.0.lock() = Some(behind);
+            *self.inner.replicas_behind.lock() = Some(behind);
             if behind == 0 {
                 return;
             }

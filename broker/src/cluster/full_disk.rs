@@ -1,0 +1,76 @@
+//! Decides for how long a disk counts as full after a write failed for lack of space.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// How long a disk counts as full after a write failed, whatever it reports as free: a quota does
+/// not show there.
+const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
+/// Free space at which a disk that was full has room again: the largest batch, and the largest
+/// step by which a segment grows.
+const ROOM_BYTES_MIN: u64 = 8 << 20;
+
+/// Whether the disk has had room since a write last failed for lack of it.
+///
+/// The reserve cannot tell: it takes its space back moments after giving it up, although the
+/// next write would fail again.
+#[derive(Default)]
+pub(super) struct FullDisk(Mutex<FullDiskState>);
+
+#[derive(Default)]
+struct FullDiskState {
+    failed_writes: u64,
+    /// When the last failure was noticed; `None` once there is room again.
+    failed_at: Option<Duration>,
+}
+
+impl FullDisk {
+    /// Takes the number of failed writes so far, and returns whether the disk counts as full.
+    pub(super) fn update(
+        &self,
+        failed_writes: u64,
+        now: Duration,
+        free_bytes: impl FnOnce() -> Option<u64>,
+    ) -> bool {
+        let mut state = self.0.lock();
+        if failed_writes > state.failed_writes {
+            *state = FullDiskState { failed_writes, failed_at: Some(now) };
+        }
+        let Some(failed_at) = state.failed_at else { return false };
+        let has_room = now.saturating_sub(failed_at) >= FULL_DISK_HOLD
+            && free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN);
+        if has_room {
+            state.failed_at = None;
+        }
+        !has_room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LITTLE: Option<u64> = Some(ROOM_BYTES_MIN - 1);
+    const PLENTY: Option<u64> = Some(ROOM_BYTES_MIN);
+
+    #[test]
+    fn disk_is_full_from_a_failed_write_until_it_has_room() {
+        let disk = FullDisk::default();
+        assert!(!disk.update(0, Duration::ZERO, || LITTLE), "no write has failed");
+        assert!(disk.update(1, Duration::ZERO, || LITTLE));
+        assert!(disk.update(1, 100 * FULL_DISK_HOLD, || LITTLE));
+        assert!(!disk.update(1, 100 * FULL_DISK_HOLD, || PLENTY));
+        assert!(!disk.update(1, 101 * FULL_DISK_HOLD, || LITTLE), "no write has failed since");
+    }
+
+    #[test]
+    fn recent_failure_counts_whatever_the_disk_reports() {
+        for free_bytes in [PLENTY, None] {
+            let disk = FullDisk::default();
+            assert!(disk.update(1, Duration::ZERO, || free_bytes));
+            assert!(disk.update(2, FULL_DISK_HOLD, || free_bytes));
+            assert!(!disk.update(2, 2 * FULL_DISK_HOLD, || free_bytes));
+        }
+    }
+}

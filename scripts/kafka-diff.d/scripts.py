@@ -194,11 +194,20 @@ def fetching(side):
     fetch(side, "less than the second batch", "read", (0, 0, 400), (1, 0, 400))
     fetch(side, "a full answer", "read", (0, 0, large), (1, 0, large), most=900)
     fetch(side, "beyond the end", "read", (0, 7, large), (1, 0, large), wait=5000, least=large)
+    fetch(side, "beyond the end, beside data", "read", (1, 0, large), (0, 7, large))
+    fetch(side, "beyond the end, in a full answer", "read", (1, 0, large), (0, 7, large), most=1)
+    fetch(side, "a backlog above the least", "read", (0, 0, 400), wait=5000, least=400)
     fetch(side, "before the start", "read", (0, -1, large))
     fetch(side, "an unknown topic", "unknown", (0, 0, large), wait=5000, least=large)
     fetch(side, "an unknown partition", "read", (9, 0, large), wait=5000, least=large)
     fetch(side, "the same partition twice", "read", (0, 0, large), (0, 2, large))
     fetch(side, "an epoch of the future", "read", (0, 0, large), current_leader_epoch=1000)
+    for version in range(2, 5):
+        for name, topic, epoch in (("a later epoch", "read", 1000), ("no epoch", "read", -1), ("an unknown topic", "unknown", 0)):
+            partitions = [{"partition": 0, "current_leader_epoch": -1, "leader_epoch": epoch}]
+            topics = [{"topic": topic, "partitions": partitions}]
+            side.ask(f"the end of {name}, {version}", "OffsetForLeaderEpoch", version, replica_id=-1, topics=topics)
+    fetch(side, "last fetched in a later epoch", "read", (0, 2, large), version=12, last_fetched_epoch=1000)
     for version in range(4, 17):
         fetch(side, f"version {version}", "read", (0, 0, large), version=version)
     fetch(side, "an unknown id", "unknown", (0, 0, large), version=13)

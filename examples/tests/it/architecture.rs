@@ -223,6 +223,9 @@ fn broker_layers(file: &File) -> Vec<String> {
         );
         forbid(below && (within("rpc") || within("http")), "cluster and replica never name rpc");
         forbid(replica && within("cluster"), "replica never names cluster");
+        let above = ["rpc", "kafka", "web", "service", "groups", "cluster", "replica"];
+        let is_budget = path.starts_with("budget/");
+        forbid(is_budget && above.into_iter().any(within), "budget names no layer that uses it");
         let groups = path.starts_with("groups/");
         forbid(below && within("groups"), "cluster and replica never name groups");
         forbid(groups && (within("rpc") || within("http")), "groups never names rpc");

@@ -181,7 +181,8 @@ public final class JavaLoad {
         var subscription = CLIENT + "-" + kind;
         var name = subscription + "-" + ids.incrementAndGet();
         var settings = commonSettings();
-        settings.put("group.id", subscription);
+        // A member of the previous round may linger, and it uses the other group protocol.
+        settings.put("group.id", subscription + "-" + topic);
         settings.put("auto.offset.reset", "earliest");
         settings.put("auto.commit.interval.ms", 1000);
         settings.put("allow.auto.create.topics", false);

@@ -137,7 +137,8 @@ class Load:
         name = f"{subscription}-{next(self.ids)}"
         settings: dict[str, object] = {
             **self.common,
-            "group.id": subscription,
+            # A member of the previous round may linger, and it uses the other group protocol.
+            "group.id": f"{subscription}-{self.topic}",
             "auto.offset.reset": "earliest",
             "auto.commit.interval.ms": 1000,
             "check.crcs": True,

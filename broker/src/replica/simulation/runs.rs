@@ -8,7 +8,7 @@ use super::plan::{Accident, EXPECTED, Faults, Plant, Tally};
 use super::{Subject, World};
 
 /// Seeds of one `cargo test`, and how long each runs; `scripts/simulate` asks for others.
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 30;
 const SECONDS: u64 = 60;
 /// Fewer runs than this may happen to miss a kind of fault.
 const RUNS_FOR_RARITY: u64 = 10;

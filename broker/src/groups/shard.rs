@@ -14,7 +14,7 @@ use std::time::Duration;
 use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use tokio::sync::mpsc;
 
-use self::truncation::recovery_epoch;
+use self::truncation::committed;
 use super::commands::{Answer, Command, Heartbeat, Listed, MemberOffset, Report, Ticket, ToMember};
 use super::dead_letters::outlives;
 use super::engine::{Group, JoinSpec, Owned, Place};
@@ -516,15 +516,9 @@ impl Shard {
             };
             // Of the topic that it was given, whatever has its name by now.
             let topic_id = topic.id.clone();
-            let progress = Progress {
-                offset,
-                topic_id,
-                metadata,
-                committed_at_ms: wall_ms,
-                leader_epoch,
-                recovery_epoch: recovery_epoch(&self.view, &owned.topic, owned.partition),
-            };
-            let place = (owned.topic, owned.partition);
+            let Owned { topic, partition, .. } = owned;
+            let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
+            let (place, progress) = committed(&self.view, new, wall_ms);
             let store = if may_rewind { GroupState::reset } else { GroupState::advance };
             store(state, &ticket.group, place, progress, &mut self.outcome);
         }
@@ -601,18 +595,9 @@ impl Shard {
         let state = self.groups.entry(group.to_owned()).or_default();
         state.touch(group, now, &mut outcome);
         for new in offsets {
-            let NewOffset { topic, partition, offset, metadata, leader_epoch, topic_id: _ } = new;
-            let topic_id = view.topics.get(&topic).map(|it| it.id.clone()).unwrap_or_default();
-            let recovery_epoch = recovery_epoch(&view, &topic, partition);
-            let progress = Progress {
-                offset,
-                topic_id,
-                metadata,
-                committed_at_ms: wall_ms,
-                leader_epoch,
-                recovery_epoch,
-            };
-            store(state, group, (topic, partition), progress, &mut outcome);
+            let topic_id = view.topics.get(&new.topic).map(|it| it.id.clone()).unwrap_or_default();
+            let (place, progress) = committed(&view, NewOffset { topic_id, ..new }, wall_ms);
+            store(state, group, place, progress, &mut outcome);
         }
         self.outcome = outcome;
         Ok(())

@@ -4,7 +4,7 @@ mod answers;
 mod damaged;
 pub(crate) mod fetching;
 mod idempotence;
-mod offset_retention;
+pub(crate) mod offset_retention;
 mod polled;
 pub(crate) mod versions;
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::super::classic::{Refusal, Reply, Speaker};
 use super::super::commands::{ClassicCall, MemberName, NotStored};
 use super::super::engine::Place;
-use super::super::offsets::{NewOffset, Progress};
+use super::super::offsets::NewOffset;
 use super::super::options::METADATA_BYTES_MAX;
-use super::{Shard, group_full, recovery_epoch};
+use super::{Shard, committed, group_full};
 use crate::error::BrokerError;
 
 fn speaker(member: &MemberName) -> Speaker<'_> {
@@ -105,16 +105,9 @@ impl Shard {
                 }
                 Some(found) => found.id.clone(),
             };
-            let recovery_epoch = recovery_epoch(&view, &topic, partition);
-            let progress = Progress {
-                offset,
-                topic_id,
-                metadata,
-                committed_at_ms: wall_ms,
-                leader_epoch,
-                recovery_epoch,
-            };
-            state.reset(group, (topic, partition), progress, &mut outcome);
+            let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
+            let (place, progress) = committed(&view, new, wall_ms);
+            state.reset(group, place, progress, &mut outcome);
         }
         self.outcome = outcome;
         self.surroundings.metrics.group_committed();

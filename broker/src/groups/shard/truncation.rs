@@ -4,7 +4,7 @@
 //! would skip them. Each committed offset therefore names the last recovery that it accounts for.
 
 use super::super::engine::Place;
-use super::super::offsets::Progress;
+use super::super::offsets::{NewOffset, Progress};
 use super::Shard;
 use crate::cluster::{GroupId, SharedView};
 
@@ -37,9 +37,28 @@ impl Shard {
     }
 }
 
-/// The value for [`Progress::recovery_epoch`] of an offset that is committed now.
-pub(super) fn recovery_epoch(view: &SharedView, topic: &str, partition: u32) -> u64 {
-    raft_group(view, topic, partition).map_or(0, |it| view.log_history.recovery_epoch(it))
+/// What to store for a commit that arrives now.
+///
+/// A Kafka client names the epoch of the last record that it read. If a recovery has truncated
+/// that record since, the commit is late, and counts only up to the truncation.
+pub(super) fn committed(view: &SharedView, new: NewOffset, now_ms: i64) -> (Place, Progress) {
+    let NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch } = new;
+    let raft_group = raft_group(view, &topic, partition);
+    let latest = raft_group.map_or(0, |it| view.log_history.recovery_epoch(it));
+    // No record has epoch 0, which some clients send instead of -1.
+    let read_in = leader_epoch.and_then(|it| u64::try_from(it).ok()).filter(|epoch| *epoch > 0);
+    let recovery_epoch = read_in.map_or(latest, |epoch| epoch.min(latest));
+    let progress = Progress {
+        offset,
+        topic_id,
+        metadata,
+        committed_at_ms: now_ms,
+        leader_epoch,
+        recovery_epoch,
+    };
+    let place = (topic, partition);
+    let progress = rewound(view, &place, &progress).unwrap_or(progress);
+    (place, progress)
 }
 
 /// The committed offset after the recoveries that it does not account for; `None` without any.

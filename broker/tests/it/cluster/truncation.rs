@@ -6,6 +6,7 @@ mod http;
 use futures::StreamExt;
 use highwater_client::{Client, ConsumeError, Events};
 use highwater_proto::v1;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -17,6 +18,7 @@ use tokio::runtime::Runtime;
 use super::nodes::*;
 use crate::harness::*;
 use crate::kafka::fetching::at;
+use crate::kafka::offset_retention::commit_without_joining;
 use crate::kafka::{Wire, text};
 
 /// Three nodes with ten events in "orders", of which the first node has only five.
@@ -239,6 +241,30 @@ async fn a_kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
         let old = old.try_into().unwrap();
         assert_eq!(admin.truncated_to("orders", 0, 10, old).await.unwrap(), Some(5));
         assert_eq!(admin.truncated_to("orders", 0, 5, old).await.unwrap(), None);
+    }
+    scenario.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_commit_of_a_truncated_record_counts_only_up_to_the_truncation() {
+    let mut scenario = Scenario::start().await;
+    let (_, old) = scenario.wire_to_leader().await;
+    scenario.recover().await;
+    scenario.publish_new().await;
+    let (_, new) = scenario.wire_to_leader().await;
+    let admin = Client::builder().servers(scenario.servers()).connect().await.unwrap().admin();
+    let nodes = &scenario.nodes;
+    for (offset, epoch, stored) in [(10, old, 5), (3, old, 3), (10, new, 10), (11, -1, 11)] {
+        until("the commit", || async {
+            let coordinator = nodes.leader(nodes.groups("__consumer_offsets")[0]).await;
+            let mut wire = Wire::connect(nodes.broker(coordinator).kafka_addr().unwrap()).await;
+            let partition = OffsetCommitRequestPartition::default()
+                .with_committed_offset(offset)
+                .with_committed_leader_epoch(epoch);
+            commit_without_joining(&mut wire, "billing", partition).await == 0
+        })
+        .await;
+        assert_eq!(admin.group_offsets("billing").await.unwrap()[0].offset, stored, "{epoch}");
     }
     scenario.nodes.stop_all().await;
 }

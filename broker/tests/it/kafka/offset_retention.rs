@@ -10,6 +10,15 @@ const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 async fn commit(wire: &mut Wire, group: &str, partition: i32) {
     let partition = OffsetCommitRequestPartition::default().with_partition_index(partition);
+    assert_eq!(commit_without_joining(wire, group, partition).await, 0);
+}
+
+/// Commits an offset in "orders"; returns the error code.
+pub(crate) async fn commit_without_joining(
+    wire: &mut Wire,
+    group: &str,
+    partition: OffsetCommitRequestPartition,
+) -> i16 {
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name("orders"))
         .with_partitions(vec![partition]);
@@ -19,7 +28,7 @@ async fn commit(wire: &mut Wire, group: &str, partition: i32) {
         .with_topics(vec![topic]);
     let response = wire.ask(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
     let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    response.topics[0].partitions[0].error_code
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,9 @@ use highwater_storage::{LogReader, SegmentInfo, StorageError};
 use super::PartitionHandle;
 use crate::error::BrokerError;
 
+/// The size of a segment that holds only its header.
+const EMPTY_SEGMENT_BYTES: u64 = 128;
+
 /// A segment of either the compacted part or the log.
 struct Segment {
     end_offset: u64,
@@ -59,11 +62,11 @@ impl PartitionHandle {
     }
 }
 
-/// A sealed segment is deleted only if the rest still holds at least `bytes_max`.
+/// A segment is deleted only if the rest still holds at least `bytes_max`. The active one counts
+/// too: once it is rolled, its empty successor alone satisfies a tiny limit.
 fn first_within_size(segments: &[Segment], bytes_max: u64) -> u64 {
-    let mut rest: u64 = segments.iter().map(|segment| segment.bytes).sum();
-    let sealed = segments.iter().take(segments.len().saturating_sub(1));
-    let deleted = sealed.take_while(|segment| {
+    let mut rest = EMPTY_SEGMENT_BYTES + segments.iter().map(|segment| segment.bytes).sum::<u64>();
+    let deleted = segments.iter().take_while(|segment| {
         rest -= segment.bytes;
         rest >= bytes_max
     });

@@ -37,7 +37,10 @@ impl Service {
             limit(&new).filter(|after| new.delete && before.is_none_or(|before| *after < before))
         };
         let retention_ms = lowered(|config| config.retention_ms);
-        let retention_bytes = lowered(|config| config.retention_bytes);
+        // An earlier roll exposes the active segment to a size limit that is already in effect.
+        let rolls_sooner = new.delete && new.segment_ms < old.segment_ms;
+        let retention_bytes = lowered(|config| config.retention_bytes)
+            .or(new.retention_bytes.filter(|_| rolls_sooner));
         let mut deletion = Deletion::default();
         deletion.is_compacted = new.compact;
         deletion.compacts_sooner = new.compact

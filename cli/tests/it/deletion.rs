@@ -73,6 +73,16 @@ fn the_count_for_a_size_limit_is_what_retention_then_deletes() {
 }
 
 #[test]
+fn a_tiny_size_limit_counts_the_active_segment() {
+    let cluster = Cluster::start();
+    orders(&cluster, &[], &keyed_lines(10, "placed"));
+    assert_eq!(planned_step(&cluster, "retention.bytes: 30")["records_deleted"], 10);
+    cluster.done(&["topic", "alter", "orders", "-c", "retention.bytes=30"]);
+    let step = planned_step(&cluster, "retention.bytes: 30, segment.ms: 1s");
+    assert_eq!(step["records_deleted"], 10);
+}
+
+#[test]
 fn a_cleanup_policy_that_puts_retention_into_effect_is_counted() {
     let cluster = Cluster::start();
     let options = ["-c", "cleanup.policy=compact", "-c", "retention.ms=1s"];

@@ -269,7 +269,7 @@ fn describe(topic: &TopicShape) -> String {
             [
                 partition.partition.to_string(),
                 or_dash(partition.leader),
-                partition.epoch.to_string(),
+                or_unknown(Some(partition.epoch).filter(|epoch| *epoch > 0)),
                 list(&partition.replicas),
                 list(&partition.in_sync),
                 or_unknown(partition.log_start_offset),

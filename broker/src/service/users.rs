@@ -8,7 +8,7 @@ use highwater_proto::v1::{self, AuthState};
 
 use super::Service;
 use crate::access::rights::{self, CLUSTER};
-use crate::access::{NAME_BYTES_MAX, Principal, Resource, is_user_name, secrets};
+use crate::access::{NAME_BYTES_MAX, Principal, Proof, Resource, is_user_name, secrets};
 use crate::cluster;
 use crate::error::BrokerError;
 
@@ -264,6 +264,10 @@ impl Service {
             CLUSTER => Resource::Cluster,
             _ => Resource::Group(&right.name),
         };
+        if *principal.proof() == Proof::Socket {
+            let why = "the admin socket has every permission".to_owned();
+            return Ok(v1::ExplainResponse { is_allowed: true, why });
+        }
         let view = self.node.shared_member_view()?;
         let (name, host) = (principal.to_string(), principal.host());
         let (is_allowed, why) = match view.access.rights.decide(&name, host, word.needs(), resource)

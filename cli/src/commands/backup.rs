@@ -5,6 +5,7 @@ mod inspect;
 mod prune;
 mod restore;
 
+use highwater_client::{Admin, Auth, Code, Right};
 use serde::Serialize;
 
 use super::Session;
@@ -48,6 +49,27 @@ fn check_patterns(patterns: &[String], names: &[&str], source: &str) -> Result<(
         }
         None => Ok(()),
     }
+}
+
+async fn enforces_permissions(session: &Session, admin: &Admin) -> Result<bool, Failure> {
+    let auth = async {
+        match admin.auth().await {
+            // The first release has no authorization.
+            Err(error) if error.code() == Code::Unimplemented => Ok(false),
+            auth => auth.map(|(state, _)| state == Auth::On),
+        }
+    };
+    session.within("checking permissions", auth).await
+}
+
+/// False for a name that a permission cannot spell; the request that uses the name checks it.
+async fn lacks_permission(
+    session: &Session,
+    admin: &Admin,
+    permission: &str,
+) -> Result<bool, Failure> {
+    let Ok(right) = permission.parse::<Right>() else { return Ok(false) };
+    Ok(!session.within("checking permissions", admin.explain(None, &right)).await?.is_allowed)
 }
 
 /// Prints a result for programs on standard output, or its summary on standard error.

@@ -3,6 +3,7 @@
 mod damage;
 mod interrupted;
 mod model;
+mod permissions;
 mod restore;
 mod runs;
 

@@ -18,12 +18,12 @@ use self::partition::Copied;
 use self::source::{Bounds, Source};
 use super::inspect::RunSummary;
 use super::{PARTITIONS_AT_ONCE, REQUESTS_AT_ONCE, Session};
-use super::{check_patterns, is_selected, report, warn};
+use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
 use crate::args::Out;
 use crate::backup::folder::{Access, Folder};
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::env;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 
 /// Partitions asked for their bounds at once. A failure is reported after one such round.
 const BOUNDS_AT_ONCE: usize = 256;
@@ -49,6 +49,7 @@ pub(super) async fn run(
     let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
     run.cluster_id = cluster.broker.cluster_id;
     let topics = list_topics(session, &admin, &run.selection).await?;
+    check_visibility(session, &admin, &run.selection, &topics).await?;
 
     let mut folder = Folder::open(path, Access::Create)?;
     if let Some(damage) = folder.index_damage().filter(|_| folder.runs().next().is_some()) {
@@ -118,6 +119,32 @@ async fn list_topics(
     check_patterns(patterns, &names, "the cluster")?;
     topics.retain(|topic| is_selected(patterns, &topic.name));
     Ok(topics)
+}
+
+/// Brokers hide what the caller may not see, so a run can lack topics and groups without any error.
+async fn check_visibility(
+    session: &Session,
+    admin: &Admin,
+    patterns: &[String],
+    topics: &[TopicListing],
+) -> Result<(), Failure> {
+    const ALL_TOPICS: &str = "see topic *";
+    const ALL_GROUPS: &str = "consume group *";
+    let lacks = async |permission: &str| lacks_permission(session, admin, permission).await;
+    if !enforces_permissions(session, admin).await? {
+        return Ok(());
+    }
+    if patterns.is_empty() && lacks(ALL_TOPICS).await? {
+        if topics.is_empty() {
+            let what = "nothing was saved: no topic is visible with the caller's permissions";
+            return Err(Failure::new(Exit::NotAllowed, what).mend("grant 'consume topic *'"));
+        }
+        warn(format!("without permission '{ALL_TOPICS}', this run may lack topics"));
+    }
+    if lacks(ALL_GROUPS).await? {
+        warn(format!("without permission '{ALL_GROUPS}', this run may lack committed offsets"));
+    }
+    Ok(())
 }
 
 /// The newest saved copy of each of these topics, by topic id.

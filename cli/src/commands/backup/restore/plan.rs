@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt};
-use highwater_client::{Auth, NewTopic, NodeState, Right, TopicListing, reason};
+use highwater_client::{NewTopic, NodeState, TopicListing, reason};
 
 use super::Restorer;
 use super::partition::{self, Contents, Target};
 use super::select::Selected;
 use super::settings::{self, Config, Marker};
 use crate::backup::manifest::is_compacted;
-use crate::commands::backup::{PARTITIONS_AT_ONCE, warn};
+use crate::commands::backup::{PARTITIONS_AT_ONCE, enforces_permissions, lacks_permission, warn};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::notice;
@@ -261,14 +261,11 @@ impl Restorer<'_> {
             return Err(Failure::error(active.join("; "))
                 .mend("stop them, or leave a group's offsets alone with --skip-groups NAME"));
         }
-        if session.within("checking permissions", admin.auth()).await?.0 != Auth::On {
+        if !enforces_permissions(session, admin).await? {
             return Ok(());
         }
         for group in groups {
-            // The commit itself checks a name that a permission cannot spell.
-            let Ok(right) = format!("consume group {group}").parse::<Right>() else { continue };
-            let explained = session.within("checking permissions", admin.explain(None, &right));
-            if !explained.await?.is_allowed {
+            if lacks_permission(session, admin, &format!("consume group {group}")).await? {
                 let what =
                     format!("permission 'consume group {}' is missing", group.escape_debug());
                 return Err(Failure::new(Exit::NotAllowed, what)

@@ -1,7 +1,5 @@
 //! Backups with authorization on.
 
-#![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
-
 use crate::cluster::Cluster;
 use crate::{cli, stderr, stdout};
 

@@ -290,10 +290,6 @@ impl Service {
             return Err(BrokerError::NotLeader { leader: None });
         }
         let from = handle.resolve_here(request.position.as_ref().unwrap_or(&start()))?;
-        if from > handle.log_end_offset() {
-            // Only the leader can tell an offset out of range from a replica that lags.
-            return Err(BrokerError::NotLeader { leader: None });
-        }
         self.fetch_from(request, &topic, &handle, Source::Replica, from).await
     }
 

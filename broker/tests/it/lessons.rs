@@ -22,12 +22,13 @@ const NO_RIGHT: [&str; 3] = ["error_code: 29,", "error_code: 30,", "error_code: 
 
 /// What each right alone opens, of the methods that ask for one. Messages that name nothing are about nothing that "every name" leaves out.
 const OPENS: [(&str, &[&str]); 9] = [
-    ("see topic *", &["TopicService/Get"]),
-    ("publish topic *", &["ProducerService/Produce", "TopicService/Get"]),
-    ("consume topic *", &["ConsumerService/Fetch", "TopicService/Get"]),
+    ("see topic *", &["EpochService/FindEpoch", "TopicService/Get"]),
+    ("publish topic *", &["EpochService/FindEpoch", "ProducerService/Produce", "TopicService/Get"]),
+    ("consume topic *", &["ConsumerService/Fetch", "EpochService/FindEpoch", "TopicService/Get"]),
     (
         "admin topic *",
         &[
+            "EpochService/FindEpoch",
             "TopicService/Create",
             "TopicService/Delete",
             "TopicService/Get",

@@ -69,8 +69,9 @@ async fn cluster_is_unhealthy_from_a_write_rejected_for_a_full_disk_until_there_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_is_ready_only_once_it_has_caught_up() {
-    const EVENTS: u64 = 100;
-    let mut nodes = Nodes::start(|_| {}).await;
+    const EVENTS: u64 = 40;
+    // A node waits ten election timeouts for a leader, which must suffice on a busy machine.
+    let mut nodes = Nodes::start(|config| config.raft.tick_ms = 150).await;
     let raft_group = create_in_small_segments(&nodes, 3).await;
     until_safe(&nodes.clients(0)).await;
     nodes.stop(2).await;

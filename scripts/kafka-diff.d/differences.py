@@ -10,6 +10,7 @@ INTENDED = [
     ("errors_of_produce/an unknown codec.*.error_code", "-1 says nothing; 76 says what it is"),
     ("errors_of_produce/* again.*.log_append_time_ms", "Kafka names a time of append that the topic does not have"),
     ("fetching/less than the second batch.*.records", "the first batch of every partition comes whole, not only that of the first: none has to wait for its turn"),
+    ("fetching/a backlog above the least.*.records", "Kafka fills the limit with part of the next batch, which clients discard; only whole batches are sent"),
     ("fetching/*.aborted_transactions", "an empty list beside an error, or none"),
     ("who_is_let_in/*.groups.tool.protocol_type", "progress without members is a group of consumers, so that every tool lists it"),
     ("who_is_let_in/*no name.*", "a group needs a name, as in Kafka's own client"),
@@ -28,6 +29,7 @@ INTENDED = [
     ("configurations/with synonyms.*.synonyms*", "a broker's setting has no other name"),
     ("configurations/the broker.*.read_only", "brokers are not configured by clients"),
     ("clusters/folders, 4.*_bytes", "how much a disk holds is a metric"),
+    ("clusters/rights.error_code", "Kafka runs here without an authorizer; Highwater always serves ACLs"),
     ("clusters/coordinator of 0.coordinators..*", "a group needs a name, as in Kafka's own client"),
     ("clusters/coordinator of 1.*.error_code", "until there are transactions"),
 ]

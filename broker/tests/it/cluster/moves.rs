@@ -89,7 +89,7 @@ fn moved_from(nodes: &Nodes) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     for number in 0..12 {

@@ -304,6 +304,12 @@ impl ProduceStream {
     }
 }
 
+/// For tests that keep publishing large batches to one leader: on a busy machine, syncing a full
+/// segment can outlast the short election timeout.
+pub(crate) fn stable_leaders(config: &mut Config) {
+    config.raft.election_ticks = 30;
+}
+
 /// Creates "orders" with one partition of small segments; its group.
 pub(crate) async fn create_in_small_segments(nodes: &Nodes, replication_factor: u32) -> u64 {
     let create = v1::TopicServiceCreateRequest {

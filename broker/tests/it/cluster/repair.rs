@@ -45,7 +45,7 @@ async fn publish(nodes: &Nodes, leader: usize, batches: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     publish(&nodes, leader, 12).await;
@@ -83,11 +83,11 @@ async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
 }
 
 /// How long nobody must lead: several election timeouts.
-const LEADERLESS: Duration = Duration::from_secs(3);
+const LEADERLESS: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     let (victim, behind) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -142,7 +142,11 @@ async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rot_under_a_leader_is_found_by_the_scrub_and_mended() {
-    let mut nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 1 << 30).await;
+    let mut nodes = Nodes::start(|config| {
+        stable_leaders(config);
+        config.storage.scrub_bytes_per_s = 1 << 30;
+    })
+    .await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     publish(&nodes, leader, 12).await;
@@ -162,7 +166,7 @@ async fn rot_under_a_leader_is_found_by_the_scrub_and_mended() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_be_repaired_is_replaced_once_the_others_are_well() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     publish(&nodes, leader, 6).await;

@@ -1,6 +1,6 @@
 //! Leader epoch lookups, by which a reader detects that `cluster recover` truncated a log.
 
-use highwater_proto::epochs::last_before_recovery;
+use highwater_proto::epochs::{last_before_recovery, truncated_to};
 use highwater_proto::v1;
 use highwater_proto::v1::epoch_service_client::EpochServiceClient;
 use highwater_proto::v1::find_epoch_request::Target;
@@ -23,8 +23,12 @@ pub struct EpochEnd {
 impl EpochEnd {
     /// Reads the result of a lookup of [`last_before_recovery`]`(leader_epoch)`.
     pub(crate) fn truncates(&self, position: i64, leader_epoch: u64) -> Option<i64> {
-        let was_recovered = self.current_leader_epoch > last_before_recovery(leader_epoch);
-        (was_recovered && self.end_offset < position).then_some(self.end_offset)
+        let found = v1::FindEpochResponse {
+            leader_epoch: self.leader_epoch,
+            end_offset: self.end_offset,
+            current_leader_epoch: self.current_leader_epoch,
+        };
+        truncated_to(&found, position, leader_epoch)
     }
 }
 

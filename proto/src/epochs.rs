@@ -4,6 +4,8 @@
 //! recovery may lose events, and raises the epoch by [`RECOVERY_STEP`]. Readers therefore validate
 //! their position only after a large step, and an ordinary failover costs them no extra request.
 
+use crate::v1::FindEpochResponse;
+
 /// How far a recovery raises a partition's leader epoch above the highest one that is known.
 pub const RECOVERY_STEP: u64 = 1_000;
 
@@ -18,4 +20,13 @@ pub fn last_before_recovery(epoch: u64) -> u64 {
 /// Whether the partition may have been recovered between an `earlier` and a `later` epoch.
 pub fn may_span_recovery(earlier: u64, later: u64) -> bool {
     later > last_before_recovery(earlier)
+}
+
+/// The offset to which a recovery has truncated the log, if that is before `position`.
+///
+/// `position` was valid in `leader_epoch`, and `found` is the result of looking up
+/// [`last_before_recovery`]`(leader_epoch)`.
+pub fn truncated_to(found: &FindEpochResponse, position: i64, leader_epoch: u64) -> Option<i64> {
+    let was_recovered = may_span_recovery(leader_epoch, found.current_leader_epoch);
+    (was_recovered && found.end_offset < position).then_some(found.end_offset)
 }

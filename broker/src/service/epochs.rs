@@ -3,7 +3,7 @@
 //! [`highwater_proto::epochs`] has the rule. Nodes below feature level 6 cannot respond, so look
 //! up an epoch only when [`may_span_recovery`](highwater_proto::epochs::may_span_recovery) holds.
 
-use highwater_proto::epochs::last_before_recovery;
+use highwater_proto::epochs::{last_before_recovery, truncated_to};
 use highwater_proto::v1;
 use highwater_proto::v1::find_epoch_request::Target;
 
@@ -28,8 +28,7 @@ impl Service {
     ) -> Result<Option<i64>, CallError> {
         let last = last_before_recovery(leader_epoch);
         let found = self.epoch_end(topic, topic_id, partition, last).await?;
-        let is_truncated = found.current_leader_epoch > last && found.end_offset < position;
-        Ok(is_truncated.then_some(found.end_offset))
+        Ok(truncated_to(&found, position, leader_epoch))
     }
 
     /// The latest epoch that is not above `leader_epoch`, and where it ends.

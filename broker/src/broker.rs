@@ -399,7 +399,7 @@ async fn watch_ready(
             _ = closing.wait_for(|closing| *closing) => return,
         }
         pause = (pause + pause / 4).min(READY_CHECK_MAX);
-        let is_ready = node.ready_state().ready && !*node.watch_stopping().borrow();
+        let is_ready = node.ready_state().ready && !node.is_stopping();
         if ready.send_if_modified(|was| std::mem::replace(was, is_ready) != is_ready) {
             servers.set_serving(is_ready);
         }

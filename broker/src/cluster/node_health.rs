@@ -35,7 +35,7 @@ impl Node {
             || self.engine().lacks_room()
     }
 
-    pub(super) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         *self.inner.stopping.borrow()
     }
 

@@ -367,7 +367,7 @@ impl Groups {
             }
             routed => routed?,
         };
-        if *surroundings.node.watch_stopping().borrow() {
+        if surroundings.node.is_stopping() {
             return Err(BrokerError::NotCoordinator { leader: None });
         }
         let leader_epoch = handle.leader_epoch();

@@ -115,7 +115,7 @@ impl Shard {
             if let Ok(0) = tokio::time::timeout(wait, asked).await {
                 return;
             }
-            if *self.surroundings.node.watch_stopping().borrow() {
+            if self.surroundings.node.is_stopping() {
                 return;
             }
             self.take_in_topics();
@@ -200,7 +200,7 @@ impl Shard {
     async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
         let node = &self.surroundings.node;
         while !node.is_caught_up() || node.shared_view().metadata_index < self.seen {
-            if !self.leads() || *node.watch_stopping().borrow() {
+            if !self.leads() || node.is_stopping() {
                 return Err(BrokerError::NotCoordinator { leader: None });
             }
             tokio::time::sleep(METADATA_PAUSE).await;

@@ -56,7 +56,7 @@ impl Service {
     /// For each partition of the offsets topic, the leader epoch if this node coordinates it.
     fn coordinator_epochs_here(&self) -> Vec<Option<u64>> {
         let view = self.node.shared_view();
-        let is_stopping = *self.node.watch_stopping().borrow();
+        let is_stopping = self.node.is_stopping();
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
         let epoch = |partition| {
             let (_, handle) = self.node.route(OFFSETS_TOPIC, "", partition).ok()?;

@@ -25,6 +25,7 @@ pub mod error;
 mod groups;
 mod http;
 mod ids;
+mod internal_topics;
 mod kafka;
 mod locks;
 mod maps;

@@ -2,6 +2,7 @@
 //!
 //! Owns: the words for both, for every door alike. Never: a protocol, a clock, or where users are kept.
 
+mod acl;
 mod attempts;
 pub(crate) mod rights;
 pub(crate) mod secrets;
@@ -14,10 +15,13 @@ use std::sync::Arc;
 pub(crate) use attempts::Attempts;
 pub(crate) use store::Access;
 
+const USER_PREFIX: &str = "User:";
+
 /// Who calls: one flat name, however it was shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Principal {
-    name: Arc<str>,
+    /// With its type, as ACL rules name it: `User:ada`.
+    qualified_name: Arc<str>,
     proof: Proof,
     /// The address that it calls from.
     host: Arc<str>,
@@ -50,7 +54,8 @@ impl Principal {
 
     /// A user who has shown that.
     pub(crate) fn proved(name: &str, proof: Proof) -> Self {
-        Self { name: name.into(), proof, host: "".into(), call: "" }
+        let qualified_name = [USER_PREFIX, name].concat().into();
+        Self { qualified_name, proof, host: "".into(), call: "" }
     }
 
     /// The same, calling from there.
@@ -77,13 +82,18 @@ impl Principal {
 
     /// The name alone.
     pub(crate) fn name(&self) -> &str {
-        &self.name
+        &self.qualified_name[USER_PREFIX.len()..]
+    }
+
+    /// The name as ACL rules have it.
+    pub(crate) fn qualified_name(&self) -> &str {
+        &self.qualified_name
     }
 }
 
 impl fmt::Display for Principal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "User:{}", self.name)
+        formatter.write_str(&self.qualified_name)
     }
 }
 

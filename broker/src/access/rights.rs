@@ -1,13 +1,12 @@
-//! Rights: Kafka's tuples as they are kept, the words that people use for them, and the decision.
-//!
-//! Owns: what follows from a set of tuples. Deny wins, and no tuple means no. Never: who somebody is.
+//! The vocabulary of permissions: Kafka's operations and resource types, which ACL rules are stored
+//! in, and their translation to and from `see`, `publish`, `consume` and `admin`.
 
 use std::fmt;
 
 use highwater_proto::internal::RightImage;
 use highwater_proto::v1;
-use litemap::LiteMap;
 
+pub(crate) use super::acl::Rights;
 use super::{Resource, Right};
 use crate::sorting::sort_by_key;
 
@@ -23,8 +22,10 @@ impl Operation {
     pub(crate) const DELETE: Self = Self(6);
     pub(crate) const ALTER: Self = Self(7);
     pub(crate) const DESCRIBE: Self = Self(8);
+    pub(crate) const CLUSTER_ACTION: Self = Self(9);
     pub(crate) const DESCRIBE_CONFIGS: Self = Self(10);
     pub(crate) const ALTER_CONFIGS: Self = Self(11);
+    pub(crate) const IDEMPOTENT_WRITE: Self = Self(12);
 
     /// As Kafka's tools write it.
     pub(crate) fn name(self) -> &'static str {
@@ -37,12 +38,14 @@ impl Operation {
             Self::DESCRIBE => "DESCRIBE",
             Self::DESCRIBE_CONFIGS => "DESCRIBE_CONFIGS",
             Self::ALTER_CONFIGS => "ALTER_CONFIGS",
+            Self::CLUSTER_ACTION => "CLUSTER_ACTION",
+            Self::IDEMPOTENT_WRITE => "IDEMPOTENT_WRITE",
             _ => "ALL",
         }
     }
 
     /// Whether who may do this may do that too.
-    fn implies(self, other: Self) -> bool {
+    pub(crate) fn implies(self, other: Self) -> bool {
         let shows = matches!(self, Self::READ | Self::WRITE | Self::DELETE | Self::ALTER);
         self == other
             || self == Self::ALL
@@ -60,13 +63,10 @@ pub(crate) const TRANSACTIONAL_ID: u32 = 5;
 /// The cluster's name in tuples.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 /// Every principal, name or address.
-const ANY: &str = "*";
-const ANYBODY: &str = "User:*";
-/// Topics of the broker's own begin like this; "every name" does not reach them.
-const INTERNAL_PREFIX: &str = "__";
+pub(crate) const ANY: &str = "*";
 
 impl Resource<'_> {
-    fn kind(self) -> u32 {
+    pub(crate) fn kind(self) -> u32 {
         match self {
             Self::Topic(_) => TOPIC,
             Self::Group(_) => GROUP,
@@ -74,10 +74,39 @@ impl Resource<'_> {
         }
     }
 
-    fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         match self {
             Self::Topic(name) | Self::Group(name) => name,
             Self::Cluster => CLUSTER_NAME,
+        }
+    }
+
+    /// The operations that Kafka reports as authorized for this type of resource (KIP-430).
+    pub(crate) fn operations(self) -> &'static [Operation] {
+        use Operation as Op;
+        match self {
+            Self::Topic(_) => &[
+                Op::READ,
+                Op::WRITE,
+                Op::CREATE,
+                Op::DELETE,
+                Op::ALTER,
+                Op::DESCRIBE,
+                Op::DESCRIBE_CONFIGS,
+                Op::ALTER_CONFIGS,
+            ],
+            Self::Group(_) => {
+                &[Op::READ, Op::DELETE, Op::DESCRIBE, Op::DESCRIBE_CONFIGS, Op::ALTER_CONFIGS]
+            }
+            Self::Cluster => &[
+                Op::CREATE,
+                Op::ALTER,
+                Op::DESCRIBE,
+                Op::CLUSTER_ACTION,
+                Op::DESCRIBE_CONFIGS,
+                Op::ALTER_CONFIGS,
+                Op::IDEMPOTENT_WRITE,
+            ],
         }
     }
 }
@@ -127,91 +156,6 @@ impl Right {
             (Self::Admin, _) => &[Operation::ALL],
             _ => &[],
         }
-    }
-}
-
-/// Rights by who has them.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Rights {
-    by_principal: LiteMap<String, Vec<RightImage>>,
-}
-
-impl Rights {
-    pub(crate) fn add(&mut self, right: RightImage) {
-        let all = self.by_principal.entry(right.principal.clone()).or_default();
-        if !all.contains(&right) {
-            all.push(right);
-        }
-    }
-
-    pub(crate) fn remove(&mut self, right: &RightImage) {
-        if let Some(all) = self.by_principal.get_mut(&right.principal) {
-            all.retain(|other| other != right);
-            if all.is_empty() {
-                self.by_principal.remove(&right.principal);
-            }
-        }
-    }
-
-    pub(crate) fn remove_all_of(&mut self, principal: &str) {
-        self.by_principal.remove(principal);
-    }
-
-    /// Whether somebody may do less than by `before`.
-    pub(crate) fn took_from(&self, principal: &str, before: &Self) -> bool {
-        [principal, ANYBODY].into_iter().any(|who| {
-            let (old, new) = (before.of(who), self.of(who));
-            let is_missing = |it: &&RightImage| !it.is_denied && !new.contains(it);
-            old.iter().any(|it| is_missing(&it))
-                || new.iter().any(|it| it.is_denied && !old.contains(it))
-        })
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &RightImage> {
-        self.by_principal.values().flatten()
-    }
-
-    pub(crate) fn of(&self, principal: &str) -> &[RightImage] {
-        self.by_principal.get(principal).map_or(&[], Vec::as_slice)
-    }
-
-    /// The tuple that allows this; an error if there is none, with the one that forbids it if there is one of those.
-    pub(crate) fn decide(
-        &self,
-        principal: &str,
-        host: &str,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> Result<&RightImage, Option<&RightImage>> {
-        let own = self.of(principal);
-        let all =
-            || own.iter().chain(self.of(ANYBODY)).filter(|it| it.host == ANY || it.host == host);
-        // Who may do everything reaches the broker's own topics too.
-        let is_master =
-            all().any(|it| !it.is_denied && it.kind == CLUSTER && it.operation == Operation::ALL.0);
-        let is_about = |it: &&RightImage| {
-            let name = resource.name();
-            let reaches = match (it.is_prefix, it.name.as_str()) {
-                (true, prefix) => name.starts_with(prefix),
-                (false, ANY) => is_master || !name.starts_with(INTERNAL_PREFIX),
-                (false, exact) => name == exact,
-            };
-            it.kind == resource.kind() && reaches
-        };
-        let forbids = |it: &&RightImage| {
-            it.is_denied && [operation.0, Operation::ALL.0].contains(&it.operation)
-        };
-        if let Some(denied) = all().filter(is_about).find(forbids) {
-            return Err(Some(denied));
-        }
-        let allows = |it: &&RightImage| !it.is_denied && Operation(it.operation).implies(operation);
-        all().filter(is_about).find(allows).ok_or(None)
-    }
-
-    /// Whether anybody may do everything.
-    pub(crate) fn has_master(&self) -> bool {
-        self.iter()
-            .any(|it| !it.is_denied && it.kind == CLUSTER && it.operation == Operation::ALL.0)
     }
 }
 

@@ -7,6 +7,7 @@ mod certificate_end;
 mod fetch;
 mod in_flight;
 mod incoming;
+mod log_throttle;
 mod names;
 mod seats;
 mod seldom;
@@ -20,6 +21,7 @@ pub(crate) use incoming::{
     Accepted, Caller, Connection, ConnectionLimits, Opening, Socket, from_administrators,
     from_clients, from_nodes, from_probes,
 };
+pub(crate) use log_throttle::KeyedLogThrottle;
 pub(crate) use names::Names;
 pub(crate) use seats::{Seat, Seats};
 pub(crate) use seldom::Seldom;

@@ -154,9 +154,7 @@ impl Service {
         if self.access().state() == AuthState::On {
             return Err(BrokerError::NotAuthenticated { why: why.to_owned() });
         }
-        self.would_refuse.say(|times| {
-            tracing::warn!(why, times, "calls would be refused if 'broker-cli auth on' were set");
-        });
+        self.log_observed_denial(why);
         Ok(Principal::anonymous())
     }
 }

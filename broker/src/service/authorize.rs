@@ -1,26 +1,38 @@
-//! The one question whether somebody may do something, and who that is, for every door.
+//! Authorization: whether a principal may do an operation on a resource.
 //!
-//! Owns: asking [`access`](crate::access), and the words of a refusal. Never: says whether something exists that somebody may not see.
+//! A denial is the same whether or not the resource exists.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_proto::internal::RightImage;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
 use super::deeds::Deed;
-use crate::access::rights::Operation;
+use crate::access::rights::{self, Operation};
 use crate::access::{Access, Principal, Proof, Resource, Right};
 use crate::error::BrokerError;
 
-/// What a stream was allowed last, so that it asks anew only when another topic comes or somebody's rights have changed.
+/// Topics that one stream's cache holds.
+const CACHED_TOPICS_MAX: usize = 64;
+/// Clients choose names of any length; a log line and its throttle key are cut to this.
+const LOGGED_BYTES_MAX: usize = 1_024;
+
+const CREDENTIALS_REQUIRED: &str =
+    "say who calls: an API key, a user and its password, a token, or a client certificate";
+
+/// The topics that one principal's stream or connection may publish to. It is valid until users or
+/// permissions change.
 #[derive(Debug, Default)]
 pub(crate) struct Allowed {
     under: Option<Arc<Access>>,
-    topic: String,
+    topics: BTreeSet<Box<str>>,
 }
 
 impl Service {
-    /// Refuses a batch of a stream that may not publish to its topic.
+    /// Checks the permission to publish to `topic`, using and filling a stream's cache.
     pub(crate) fn authorize_batch(
         &self,
         allowed: &mut Allowed,
@@ -28,14 +40,19 @@ impl Service {
         topic: &str,
     ) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
-        let is_same = |under: &Arc<Access>| Arc::ptr_eq(under, &view.access);
-        if allowed.topic == topic && allowed.under.as_ref().is_some_and(is_same) {
+        if !allowed.under.as_ref().is_some_and(|under| Arc::ptr_eq(under, &view.access)) {
+            *allowed = Allowed { under: Some(Arc::clone(&view.access)), topics: BTreeSet::new() };
+        }
+        if view.access.state() == AuthState::Open || allowed.topics.contains(topic) {
             return Ok(());
         }
-        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
-        // Before rights count, each batch that would be refused is one.
-        if view.access.state() != AuthState::Observe {
-            *allowed = Allowed { under: Some(Arc::clone(&view.access)), topic: topic.to_owned() };
+        let resource = Resource::Topic(topic);
+        // Under `auth observe` a denied batch passes, and must be counted every time.
+        if decide(&view.access, principal, Operation::WRITE, resource).is_err() {
+            return self.authorize(principal, Right::Publish, resource);
+        }
+        if allowed.topics.len() < CACHED_TOPICS_MAX && topic.len() <= LOGGED_BYTES_MAX {
+            allowed.topics.insert(topic.into());
         }
         Ok(())
     }
@@ -44,7 +61,8 @@ impl Service {
         Arc::clone(&self.node.shared_view().access)
     }
 
-    /// Refuses what this caller may not do.
+    /// Fails unless `principal` has `right` on `resource`. Denials and administrative requests are
+    /// audited. Under `auth observe` a denial is logged and the request proceeds.
     pub(crate) fn authorize(
         &self,
         principal: &Principal,
@@ -54,7 +72,8 @@ impl Service {
         self.authorize_operation(principal, right.needs(), resource, right)
     }
 
-    /// The same in Kafka's finer operations; `right` is the word that would allow it.
+    /// Like [`Self::authorize`], for one of Kafka's operations. `right` is the permission that
+    /// grants it, which the error suggests.
     pub(crate) fn authorize_operation(
         &self,
         principal: &Principal,
@@ -67,26 +86,35 @@ impl Service {
         if access.state() == AuthState::Open {
             return Ok(());
         }
-        let is_allowed = || {
-            let name = principal.to_string();
-            access.rights.decide(&name, principal.host(), operation, resource).is_ok()
-        };
-        if *principal.proof() == Proof::Socket || is_allowed() {
+        let Err(deny_rule) = decide(access, principal, operation, resource) else {
             if right == Right::Admin {
                 self.note(Deed::new(principal, operation, resource, None));
             }
             return Ok(());
-        }
-        let error = refusal(principal, right, resource);
+        };
+        let error = denial(principal, right, resource, deny_rule);
         self.metrics.denied(right.word());
         self.note(Deed::new(principal, operation, resource, Some(&error)));
         if access.state() == AuthState::On {
             return Err(error);
         }
-        self.would_refuse.say(|times| {
-            tracing::warn!(%error, times, "calls would be refused if 'broker-cli auth on' were set");
-        });
+        match principal.proof() {
+            Proof::Nothing => self.log_observed_denial(&format!(
+                "a client at {} has no valid credentials to {} {resource}",
+                principal.host(),
+                right.word()
+            )),
+            _ => self.log_observed_denial(&error.to_string()),
+        }
         Ok(())
+    }
+
+    /// Logs what `auth on` would reject: each distinct reason once a minute.
+    pub(super) fn log_observed_denial(&self, why: &str) {
+        let why = &why[..why.floor_char_boundary(LOGGED_BYTES_MAX)];
+        if let Some(times) = self.observed_denials.count(self.clock.monotonic(), why) {
+            tracing::warn!(why, times, "calls would be refused if 'broker-cli auth on' were set");
+        }
     }
 
     /// Whether `principal` has a permission. Unlike [`Self::authorize`] it records nothing, so it
@@ -97,13 +125,8 @@ impl Service {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        let access = self.access();
-        access.state() != AuthState::On
-            || *principal.proof() == Proof::Socket
-            || access
-                .rights
-                .decide(&principal.to_string(), principal.host(), operation, resource)
-                .is_ok()
+        let access = &self.node.shared_view().access;
+        access.state() != AuthState::On || decide(access, principal, operation, resource).is_ok()
     }
 
     /// Whether a resource may appear in a response to `principal`.
@@ -111,32 +134,112 @@ impl Service {
         self.is_allowed(principal, Operation::DESCRIBE, resource)
     }
 
-    /// Refuses who has shown nothing, where that counts.
+    /// Whether some topic name exists to which `principal` may publish. Records nothing.
+    #[allow(dead_code)]
+    pub(super) fn may_publish_to_some_topic(&self, principal: &Principal) -> bool {
+        let access = self.access();
+        let (name, host) = (principal.qualified_name(), principal.host());
+        access.state() != AuthState::On
+            || *principal.proof() == Proof::Socket
+            || access.rights.allows_some_topic(name, host, Operation::WRITE)
+    }
+
+    /// The operations that `principal` may do on `resource`, as Kafka's bit field (KIP-430).
+    #[allow(dead_code)]
+    pub(super) fn authorized_operations(
+        &self,
+        principal: &Principal,
+        resource: Resource<'_>,
+    ) -> i32 {
+        let operations = resource.operations().iter();
+        operations
+            .filter(|operation| self.is_allowed(principal, **operation, resource))
+            .fold(0, |bits, operation| bits | 1 << operation.0)
+    }
+
+    /// Fails for a caller without credentials while authorization is enforced.
     pub(crate) fn check_proven(&self, principal: &Principal) -> Result<(), BrokerError> {
         match self.access().state() == AuthState::On && *principal.proof() == Proof::Nothing {
-            true => Err(BrokerError::NotAuthenticated { why: SHOW.to_owned() }),
+            true => Err(BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() }),
             false => Ok(()),
         }
     }
 }
 
-const SHOW: &str =
-    "say who calls: an API key, a user and its password, a token, or a client certificate";
-
-/// Names the right that is missing, and who can give it; the same whether the resource exists or not.
-fn refusal(principal: &Principal, right: Right, resource: Resource<'_>) -> BrokerError {
-    if *principal.proof() == Proof::Nothing {
-        return BrokerError::NotAuthenticated { why: SHOW.to_owned() };
+/// The decision under `auth on`. The error holds the deny rule, if one matches.
+fn decide<'a>(
+    access: &'a Access,
+    principal: &Principal,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> Result<(), Option<&'a RightImage>> {
+    match principal.proof() {
+        Proof::Socket => Ok(()),
+        // Otherwise a rule for `User:*` would apply to a caller that is no user at all.
+        Proof::Nothing => Err(None),
+        _ => access
+            .rights
+            .decide(principal.qualified_name(), principal.host(), operation, resource)
+            .map(drop),
     }
-    let named = match resource {
-        Resource::Topic(name) => format!("topic {name}"),
-        Resource::Group(name) => format!("group {name}"),
-        Resource::Cluster => "cluster".to_owned(),
+}
+
+/// The error for a denied request: the missing permission, and how to grant it.
+fn denial(
+    principal: &Principal,
+    right: Right,
+    resource: Resource<'_>,
+    deny_rule: Option<&RightImage>,
+) -> BrokerError {
+    if *principal.proof() == Proof::Nothing {
+        return BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() };
+    }
+    let word = right.word();
+    let remedy = match deny_rule {
+        Some(rule) => {
+            format!("A deny rule of {} applies ({})", rule.principal, rights::plain(rule))
+        }
+        None => {
+            let target = match resource {
+                Resource::Topic(name) => format!("topic {}", shell_quote(name)),
+                Resource::Group(name) => format!("group {}", shell_quote(name)),
+                Resource::Cluster => "cluster".to_owned(),
+            };
+            let user = shell_quote(principal.name());
+            format!("An administrator can grant it: broker-cli user may {user} {word} {target}")
+        }
     };
-    let (user, word) = (principal.name(), right.word());
     BrokerError::NotAllowed {
-        why: format!(
-            "{principal} has no right to {word} {resource}. Who has 'admin' on the cluster can give it: broker-cli user may {user} {word} {named}"
-        ),
+        why: format!("{principal} has no right to {word} {resource}. {remedy}"),
+    }
+}
+
+/// Quotes a name for a POSIX shell: clients choose names, and an administrator pastes the command.
+fn shell_quote(name: &str) -> Cow<'_, str> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@".contains(it);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.into(),
+        false => format!("'{}'", name.replace('\'', r"'\''")).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggested_command_quotes_names() {
+        let user = Principal::proved("auth0|7", Proof::Certificate);
+        let error = denial(&user, Right::Consume, Resource::Group("it's $(a) group"), None);
+        let command = r"broker-cli user may 'auth0|7' consume group 'it'\''s $(a) group'";
+        assert!(error.to_string().ends_with(command), "{error}");
+    }
+
+    #[test]
+    fn no_grant_is_suggested_where_a_deny_rule_would_override_it() {
+        let user = Principal::proved("ada", Proof::Certificate);
+        let rule = RightImage { principal: "User:*".into(), is_denied: true, ..Default::default() };
+        let error = denial(&user, Right::See, Resource::Cluster, Some(&rule)).to_string();
+        assert!(error.contains("deny rule of User:*") && !error.contains("user may"), "{error}");
     }
 }

@@ -93,8 +93,9 @@ use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
 use crate::groups::Groups;
 pub(crate) use crate::groups::{holds_dead_letters, returns_of};
+pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
-use crate::net::{Seats, Seldom};
+use crate::net::{KeyedLogThrottle, Seats};
 pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
@@ -128,8 +129,8 @@ pub(crate) struct Service {
     provider: Option<Provider>,
     responders: Arc<Responders>,
     askers: Askers,
-    /// Says what would be refused if rights counted.
-    would_refuse: Seldom,
+    /// Limits the log lines of `auth observe`.
+    observed_denials: KeyedLogThrottle,
     pub(crate) traces: Arc<Traces>,
 }
 
@@ -151,7 +152,6 @@ impl Service {
             Arc::clone(&metrics),
             config.to_group_options(),
         );
-        let would_refuse = Seldom::new(Arc::clone(&clock));
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
             node,
@@ -171,7 +171,7 @@ impl Service {
             provider: None,
             responders: Arc::default(),
             askers: Askers::default(),
-            would_refuse,
+            observed_denials: KeyedLogThrottle::default(),
             traces,
         }
     }
@@ -316,21 +316,6 @@ pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
 /// An offset as the wire has it. Offsets are below `i64::MAX` by construction.
 pub(crate) fn wire_offset(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
-}
-
-/// Topics that the broker itself writes, or will. Other names that begin in this way are free: connectors use them.
-const INTERNAL_TOPICS: [&str; 6] = [
-    "__consumer_offsets",
-    "__transaction_state",
-    "__transactions",
-    "__scheduled",
-    "__audit",
-    "__schemas",
-];
-
-/// Whether a topic is the broker's own.
-pub(crate) fn is_internal(name: &str) -> bool {
-    INTERNAL_TOPICS.contains(&name)
 }
 
 /// Refuses to change a topic of the broker's own.

@@ -74,7 +74,7 @@ async fn serve_one(
 
 /// 200 while the node serves, 503 otherwise; with `?verbose` one line for each check.
 async fn readyz(State(shown): State<Shown>, RawQuery(query): RawQuery) -> impl IntoResponse {
-    let state = shown.recovered.get().map(|service| service.node.ready_state());
+    let state = shown.recovered.get().map(|service| service.ready_state());
     let (code, verdict) = match state.as_ref().is_some_and(|state| state.ready) {
         true => (StatusCode::OK, "ready"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),

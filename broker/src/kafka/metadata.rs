@@ -53,12 +53,13 @@ impl Kafka {
             Some(names) => {
                 let mut asked = Vec::with_capacity(names.len());
                 for (name, id) in names {
-                    let name = name.or_else(|| self.name_of(id));
+                    let name =
+                        name.map_or_else(|| self.service.topic_name_by_id(&self.caller, id), Ok);
                     let topic = match &name {
-                        Some(name) => self.asked_for(name, may_create).await,
-                        None => Err(errors::UNKNOWN_TOPIC_ID),
+                        Ok(name) => self.asked_for(name, may_create).await,
+                        Err(error) => Err(super::names::code_of(*error)),
                     };
-                    asked.push((name, id, topic));
+                    asked.push((name.ok(), id, topic));
                 }
                 asked
             }
@@ -114,11 +115,7 @@ impl Kafka {
 
     async fn asked_for(&self, name: &str, may_create: bool) -> Result<Arc<TopicView>, i16> {
         let resource = Resource::Topic(name);
-        let code = self.code_unless(Operation::DESCRIBE, Right::See, resource);
-        if code != errors::NONE {
-            return Err(code);
-        }
-        let mut found = self.service.known_topic(name);
+        let mut found = self.service.topic_for(&self.caller, name);
         let is_missing = matches!(found, Err(BrokerError::UnknownTopic { .. }));
         let may_create = may_create && self.service.config.kafka.auto_create_topics;
         // Who may only look at it does not make it, and is not taken for somebody who tried while it is there.

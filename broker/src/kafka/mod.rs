@@ -58,7 +58,6 @@ pub(crate) struct Kafka {
     caller: Principal,
     /// Its name among all listeners, so that clients are told addresses that they can reach.
     listener: String,
-    names: Arc<names::KnownNames>,
     /// For how many milliseconds its connection is to be left alone: the caller has a quota.
     pause_ms: Arc<AtomicU64>,
     /// Whether a password may be said on its connection.
@@ -89,7 +88,6 @@ pub(crate) async fn serve(
     let kafka = Arc::new(Kafka {
         service,
         listener,
-        names: Arc::default(),
         caller,
         pause_ms: Arc::default(),
         takes_secrets: false,

@@ -1,27 +1,20 @@
-//! Topics by name or by id: newer versions of the protocol say the one, older ones the other.
+//! Topics by name or by ID: newer versions of the protocol send the ID, older ones the name.
 //!
-//! Owns: which is which. A topic that was deleted and made again has another id: who asks by the old one is told so. Never: what is done with a
-//! topic.
+//! A topic that was deleted and created again has another ID, so the old one is unknown.
 
-use std::collections::HashMap;
-
-use parking_lot::RwLock;
 use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::service::SharedView;
+use crate::service::TopicIdError;
 
-/// Names that were looked for by id. The id decides: a name only says where to look first.
-#[derive(Debug, Default)]
-pub(super) struct KnownNames(RwLock<HashMap<Uuid, String>>);
-
-/// A topic as a request calls it, and as it is to be called in the answer.
+/// A topic as a request refers to it, and as the response must.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Named {
-    /// Empty if nothing has its id.
+    /// Empty if the ID was not resolved.
     pub(super) name: String,
     pub(super) id: Option<Uuid>,
+    unresolved: Option<TopicIdError>,
 }
 
 impl Named {
@@ -32,52 +25,38 @@ impl Named {
         }
     }
 
-    /// The code for what goes wrong with it: that its id is nobody's is another thing to a client than a name that is.
+    /// The error code for this topic: `code`, unless its ID was not resolved.
     pub(super) fn code(&self, code: i16) -> i16 {
-        match self.id {
-            Some(_) if self.name.is_empty() => errors::UNKNOWN_TOPIC_ID,
-            _ => code,
-        }
+        self.unresolved.map_or(code, code_of)
     }
 }
 
-impl KnownNames {
-    fn of(&self, view: &SharedView, id: Uuid) -> Option<String> {
-        let text = id.to_string();
-        let has_it = |name: &String| view.topics.get(name).is_some_and(|topic| topic.id == text);
-        if let Some(name) = self.0.read().get(&id).filter(|name| has_it(name)) {
-            return Some(name.clone());
-        }
-        let found = view.topics.values().find(|topic| topic.id == text)?.name.clone();
-        let mut known = self.0.write();
-        if known.len() > 2 * view.topics.len() {
-            // Most of them are of topics that are gone.
-            known.clear();
-        }
-        known.insert(id, found.clone());
-        Some(found)
+pub(super) fn code_of(error: TopicIdError) -> i16 {
+    match error {
+        TopicIdError::Unknown => errors::UNKNOWN_TOPIC_ID,
+        TopicIdError::Hidden => errors::TOPIC_AUTHORIZATION_FAILED,
     }
 }
 
 impl Kafka {
-    /// The name of the topic with this id.
-    pub(super) fn name_of(&self, id: Uuid) -> Option<String> {
-        self.names.of(&self.service.node.shared_view(), id)
-    }
-
-    /// Reads what a request calls a topic.
+    /// Reads a topic's name or ID.
     pub(super) fn named(&self, by_id: bool, body: &mut Reader) -> Result<Named, Malformed> {
         if !by_id {
-            return Ok(Named { name: body.string()?, id: None });
+            return Ok(Named { name: body.string()?, ..Named::default() });
         }
         let id = body.uuid()?;
-        Ok(Named { name: self.name_of(id).unwrap_or_default(), id: Some(id) })
+        Ok(match self.service.topic_name_by_id(&self.caller, id) {
+            Ok(name) => Named { name, id: Some(id), unresolved: None },
+            Err(error) => Named { name: String::new(), id: Some(id), unresolved: Some(error) },
+        })
     }
 
-    /// What an answer calls a topic of which only the name is known.
+    /// How a response refers to a topic of which only the name is known.
     pub(super) fn renamed(&self, by_id: bool, name: String) -> Named {
-        let view = self.service.node.shared_view();
-        let id = view.topics.get(&name).and_then(|topic| Uuid::parse_str(&topic.id).ok());
-        Named { name, id: by_id.then(|| id.unwrap_or_default()) }
+        let id = by_id.then(|| {
+            let topic = self.service.visible_topic(&self.caller, &name);
+            topic.and_then(|topic| Uuid::parse_str(&topic.id).ok()).unwrap_or_default()
+        });
+        Named { name, id, unresolved: None }
     }
 }

@@ -191,13 +191,9 @@ impl Kafka {
         let wanted: Vec<Named> = match version {
             ..6 => body.list(|body| body.string().map(|name| self.renamed(false, name)))?,
             _ => body.list(|body| {
-                let (name, id) = (body.nullable_string()?, body.uuid()?);
+                let (name, by_id) = (body.nullable_string()?, self.named(true, body)?);
                 body.tags()?;
-                // By the one or by the other.
-                Ok(match name {
-                    Some(name) => self.renamed(true, name),
-                    None => Named { name: self.name_of(id).unwrap_or_default(), id: Some(id) },
-                })
+                Ok(name.map_or(by_id, |name| self.renamed(true, name)))
             })?,
         };
         let _timeout = body.i32()?;

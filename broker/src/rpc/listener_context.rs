@@ -53,8 +53,7 @@ impl ListenerContext {
 
     /// The same by id, if the node is known.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
-        let view = self.node.shared_view();
-        view.nodes.get(&node).map(|node| self.node_address(node)).filter(|text| !text.is_empty())
+        self.node_view(node).map(|node| self.node_address(&node)).filter(|text| !text.is_empty())
     }
 
     /// Refuses what a caller may not do.
@@ -82,7 +81,7 @@ impl ListenerContext {
 
     /// Completes when a watch has to end: the node stops, the caller's time is up, or what it has shown does not hold any more.
     pub(super) async fn watch_ended(self, caller: Principal, deadline: Option<Duration>) {
-        let mut stopping = self.node.watch_stopping();
+        let mut stopping = self.watch_stopping();
         tokio::select! {
             () = turned_on(&mut stopping) => {}
             () = expired(deadline) => {}
@@ -93,17 +92,6 @@ impl ListenerContext {
     /// The failure of one item of a stream.
     pub(super) fn detail(&self, error: &BrokerError) -> v1::ErrorDetail {
         status::detail(error, &|node| self.address_of(node))
-    }
-
-    /// What this node says of itself.
-    pub(super) fn broker_info(&self) -> v1::BrokerInfo {
-        let view = self.node.shared_view();
-        v1::BrokerInfo {
-            cluster_id: view.cluster_id.clone(),
-            node_id: self.node.id(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level: self.node.feature_level(),
-        }
     }
 }
 

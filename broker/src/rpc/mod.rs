@@ -233,12 +233,11 @@ impl Servers {
         let door = ListenerContext::new(Arc::clone(&self.service), crate::config::DEFAULT_LISTENER);
         let node_bytes = Arc::clone(&self.limits.node_bytes);
         let in_flight = Arc::new(door.forwarded_in_flight(node_bytes));
-        let events = Arc::new(self.service.node.clone());
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
         peers::Nodes { door, in_flight }.add_to(&mut calls);
-        peers::RaftTransport { events, closing }.add_to(&mut calls);
+        peers::RaftTransport::new(&self.service, closing).add_to(&mut calls);
         let served = calls.served(Routes::default());
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
         // There are few nodes, and what they send is never left unread for long.

@@ -30,6 +30,7 @@ mod health;
 mod lag;
 mod leadership;
 mod nearest;
+mod node_facts;
 mod ordered;
 mod passed;
 mod poll;
@@ -44,6 +45,7 @@ mod revocation;
 mod scan;
 pub(crate) mod subscription;
 mod tail;
+mod topic_lookup;
 mod topics;
 mod users;
 
@@ -74,6 +76,7 @@ pub(crate) use quotas::in_words as quota_in_words;
 pub(crate) use responders::Line;
 pub(crate) use scan::{Page, PageBounds, Way};
 pub(crate) use tail::Tail;
+pub(crate) use topic_lookup::TopicIdError;
 pub(crate) use topics::summary;
 
 use self::accounts::Accounts;
@@ -120,6 +123,7 @@ pub(crate) struct Service {
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
+    topic_names: topic_lookup::TopicNames,
     lags: tokio::sync::Mutex<lag::LagBook>,
     attempts: Attempts,
     audit: Audit,
@@ -163,6 +167,7 @@ impl Service {
             groups,
             fault_hook: None,
             next_partition,
+            topic_names: topic_lookup::TopicNames::default(),
             lags: tokio::sync::Mutex::default(),
             attempts: Attempts::new(),
             audit: Audit::default(),

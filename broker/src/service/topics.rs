@@ -57,16 +57,6 @@ impl Service {
         Ok(request)
     }
 
-    /// The topic of this name. That a name cannot be one is said as such.
-    pub(crate) fn known_topic(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
-        self.node.topic(name, "").map_err(|error| match error {
-            BrokerError::UnknownTopic { .. } => {
-                cluster::check_topic_name(name).err().unwrap_or(error)
-            }
-            error => error,
-        })
-    }
-
     /// Whether a topic could be changed like this; answers with the topic as it is. Values are written as they will be kept.
     pub(crate) fn check_update(
         &self,

@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::node_methods;
 use super::sender::{Sender, check_node};
-use crate::cluster::was_removed;
+use crate::cluster::{Node, was_removed};
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::rpc::calls::Calls;
@@ -27,9 +27,13 @@ pub(in crate::rpc) struct Nodes {
 }
 
 impl Nodes {
+    fn node(&self) -> &Node {
+        self.door.internals_for_node().node
+    }
+
     /// Who does not belong here is not answered, except where it asks which cluster this is, or to be taken in.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        Sender::of(request).check_member(&self.door.node.shared_view())
+        Sender::of(request).check_member(&self.node().shared_view())
     }
 }
 
@@ -83,7 +87,7 @@ impl Nodes {
         let mut request = request.into_inner();
         // Who says that it is another node than its certificate names is not believed where that is.
         request.member = request.member.filter(|it| check_node(certified, it.node_id).is_ok());
-        Ok(Response::new(self.door.node.founding_state(&request)))
+        Ok(Response::new(self.node().founding_state(&request)))
     }
 
     async fn promise_founding(
@@ -91,7 +95,7 @@ impl Nodes {
         request: Request<internal::PromiseFoundingRequest>,
     ) -> Result<Response<internal::PromiseFoundingResponse>, Status> {
         self.check(&request)?;
-        let promised = self.door.node.promise_founding(request.into_inner()).await;
+        let promised = self.node().promise_founding(request.into_inner()).await;
         answer(promised.map(|()| internal::PromiseFoundingResponse {}))
     }
 
@@ -100,7 +104,7 @@ impl Nodes {
         request: Request<internal::ConfirmFoundingRequest>,
     ) -> Result<Response<internal::ConfirmFoundingResponse>, Status> {
         self.check(&request)?;
-        let confirmed = self.door.node.confirm_founding(request.into_inner()).await;
+        let confirmed = self.node().confirm_founding(request.into_inner()).await;
         answer(confirmed.map(|()| internal::ConfirmFoundingResponse {}))
     }
 
@@ -109,7 +113,7 @@ impl Nodes {
         request: Request<internal::JoinClusterRequest>,
     ) -> Result<Response<internal::JoinClusterResponse>, Status> {
         let sender = Sender::of(&request);
-        sender.check(&self.door.node.shared_view().cluster_id)?;
+        sender.check(&self.node().shared_view().cluster_id)?;
         let certified = sender.certified;
         let join = request.into_inner();
         let asks_for = join.node.as_ref().map_or(0, |node| node.node_id);
@@ -117,14 +121,14 @@ impl Nodes {
             let field = "node id".to_owned();
             return answer(Err(BrokerError::InvalidArgument { field, why }));
         }
-        answer(self.door.node.join_cluster(join).await)
+        answer(self.node().join_cluster(join).await)
     }
 
     async fn propose_metadata(
         self: Arc<Self>,
         request: Request<internal::ProposeMetadataRequest>,
     ) -> Result<Response<internal::ProposeMetadataResponse>, Status> {
-        let view = self.door.node.shared_view();
+        let view = self.node().shared_view();
         let sender = Sender::of(&request);
         sender.check(&view.cluster_id)?;
         if let Some(removed) = sender.removed(&view) {
@@ -133,7 +137,7 @@ impl Nodes {
             return Ok(Response::new(internal::ProposeMetadataResponse { outcome }));
         }
         let outcome = match required(request.into_inner().command, "command") {
-            Ok(command) => self.door.node.propose_metadata_here(command).await,
+            Ok(command) => self.node().propose_metadata_here(command).await,
             Err(error) => Err(error),
         };
         answer(outcome.map(|outcome| internal::ProposeMetadataResponse { outcome: Some(outcome) }))
@@ -144,7 +148,7 @@ impl Nodes {
         request: Request<internal::FetchEntriesRequest>,
     ) -> Result<Response<internal::FetchEntriesResponse>, Status> {
         self.check(&request)?;
-        let node = self.door.node.clone();
+        let node = self.node().clone();
         let fetch = move || node.fetch_entries(request.get_ref());
         answer(self.door.run_blocking("reading entries", fetch).await)
     }
@@ -154,7 +158,7 @@ impl Nodes {
         request: Request<internal::ReadCompactedRequest>,
     ) -> Result<Response<internal::ReadCompactedResponse>, Status> {
         self.check(&request)?;
-        let node = self.door.node.clone();
+        let node = self.node().clone();
         let read = move || node.read_compacted(request.get_ref());
         answer(self.door.run_blocking("reading compacted segments", read).await)
     }
@@ -173,7 +177,7 @@ impl Nodes {
             internal::GroupState { group_id, partition }
         });
         let groups = groups.collect();
-        let quarantined = self.door.node.quarantined_replicas().into_iter();
+        let quarantined = self.node().quarantined_replicas().into_iter();
         let quarantined = quarantined
             .filter(|(group, _)| wanted.contains(group))
             .map(|(group_id, replica)| internal::QuarantinedGroup {
@@ -189,7 +193,7 @@ impl Nodes {
         request: Request<internal::GetCopiesRequest>,
     ) -> Result<Response<internal::GetCopiesResponse>, Status> {
         self.check(&request)?;
-        let copies = self.door.node.copies_here(request.get_ref().group_id).await;
+        let copies = self.node().copies_here(request.get_ref().group_id).await;
         Ok(Response::new(internal::GetCopiesResponse { copies }))
     }
 
@@ -198,7 +202,7 @@ impl Nodes {
         request: Request<internal::RecoverGroupRequest>,
     ) -> Result<Response<internal::RecoverGroupResponse>, Status> {
         self.check(&request)?;
-        let recovered = self.door.node.recover_here(request.get_ref()).await;
+        let recovered = self.node().recover_here(request.get_ref()).await;
         answer(recovered.map(|()| internal::RecoverGroupResponse {}))
     }
 
@@ -207,8 +211,8 @@ impl Nodes {
         request: Request<internal::GetMembersRequest>,
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
-        let mut told = self.door.node.members_of_led(request.get_ref()).await;
-        told.problems.extend(self.door.groups.problems());
+        let mut told = self.node().members_of_led(request.get_ref()).await;
+        told.problems.extend(self.door.internals_for_node().groups.problems());
         Ok(Response::new(told))
     }
 

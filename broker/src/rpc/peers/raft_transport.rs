@@ -16,15 +16,20 @@ use crate::cluster::peer::PeerEvents;
 use crate::net::turned_on;
 use crate::rpc::calls::{Answers, Calls};
 use crate::rpc::status;
+use crate::service::Service;
 
 /// RaftTransportService of the internal listener.
 pub(in crate::rpc) struct RaftTransport {
-    pub(in crate::rpc) events: Arc<dyn PeerEvents>,
+    events: Arc<dyn PeerEvents>,
     /// True once the broker closes its streams.
-    pub(in crate::rpc) closing: watch::Receiver<bool>,
+    closing: watch::Receiver<bool>,
 }
 
 impl RaftTransport {
+    pub(in crate::rpc) fn new(service: &Service, closing: watch::Receiver<bool>) -> Self {
+        Self { events: Arc::new(service.internals_for_node().node.clone()), closing }
+    }
+
     pub(in crate::rpc) fn add_to(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.stream(grpc::EXCHANGE, &service, Self::exchange);

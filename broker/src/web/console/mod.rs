@@ -71,7 +71,6 @@ const SECTIONS: [(&str, &str); 5] = [
 impl Web {
     /// A whole page with this in it. `section` is the one that it belongs to.
     fn page(&self, section: &str, title: &str, main: Markup) -> Html<String> {
-        let view = self.service.node.shared_view();
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -108,7 +107,7 @@ impl Web {
                         (main)
                     }
                     footer {
-                        "Node " (self.service.node.id()) " of cluster " (view.cluster_id) ", version " (env!("CARGO_PKG_VERSION"))
+                        "Node " (self.service.node_id()) " of cluster " (self.service.cluster_id()) ", version " (env!("CARGO_PKG_VERSION"))
                     }
                 }
             }

@@ -27,12 +27,24 @@ impl Access {
         self.state.unwrap_or(AuthState::Open)
     }
 
-    /// What bounds a user, if anything does.
-    pub(crate) fn quota_of(&self, user: &str) -> Option<&Quota> {
+    /// The limits that apply to a user, if any. As in Kafka, each limit that the user's own quota
+    /// leaves unset falls back to the default quota. The result's `user` is empty.
+    pub(crate) fn quota_of(&self, user: &str) -> Option<Quota> {
         if self.quotas.is_empty() {
             return None;
         }
-        self.quotas.get(user).or_else(|| self.quotas.get(ALL_OTHERS))
+        let (own, default) = (self.quotas.get(user), self.quotas.get(ALL_OTHERS));
+        own.or(default)?;
+        let limit = |of: fn(&Quota) -> u64| {
+            own.into_iter().chain(default).map(of).find(|limit| *limit > 0).unwrap_or(0)
+        };
+        Some(Quota {
+            user: String::new(),
+            publish_bytes_per_s: limit(|it| it.publish_bytes_per_s),
+            consume_bytes_per_s: limit(|it| it.consume_bytes_per_s),
+            requests_per_s: limit(|it| it.requests_per_s),
+            connections: limit(|it| it.connections),
+        })
     }
 
     /// The same users and rights under another state.
@@ -96,6 +108,31 @@ mod tests {
     use highwater_proto::internal::RightImage;
 
     use super::*;
+
+    #[test]
+    fn each_limit_falls_back_to_the_default_quota() {
+        let quotas = vec![
+            Quota {
+                user: "*".into(),
+                publish_bytes_per_s: 1,
+                connections: 2,
+                ..Default::default()
+            },
+            Quota {
+                user: "a".into(),
+                consume_bytes_per_s: 3,
+                connections: 4,
+                ..Default::default()
+            },
+        ];
+        let access = Access::from_image(AccessImage { quotas, ..Default::default() });
+        let Quota { publish_bytes_per_s, consume_bytes_per_s, requests_per_s, connections, .. } =
+            access.quota_of("a").unwrap();
+        assert_eq!(
+            [publish_bytes_per_s, consume_bytes_per_s, requests_per_s, connections],
+            [1, 3, 0, 4]
+        );
+    }
 
     #[test]
     fn a_user_goes_with_its_rights_and_a_name_is_given_once() {

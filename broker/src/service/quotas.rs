@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::ChangeAccess;
 use highwater_proto::v1;
 
 use super::{Charge, Service};
@@ -54,7 +53,7 @@ impl Service {
         let view = self.node.shared_view();
         let name = principal.name();
         let Some(quota) = view.access.quota_of(name) else { return Duration::ZERO };
-        let rate = what.rate(quota);
+        let rate = what.rate(&quota);
         if rate == 0 || *principal.proof() == Proof::Socket {
             return Duration::ZERO;
         }
@@ -74,19 +73,5 @@ impl Service {
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
-    }
-
-    pub(crate) async fn set_quota(&self, quota: v1::Quota) -> Result<(), BrokerError> {
-        if quota.user.is_empty() {
-            return Err(BrokerError::InvalidArgument {
-                field: "user".to_owned(),
-                why: "name a user, or write '*' for all that have no quota of their own".to_owned(),
-            });
-        }
-        self.change_access(ChangeAccess { quotas: vec![quota], ..Default::default() }).await
-    }
-
-    pub(crate) fn quotas(&self) -> Result<Vec<v1::Quota>, BrokerError> {
-        Ok(self.node.shared_member_view()?.access.quotas.values().cloned().collect())
     }
 }

@@ -6,7 +6,7 @@ use highwater_proto::internal::RightImage;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::{self, Operation};
+use crate::access::rights::Operation;
 use crate::access::{Resource, Right};
 
 /// Whatever it is; in filters.
@@ -127,13 +127,7 @@ impl Kafka {
             body.tags().map(|()| right)
         })?;
         let count = wanted.len();
-        let done = match self.may(Operation::ALTER, Right::Admin, Resource::Cluster) {
-            Ok(()) => self.service.add_tuples(wanted.clone()).await,
-            refused => refused,
-        };
-        if done.is_ok() {
-            self.note_tuples(&wanted, "given");
-        }
+        let done = self.service.add_tuples(&self.caller, wanted).await;
         let (code, why) = match done {
             Ok(()) => (errors::NONE, None),
             Err(error) => (self.cluster_code(&error), Some(error.to_string())),
@@ -161,13 +155,7 @@ impl Kafka {
                 view.access.rights.iter().filter(|it| filter.means(it)).cloned().collect()
             })
             .collect();
-        let done = match self.may(Operation::ALTER, Right::Admin, Resource::Cluster) {
-            Ok(()) => self.service.remove_tuples(found.concat()).await,
-            refused => refused,
-        };
-        if done.is_ok() {
-            self.note_tuples(&found.concat(), "taken away");
-        }
+        let done = self.service.remove_tuples(&self.caller, found.concat()).await;
         let (code, why) = match done {
             Ok(()) => (errors::NONE, None),
             Err(error) => (self.cluster_code(&error), Some(error.to_string())),
@@ -192,13 +180,6 @@ impl Kafka {
             out.tags();
         });
         Ok(())
-    }
-
-    fn note_tuples(&self, tuples: &[RightImage], what: &str) {
-        for right in tuples {
-            let change = format!("{what}: {}", rights::plain(right));
-            self.service.note_change(&self.caller, right.principal.clone(), change);
-        }
     }
 
     pub(super) fn cluster_code(&self, error: &crate::error::BrokerError) -> i16 {

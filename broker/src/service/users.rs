@@ -7,7 +7,7 @@ use highwater_proto::internal::{ChangeAccess, RightImage, ScramImage, UserImage}
 use highwater_proto::v1::{self, AuthState};
 
 use super::Service;
-use crate::access::rights::{self, CLUSTER};
+use crate::access::rights::{self, CLUSTER, Operation};
 use crate::access::{NAME_BYTES_MAX, Principal, Proof, Resource, is_user_name, secrets};
 use crate::cluster;
 use crate::error::BrokerError;
@@ -166,7 +166,12 @@ impl Service {
     }
 
     /// Gives rights as Kafka's tools say them.
-    pub(crate) async fn add_tuples(&self, rights: Vec<RightImage>) -> Result<(), BrokerError> {
+    pub(crate) async fn add_tuples(
+        &self,
+        principal: &Principal,
+        rights: Vec<RightImage>,
+    ) -> Result<(), BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         let is_known = |it: &RightImage| {
             (rights::TOPIC..=rights::TRANSACTIONAL_ID).contains(&it.kind)
                 && (2..=12).contains(&it.operation)
@@ -180,13 +185,30 @@ impl Service {
                 "takes a topic, group, cluster or transactional id, a known operation and a principal 'User:NAME'",
             );
         }
-        self.change_access(ChangeAccess { rights, ..Default::default() }).await
+        self.change_access(ChangeAccess { rights: rights.clone(), ..Default::default() }).await?;
+        self.note_tuples(principal, &rights, "given");
+        Ok(())
     }
 
     /// Takes such rights away.
-    pub(crate) async fn remove_tuples(&self, rights: Vec<RightImage>) -> Result<(), BrokerError> {
+    pub(crate) async fn remove_tuples(
+        &self,
+        principal: &Principal,
+        rights: Vec<RightImage>,
+    ) -> Result<(), BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         self.check_master_left(|it| !rights.contains(it))?;
-        self.change_access(ChangeAccess { removed_rights: rights, ..Default::default() }).await
+        let change = ChangeAccess { removed_rights: rights.clone(), ..Default::default() };
+        self.change_access(change).await?;
+        self.note_tuples(principal, &rights, "taken away");
+        Ok(())
+    }
+
+    fn note_tuples(&self, principal: &Principal, tuples: &[RightImage], what: &str) {
+        for tuple in tuples {
+            let change = format!("{what}: {}", rights::plain(tuple));
+            self.note_change(principal, tuple.principal.clone(), change);
+        }
     }
 
     /// Every user, without secrets; also who has rights only, as those do who come with a certificate.

@@ -8,10 +8,8 @@ use std::time::Duration;
 use super::names::Named;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::{Charge, EpochEnd, Place, PollBounds, Polled, wire_offset};
+use crate::service::{Charge, EpochEnd, NodeId, Place, PollBounds, Polled, wire_offset};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -21,20 +19,6 @@ const BYTES_MAX: u64 = 55 << 20;
 const DIVERGING_EPOCH_TAG: u32 = 0;
 /// Longest wait.
 const WAIT_MS_MAX: i32 = 60_000;
-
-/// What a partition is answered with.
-enum Found {
-    Polled(Result<Polled, BrokerError>),
-    /// Another replica is nearer: read there.
-    Elsewhere(i32),
-}
-
-/// Where a partition is read, or why not.
-enum Way {
-    Here,
-    Elsewhere(i32),
-    Refused(BrokerError),
-}
 
 impl Kafka {
     pub(super) async fn fetch(
@@ -71,35 +55,18 @@ impl Kafka {
             return Ok(());
         }
         let places: Vec<Place> = topics.iter().flat_map(|(_, places)| places).cloned().collect();
-        let ways: Vec<Way> = places.iter().map(|place| self.way_to(place, &rack)).collect();
         let bytes = |it: i32| u64::try_from(it).unwrap_or(0);
         let bounds = PollBounds {
             wait: Duration::from_millis(bytes(wait_ms.min(WAIT_MS_MAX))),
-            // Who is sent elsewhere, or refused, is told at once.
-            bytes_min: match ways.iter().all(|way| matches!(way, Way::Here)) {
-                true => bytes(bytes_min),
-                false => 0,
-            },
+            bytes_min: bytes(bytes_min),
             bytes_max: bytes(bytes_max).min(BYTES_MAX),
-            from_replicas: !rack.is_empty() && rack == self.service.own_rack(),
+            rack: &rack,
         };
-        let here: Vec<Place> = places
-            .iter()
-            .zip(&ways)
-            .filter(|(_, way)| matches!(way, Way::Here))
-            .map(|(place, _)| place.clone())
-            .collect();
-        let polled = self.service.poll(&here, bounds).await;
+        let polled =
+            self.service.poll(&self.caller, &places, bounds, |node| self.can_reach(node)).await;
         let batches = polled.iter().flatten().flat_map(|it| &it.batches);
         out.i32(self.charge(Charge::Consume, || batches.map(|it| it.len() as u64).sum()));
         let mut polled = polled.into_iter();
-        let mut found = ways.into_iter().map(|way| match way {
-            Way::Elsewhere(node) => Found::Elsewhere(node),
-            Way::Refused(error) => Found::Polled(Err(error)),
-            Way::Here => {
-                Found::Polled(polled.next().unwrap_or(Err(BrokerError::NotLeader { leader: None })))
-            }
-        });
         if version >= 7 {
             out.i16(errors::NONE);
             out.i32(0);
@@ -107,7 +74,7 @@ impl Kafka {
         out.list(topics, |out, (topic, places)| {
             topic.write(out);
             out.list(&places, |out, place| {
-                let found = found.next().unwrap_or(Found::Elsewhere(-1));
+                let found = polled.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
                 write_partition(version, &topic, place, found, reads_committed_only, out);
             });
             out.tags();
@@ -115,21 +82,9 @@ impl Kafka {
         Ok(())
     }
 
-    fn way_to(&self, place: &Place, rack: &str) -> Way {
-        match self.may(Operation::READ, Right::Consume, Resource::Topic(&place.topic)) {
-            Err(error) => Way::Refused(error),
-            Ok(()) => self.nearer(place, rack).map_or(Way::Here, Way::Elsewhere),
-        }
-    }
-
-    /// A node in the client's rack whose replica is better to read, if that is not this one.
-    fn nearer(&self, place: &Place, rack: &str) -> Option<i32> {
-        if rack.is_empty() {
-            return None;
-        }
-        let node = self.service.nearest_to(place, rack)?;
-        let view = self.service.node.shared_view();
-        self.address_of(view.nodes.get(&node)?).and(wire_id(node))
+    fn can_reach(&self, node: NodeId) -> bool {
+        let address = self.service.node_view(node).and_then(|node| self.address_of(&node));
+        address.is_some() && wire_id(node).is_some()
     }
 
     fn read_topic(
@@ -171,14 +126,14 @@ fn write_partition(
     version: i16,
     topic: &Named,
     place: &Place,
-    found: Found,
+    found: Result<Polled, BrokerError>,
     reads_committed_only: bool,
     out: &mut Writer,
 ) {
     let (code, polled, elsewhere) = match found {
-        Found::Polled(Ok(polled)) => (errors::NONE, Some(polled), -1),
-        Found::Polled(Err(error)) => (topic.code(errors::of(&error)), None, -1),
-        Found::Elsewhere(node) => (errors::NONE, None, node),
+        Ok(Polled { preferred_replica: Some(node), .. }) => (errors::NONE, None, wire_id(node)),
+        Ok(polled) => (errors::NONE, Some(polled), None),
+        Err(error) => (topic.code(errors::of(&error)), None, None),
     };
     let known = polled.as_ref();
     // Without an answer nothing is known of the ends. 0 would mean that there is nothing.
@@ -197,7 +152,7 @@ fn write_partition(
         false => out.null_list(),
     }
     if version >= 11 {
-        out.i32(elsewhere);
+        out.i32(elsewhere.unwrap_or(-1));
     }
     let Polled { batches, diverging, .. } = polled.unwrap_or_default();
     out.records(batches);

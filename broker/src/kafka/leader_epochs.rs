@@ -2,8 +2,6 @@
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::service::{EpochEnd, wire_offset};
 
 struct PartitionRequest {
@@ -69,14 +67,10 @@ impl Kafka {
         let PartitionRequest { index, current_leader_epoch, leader_epoch } = request;
         let undefined =
             |error_code| PartitionResponse { error_code, index, leader_epoch: -1, end_offset: -1 };
-        let denied = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Topic(topic));
-        if denied != errors::NONE {
-            return undefined(denied);
-        }
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
         match self
             .service
-            .epoch_end_here(topic, partition, leader_epoch, current_leader_epoch)
+            .leader_epoch_end(&self.caller, topic, partition, leader_epoch, current_leader_epoch)
             .await
         {
             Ok(Some(EpochEnd { leader_epoch, end_offset })) => PartitionResponse {

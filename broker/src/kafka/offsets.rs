@@ -4,8 +4,7 @@
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
+use crate::error::BrokerError;
 use crate::service::{Found, Sought};
 use crate::together::join_all;
 
@@ -80,12 +79,8 @@ impl Kafka {
             -5 if version >= 9 => return (index, errors::NONE, -1, -1, -1),
             _ => return (index, errors::UNSUPPORTED_VERSION, -1, -1, -1),
         };
-        let code = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Topic(topic));
-        if code != errors::NONE {
-            return (index, code, -1, -1, -1);
-        }
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
-        match self.service.locate(topic, partition, sought, known_epoch).await {
+        match self.service.locate(&self.caller, topic, partition, sought, known_epoch).await {
             Ok(Some(Found { offset, timestamp_ms, leader_epoch })) => {
                 let offset = i64::try_from(offset).unwrap_or(i64::MAX);
                 let epoch = i32::try_from(leader_epoch).unwrap_or(-1);
@@ -108,8 +103,11 @@ impl Kafka {
         let _ = version;
         let (code, id, epoch) = match is_transactional {
             true => (errors::INVALID_REQUEST, -1, -1),
-            false => match self.service.node.allocate_producer_id().await {
+            false => match self.service.allocate_kafka_producer_id(&self.caller).await {
                 Ok(id) => (errors::NONE, id, 0),
+                Err(BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. }) => {
+                    (errors::CLUSTER_AUTHORIZATION_FAILED, -1, -1)
+                }
                 Err(error) => (errors::of_group(&error), -1, -1),
             },
         };

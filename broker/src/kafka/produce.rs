@@ -15,10 +15,8 @@ use super::request::{Answer, Request};
 use super::sequences::Received;
 use super::wire::Malformed;
 use super::{Client, Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::{Charge, Customs, Enqueued};
+use crate::service::{Allowed, Charge, Customs, Enqueued};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -90,6 +88,7 @@ pub(super) async fn begin(
     let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
     let throttle_ms = kafka.charge(Charge::Publish, || bytes.map(|it| it.len() as u64).sum());
     let now = kafka.service.clock.monotonic();
+    let mut allowed = Allowed::default();
     let mut seen = BTreeSet::new();
     let mut taken = Vec::with_capacity(topics.len());
     for (topic, parts) in topics {
@@ -97,21 +96,17 @@ pub(super) async fn begin(
         for Part { index, records } in parts {
             let records = records.unwrap_or_default();
             let received = client.sequences.receive(&topic.name, index, &records, now);
-            let allowed = kafka.may(Operation::WRITE, Right::Publish, Resource::Topic(&topic.name));
-            let outcome = match (&level, allowed) {
-                (Err(refusal), _) => Err(refusal.clone()),
-                (_, Err(error)) => {
-                    let refused = kafka.refused(&error);
-                    Err(Refused { code: topic.code(refused.code), ..refused })
-                }
-                (Ok(_), _) if !seen.insert((topic.name.clone(), index)) => Err(Refused::new(
+            let partition = u32::try_from(index).unwrap_or(u32::MAX);
+            let outcome = match &level {
+                Err(refusal) => Err(refusal.clone()),
+                Ok(_) if !seen.insert((topic.name.clone(), index)) => Err(Refused::new(
                     errors::INVALID_REQUEST,
                     "a partition is in the request twice",
                 )),
-                (Ok(level), Ok(())) => {
+                Ok(level) => {
                     let batch = v1::ProduceBatch {
                         topic: topic.name.clone(),
-                        partition: u32::try_from(index).unwrap_or(u32::MAX),
+                        partition,
                         acks: (*level).into(),
                         batch: records,
                         timeout_ms: u32::try_from(timeout_ms).unwrap_or(0).max(1),
@@ -119,14 +114,23 @@ pub(super) async fn begin(
                     };
                     let may_resume = received.is_some_and(|batch| batch.is_oldest);
                     let customs = Customs::Kafkas { may_resume };
-                    let appended = kafka.service.append(&client.in_flight, batch, customs);
+                    let appended = kafka.service.append(
+                        &kafka.caller,
+                        &mut allowed,
+                        &client.in_flight,
+                        batch,
+                        customs,
+                    );
                     appended.await.map_err(|error| {
                         let refused = kafka.refused(&error);
                         Refused { code: topic.code(refused.code), ..refused }
                     })
                 }
             };
-            let log_start_offset = kafka.log_start(&topic.name, index);
+            let log_start_offset = match &outcome {
+                Ok(enqueued) => enqueued.log_start_offset(),
+                Err(_) => kafka.log_start(&topic.name, partition),
+            };
             taken_parts.push(TakenPart { index, log_start_offset, received, taken: outcome });
         }
         taken.push((topic, taken_parts));
@@ -220,8 +224,7 @@ impl Kafka {
         Refused { code, why: error.to_string(), culprit }
     }
 
-    fn log_start(&self, topic: &str, index: i32) -> i64 {
-        let partition = u32::try_from(index).unwrap_or(u32::MAX);
-        self.service.log_start(topic, partition).unwrap_or(-1)
+    fn log_start(&self, topic: &str, partition: u32) -> i64 {
+        self.service.log_start_for_producer(&self.caller, topic, partition).unwrap_or(-1)
     }
 }

@@ -16,9 +16,9 @@ use v1::serve_response::Message as Told;
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline, expired, rights_changed};
 use super::{caller_of, turned_on};
-use crate::access::{Principal, Resource, Right};
+use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::service::{CallError, Charge, Line};
+use crate::service::{Announced, CallError, Charge, Line};
 
 /// Messages between a stream's task and the connection.
 const QUEUED_MAX: usize = 4;
@@ -35,9 +35,10 @@ async fn ask(
 ) -> Result<Response<v1::AskResponse>, Status> {
     let caller = caller_of(&request)?;
     let question = request.into_inner();
-    door.allow(&caller, Right::Consume, Resource::Group(&question.service))?;
+    let permit = door.shared().begin_ask(&caller, &question.service);
+    let permit = permit.map_err(|error| door.status(&error.into()))?;
     door.rest(&caller, Charge::Publish, || question.encoded_len() as u64).await;
-    let answer = door.ask(question).await.map_err(|error| door.status(&error))?;
+    let answer = permit.ask(question).await.map_err(|error| door.status(&error))?;
     door.rest(&caller, Charge::Consume, || answer.encoded_len() as u64).await;
     Ok(Response::new(answer))
 }
@@ -48,11 +49,12 @@ async fn ask_all(
 ) -> Result<Response<Answers<v1::AskAllResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let request = request.into_inner();
-    let service = request.question.as_ref().map_or("", |question| &question.service);
-    door.allow(&caller, Right::Consume, Resource::Group(service))?;
-    door.rest(&caller, Charge::Publish, || request.encoded_len() as u64).await;
-    let answers = door.shared().ask_all(request);
+    let v1::AskAllRequest { question, answers_max } = request.into_inner();
+    let question = question.unwrap_or_default();
+    let permit = door.shared().begin_ask(&caller, &question.service);
+    let permit = permit.map_err(|error| door.status(&error.into()))?;
+    door.rest(&caller, Charge::Publish, || question.encoded_len() as u64).await;
+    let answers = permit.ask_all(question, answers_max);
     let answers = answers.map_err(|error| door.status(&CallError::Local(error)))?;
     let guard = door.metrics.stream_opened("answers");
     let answers = answers.map(move |message| {
@@ -97,8 +99,8 @@ fn start(
         let refuse = |error: BrokerError| Ended::With(door.status(&CallError::Local(error)));
         let ended = match begin(&door, &caller, &mut inbound).await {
             Err(ended) => ended,
-            Ok((mut line, instance)) => {
-                let mut stopping = door.node.watch_stopping();
+            Ok((mut line, announced)) => {
+                let mut stopping = door.watch_stopping();
                 let ended = tokio::select! {
                     // The connection dropped the other half: nobody listens any more.
                     () = outbound.closed() => Ended::Well,
@@ -109,12 +111,12 @@ fn start(
                     () = turned_on(&mut stopping) => {
                         refuse(BrokerError::NotReady { why: "the node stops".to_owned() })
                     }
-                    () = door.keep_announced(&instance) => Ended::Well,
-                    ended = run(&door, &mut line, &instance, &mut inbound, &outbound) => ended,
+                    () = door.keep_announced(&announced) => Ended::Well,
+                    ended = run(&door, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
                 };
                 // First nobody gets a question any more, then all others are told.
                 drop(line);
-                door.end_answering(&instance).await;
+                door.end_answering(&announced).await;
                 ended
             }
         };
@@ -130,7 +132,7 @@ async fn begin(
     door: &ListenerContext,
     caller: &Principal,
     inbound: &mut Streaming<v1::ServeRequest>,
-) -> Result<(Line, v1::ServiceInstance), Ended> {
+) -> Result<(Line, Announced), Ended> {
     let init = match inbound.message().await {
         Ok(Some(v1::ServeRequest { message: Some(Said::Init(init)) })) => init,
         Ok(Some(_)) => {
@@ -138,12 +140,7 @@ async fn begin(
         }
         Ok(None) | Err(_) => return Err(Ended::Well),
     };
-    let service = init.instance.as_ref().map_or("", |instance| &instance.service);
-    let allowed = door.authorize(caller, Right::Consume, Resource::Group(service));
-    let begun = match allowed {
-        Ok(()) => door.begin_answering(init).await,
-        Err(error) => Err(error),
-    };
+    let begun = door.begin_answering(caller, init).await;
     begun.map_err(|error| Ended::With(door.status(&CallError::Local(error))))
 }
 

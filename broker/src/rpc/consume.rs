@@ -8,7 +8,6 @@ use tonic::{Request, Response, Status, Streaming};
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, subscribe, unsent};
-use crate::access::{Resource, Right};
 use crate::service::Charge;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
@@ -21,10 +20,8 @@ async fn fetch(
     door: ListenerContext,
     request: Request<v1::FetchRequest>,
 ) -> Result<Response<v1::FetchResponse>, Status> {
-    let topic = &request.get_ref().topic;
     let caller = caller_of(&request)?;
-    door.allow(&caller, Right::Consume, Resource::Topic(topic))?;
-    let fetched = door.fetch_reserved(request.into_inner()).await;
+    let fetched = door.fetch(&caller, request.into_inner()).await;
     let bytes = || fetched.as_ref().map_or(0, |(response, _)| response.encoded_len()) as u64;
     door.rest(&caller, Charge::Consume, bytes).await;
     let (response, memory) = fetched.map_err(|error| door.status(&error))?;
@@ -45,6 +42,5 @@ async fn find_epoch(
     request: Request<v1::FindEpochRequest>,
 ) -> Result<Response<v1::FindEpochResponse>, Status> {
     let caller = caller_of(&request)?;
-    listener.allow(&caller, Right::See, Resource::Topic(&request.get_ref().topic))?;
-    listener.answer(listener.find_epoch(request.get_ref()).await)
+    listener.answer(listener.find_epoch(&caller, request.get_ref()).await)
 }

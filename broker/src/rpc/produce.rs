@@ -10,7 +10,6 @@ use tonic::{Request, Response, Status, Streaming};
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, connection_of, produce_stream};
-use crate::access::{Resource, Right};
 use crate::net::Connection;
 use crate::service::{Charge, TIMEOUT_MS_DEFAULT};
 
@@ -24,9 +23,7 @@ async fn produce(
     request: Request<v1::ProduceRequest>,
 ) -> Result<Response<v1::ProduceResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
-    let topic = &request.get_ref().topic;
     let caller = caller_of(&request)?;
-    door.allow(&caller, Right::Publish, Resource::Topic(topic))?;
     let bytes = || request.get_ref().encoded_len() as u64;
     let pause = door.charge(&caller, Charge::Publish, bytes);
     let time_left = deadline(request.metadata().as_ref());
@@ -35,7 +32,7 @@ async fn produce(
         let asked = if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
         request.timeout_ms = asked.min(time_left.max(1));
     }
-    let produced = door.produce(&in_flight, request).await;
+    let produced = door.produce(&caller, &in_flight, request).await;
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
     }

@@ -54,7 +54,7 @@ pub(super) fn serve(
     let (queue, queued) = mpsc::channel(QUEUED_MAX);
     let guard = door.metrics.stream_opened("produce");
     let tasks = door.tasks.clone();
-    let mut stopping = door.node.watch_stopping();
+    let mut stopping = door.watch_stopping();
     let reader = Reader { door, caller, in_flight, queue };
     tasks.spawn(async move {
         tokio::select! {
@@ -138,7 +138,7 @@ impl Reader {
         let producer_id = match (init.idempotent, init.producer_id) {
             (false, _) => 0,
             (true, 0) => {
-                let allocated = self.door.node.allocate_producer_id().await;
+                let allocated = self.door.allocate_producer_id(&self.caller).await;
                 allocated.map_err(|error| self.door.status(&error.into()))?
             }
             (true, known) => known,
@@ -170,10 +170,8 @@ impl Reader {
         let lane = (Arc::from(topic.as_str()), partition);
         // The batch is taken in at once; those behind it wait.
         let pause = self.door.charge(&self.caller, Charge::Publish, || batch.batch.len() as u64);
-        let enqueued = match self.door.authorize_batch(allowed, &self.caller, &topic) {
-            Ok(()) => self.door.append(&self.in_flight, batch, Customs::Ours).await,
-            Err(refused) => Err(refused),
-        };
+        let enqueued =
+            self.door.append(&self.caller, allowed, &self.in_flight, batch, Customs::Ours).await;
         let door = self.door.clone();
         let answer = async move {
             let outcome = match enqueued {

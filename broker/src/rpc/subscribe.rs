@@ -103,7 +103,7 @@ impl Client {
         let mut subscription = Subscription::new(service, caller, &init, can_reach)
             .map_err(|error| self.refusal(error))?;
         self.assign(&mut subscription, init.partitions).await?;
-        let mut stopping = self.door.node.watch_stopping();
+        let mut stopping = self.door.watch_stopping();
         let mut is_inbound_open = true;
         let mut next = Next::GoOn;
         while next == Next::GoOn {

@@ -11,8 +11,11 @@ use highwater_proto::batch::{
 };
 use highwater_proto::v1;
 
+use super::deeds::Deed;
 use super::fault_hook::FaultPoint;
-use super::{Service, acks, batch_limits, reject_internal_topic, wire_offset};
+use super::{Allowed, Service, acks, batch_limits, reject_internal_topic, wire_offset};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
@@ -57,16 +60,77 @@ impl Enqueued {
     pub(crate) fn is_done(&self) -> bool {
         self.ticket.is_done()
     }
+
+    pub(crate) fn log_start_offset(&self) -> i64 {
+        wire_offset(self.handle.log_start_offset())
+    }
 }
 
 impl Service {
-    /// Checks a batch and puts it into the queue of the replica that leads its partition here. The order of calls is the
-    /// order in the log. Waits while too many bytes are in flight.
+    /// Authorizes and validates a batch, and queues it at the replica that leads its partition on
+    /// this node. The order of calls is the order in the log. Waits while too many bytes are in
+    /// flight. `allowed` caches decisions, and must only ever be used with this principal.
     pub(crate) async fn append(
+        &self,
+        principal: &Principal,
+        allowed: &mut Allowed,
+        in_flight: &InFlight,
+        produce: v1::ProduceBatch,
+        customs: Customs,
+    ) -> Result<Enqueued, BrokerError> {
+        self.authorize_batch(allowed, principal, &produce.topic)?;
+        let may_create = match customs {
+            Customs::Kafkas { .. } => {
+                self.config.topics.auto_create && self.may_create(principal, &produce.topic)
+            }
+            // By setting `topics.auto_create` the operator lets native publishers create topics.
+            Customs::Ours | Customs::Brokers => true,
+        };
+        self.enqueue(in_flight, produce, customs, may_create).await
+    }
+
+    /// Kafka's rule for creating a topic implicitly.
+    fn may_create(&self, principal: &Principal, topic: &str) -> bool {
+        let allows = |resource| self.is_allowed(principal, Operation::CREATE, resource);
+        allows(Resource::Cluster) || allows(Resource::Topic(topic))
+    }
+
+    /// Allocates the ID of an idempotent producer on a native stream. The stream has not named a
+    /// topic yet, so a missing permission is reported for its first batch, with the topic's name.
+    pub(crate) async fn allocate_producer_id(
+        &self,
+        principal: &Principal,
+    ) -> Result<i64, BrokerError> {
+        self.check_proven(principal)?;
+        self.node.allocate_producer_id().await
+    }
+
+    /// Allocates a producer ID by Kafka's rule (KIP-679): the principal needs WRITE on some topic,
+    /// or IDEMPOTENT_WRITE on the cluster.
+    pub(crate) async fn allocate_kafka_producer_id(
+        &self,
+        principal: &Principal,
+    ) -> Result<i64, BrokerError> {
+        if !self.may_publish_to_some_topic(principal)
+            && !self.is_allowed(principal, Operation::IDEMPOTENT_WRITE, Resource::Cluster)
+        {
+            self.metrics.denied(Right::Publish.word());
+            let why = format!("{principal} has no right to publish to any topic");
+            let error = BrokerError::NotAllowed { why };
+            let operation = Operation::IDEMPOTENT_WRITE;
+            self.note(Deed::new(principal, operation, Resource::Cluster, Some(&error)));
+            return Err(error);
+        }
+        self.allocate_producer_id(principal).await
+    }
+
+    /// [`Self::append`] without authorization.
+    pub(super) async fn enqueue(
         &self,
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         customs: Customs,
+        may_create: bool,
     ) -> Result<Enqueued, BrokerError> {
         let acks = acks(produce.acks)?;
         check_batch_bytes(produce.batch.len())?;
@@ -74,7 +138,7 @@ impl Service {
             reject_internal_topic(&produce.topic)?;
         }
         self.check(FaultPoint::Publish, &produce.topic)?;
-        self.topic(&produce.topic, &produce.topic_id, true).await?;
+        self.topic(&produce.topic, &produce.topic_id, may_create).await?;
         let (topic, handle) =
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);

@@ -18,6 +18,7 @@ use v1::ask_all_response::Message as Heard;
 use super::error::{CallError, from_peer};
 use super::responders::{Given, Line, Pending, check_size, millis};
 use super::{NodeId, Service};
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
@@ -56,9 +57,56 @@ fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
     }
 }
 
-impl Service {
+/// An instance that [`Service::begin_answering`] has authorized and registered.
+pub(crate) struct Announced(v1::ServiceInstance);
+
+impl Announced {
+    pub(crate) fn instance(&self) -> &v1::ServiceInstance {
+        &self.0
+    }
+}
+
+/// The permission to send one request to a service. It is obtained before the request's body is
+/// read, so that a denied request takes no memory.
+pub(crate) struct AskPermit<'a> {
+    service: &'a Arc<Service>,
+    principal: &'a Principal,
+}
+
+impl AskPermit<'_> {
     /// Asks one instance of a service.
-    pub(crate) async fn ask(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
+    pub(crate) async fn ask(self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
+        let Self { service, principal } = self;
+        service.reauthorize(principal, Right::Consume, Resource::Group(&question.service))?;
+        service.ask_any(question).await
+    }
+
+    /// Asks all instances that are there now. The stream holds the answers as they arrive, and then
+    /// the end. It is cut short if the principal's access is revoked.
+    pub(crate) fn ask_all(
+        self,
+        question: v1::AskRequest,
+        answers_max: u32,
+    ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
+        let (service, principal) = (Arc::clone(self.service), self.principal.clone());
+        service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
+        let answers = service.ask_each(question, answers_max)?;
+        Ok(answers.take_until(Box::pin(async move { service.proof_ended(&principal).await })))
+    }
+}
+
+impl Service {
+    /// Authorizes one request to the service `name`.
+    pub(crate) fn begin_ask<'a>(
+        self: &'a Arc<Self>,
+        principal: &'a Principal,
+        name: &str,
+    ) -> Result<AskPermit<'a>, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(name))?;
+        Ok(AskPermit { service: self, principal })
+    }
+
+    async fn ask_any(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let timeout = check(&question)?;
         let until = self.clock.monotonic() + timeout;
         // Whether somebody may have got it.
@@ -215,13 +263,11 @@ impl Service {
         Ok(answering.into_lite_map())
     }
 
-    /// Asks all instances that are there now. The answers come as they are given, and then the end.
-    pub(crate) fn ask_all(
+    fn ask_each(
         self: &Arc<Self>,
-        request: v1::AskAllRequest,
+        question: v1::AskRequest,
+        answers_max: u32,
     ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
-        let v1::AskAllRequest { question, answers_max } = request;
-        let question = question.unwrap_or_default();
         let timeout = check(&question)?;
         let until = self.clock.monotonic() + timeout;
         let mut asked = self.elsewhere(&question.service)?;
@@ -277,8 +323,11 @@ impl Service {
     /// Takes in an instance that answers through a stream of this node, and announces it.
     pub(crate) async fn begin_answering(
         &self,
+        principal: &Principal,
         init: v1::ServeInit,
-    ) -> Result<(Line, v1::ServiceInstance), BrokerError> {
+    ) -> Result<(Line, Announced), BrokerError> {
+        let mut instance = init.instance.unwrap_or_default();
+        self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         let questions_max = match init.questions_max {
             0 => QUESTIONS,
             1..=QUESTIONS_MAX => init.questions_max,
@@ -289,17 +338,16 @@ impl Service {
                 });
             }
         };
-        let mut instance = init.instance.unwrap_or_default();
         instance.attributes.insert(NODE.to_owned(), self.node.id().to_string());
         instance.lease_ms = LEASE_MS;
         let instance = self.node.register_instance(instance).await?;
         let questions_max = usize::try_from(questions_max).unwrap_or(1);
         let line = self.responders.enter(&instance.service, &instance.id, questions_max);
-        Ok((line, instance))
+        Ok((line, Announced(instance)))
     }
 
     /// Keeps an instance announced, for ever.
-    pub(crate) async fn keep_announced(&self, instance: &v1::ServiceInstance) {
+    pub(crate) async fn keep_announced(&self, Announced(instance): &Announced) {
         let pause = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let renewal = v1::RegistryServiceRenewRequest { service, id };
@@ -320,7 +368,7 @@ impl Service {
     }
 
     /// Takes an instance out of the registry, unless it answers through another node by now.
-    pub(crate) async fn end_answering(&self, instance: &v1::ServiceInstance) {
+    pub(crate) async fn end_answering(&self, Announced(instance): &Announced) {
         let leaving = self.node.end_instance(instance);
         if !matches!(tokio::time::timeout(FAREWELL_MAX, leaving).await, Ok(Ok(()))) {
             let (service, id) = (&instance.service, &instance.id);

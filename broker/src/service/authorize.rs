@@ -135,7 +135,6 @@ impl Service {
     }
 
     /// Whether some topic name exists to which `principal` may publish. Records nothing.
-    #[allow(dead_code)]
     pub(super) fn may_publish_to_some_topic(&self, principal: &Principal) -> bool {
         let access = self.access();
         let (name, host) = (principal.qualified_name(), principal.host());

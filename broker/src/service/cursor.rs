@@ -12,6 +12,7 @@ use highwater_proto::v1;
 
 use super::error::CallError;
 use super::{Service, decode, wire_offset};
+use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
 
@@ -102,10 +103,12 @@ impl Service {
     /// Where a position lies now, in one partition or in all.
     pub(crate) async fn cursor(
         &self,
+        principal: &Principal,
         topic: &str,
         partition: Option<u32>,
         position: v1::Position,
     ) -> Result<Cursor, CallError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         let found = self.topic(topic, "", false).await?;
         let count = u32::try_from(found.partitions.len()).unwrap_or(u32::MAX);
         let partitions = partition.map_or(0..count, |one| one..one.saturating_add(1));
@@ -140,12 +143,14 @@ impl Service {
     /// Where a group stands; in partitions that it has read nothing of, at this position.
     pub(crate) async fn cursor_of_group(
         &self,
+        principal: &Principal,
         group: &str,
         topic: &str,
         partition: Option<u32>,
         position: v1::Position,
     ) -> Result<Cursor, CallError> {
-        let mut cursor = self.cursor(topic, partition, position).await?;
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        let mut cursor = self.cursor(principal, topic, partition, position).await?;
         let mut committed = self.fetch_offsets_anywhere(group).await?.offsets;
         // Offsets in an earlier topic of this name do not apply.
         committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
@@ -190,7 +195,7 @@ impl Service {
     }
 
     /// Refuses a cursor into a topic that is not there any more, whatever has its name now.
-    pub(crate) async fn check_cursor(&self, cursor: &Cursor) -> Result<(), BrokerError> {
+    pub(super) async fn check_cursor(&self, cursor: &Cursor) -> Result<(), BrokerError> {
         let found = self.topic(&cursor.topic, &cursor.topic_id, false).await?;
         // A node that is still catching up may know an older topic than the caller does.
         if found.id == cursor.topic_id || !self.node.is_caught_up() {
@@ -208,7 +213,7 @@ impl Service {
         partition: u32,
         position: v1::Position,
     ) -> Result<i64, CallError> {
-        let fetched = self.fetch(first_record(topic, topic_id, partition, position)).await?;
+        let fetched = self.peek(first_record(topic, topic_id, partition, position)).await?;
         Ok(first_offset(&fetched))
     }
 

@@ -10,6 +10,7 @@ use highwater_proto::v1::find_epoch_request::Target;
 use super::error::{CallError, from_peer};
 use super::positions::check_epoch;
 use super::{Service, wire_offset};
+use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
 
@@ -18,7 +19,7 @@ impl Service {
     ///
     /// `leader_epoch` is an epoch in which the position was valid: that of the last batch read, or
     /// that of the leader that served it.
-    pub(crate) async fn truncated_to(
+    pub(super) async fn truncated_to(
         &self,
         topic: &str,
         topic_id: &str,
@@ -32,7 +33,7 @@ impl Service {
     }
 
     /// The latest epoch that is not above `leader_epoch`, and where it ends.
-    pub(crate) async fn epoch_end(
+    async fn epoch_end(
         &self,
         topic: &str,
         topic_id: &str,
@@ -41,11 +42,21 @@ impl Service {
     ) -> Result<v1::FindEpochResponse, CallError> {
         let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
         let target = Some(Target::LeaderEpoch(leader_epoch));
-        self.find_epoch(&v1::FindEpochRequest { topic, topic_id, partition, target }).await
+        self.find_epoch_at_leader(&v1::FindEpochRequest { topic, topic_id, partition, target })
+            .await
     }
 
     /// Finds an epoch at the partition's leader, wherever that is.
     pub(crate) async fn find_epoch(
+        &self,
+        principal: &Principal,
+        request: &v1::FindEpochRequest,
+    ) -> Result<v1::FindEpochResponse, CallError> {
+        self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+        self.find_epoch_at_leader(request).await
+    }
+
+    async fn find_epoch_at_leader(
         &self,
         request: &v1::FindEpochRequest,
     ) -> Result<v1::FindEpochResponse, CallError> {
@@ -90,13 +101,15 @@ impl Service {
 
     /// Where an epoch ends in a partition that this node leads; `None` if the partition has not
     /// reached it. `known_epoch` is the current epoch as far as the client knows.
-    pub(crate) async fn epoch_end_here(
+    pub(crate) async fn leader_epoch_end(
         &self,
+        principal: &Principal,
         topic: &str,
         partition: u32,
         leader_epoch: i32,
         known_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(topic))?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
         self.reached_epoch_end(&handle, leader_epoch).await

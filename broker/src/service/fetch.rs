@@ -12,6 +12,7 @@ use super::decode::{self, Acquired, Attempt, Decoder};
 use super::error::{CallError, from_peer};
 use super::fault_hook::FaultPoint;
 use super::{FETCH_BYTES_MAX, Service, wire_offset};
+use crate::access::{Principal, Resource, Right};
 use crate::budget::{ReadLimits, Reservation};
 use crate::cluster::TopicView;
 use crate::env::Tasks;
@@ -185,29 +186,37 @@ pub(crate) fn start() -> v1::Position {
 }
 
 impl Service {
-    /// Fetches for a client: any partition, wherever its leader is.
-    pub(crate) async fn fetch_reserved(
+    /// Fetches from any partition, wherever its leader is.
+    pub(crate) async fn fetch(
         &self,
+        principal: &Principal,
         request: v1::FetchRequest,
     ) -> Result<Fetched, CallError> {
+        let topic = Resource::Topic(&request.topic);
+        self.authorize(principal, Right::Consume, topic)?;
+        let fetching = self.fetch_anywhere(&request);
+        self.while_authorized(principal, Right::Consume, topic, fetching).await?
+    }
+
+    async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<Fetched, CallError> {
         if request.from_replica
-            && let Ok(answer) = self.fetch_from_replica(&request).await
+            && let Ok(answer) = self.fetch_from_replica(request).await
         {
             return Ok(answer);
         }
-        self.retry_until_leader(|| self.fetch_at_leader(&request)).await
+        self.retry_until_leader(|| self.fetch_at_leader(request)).await
     }
 
-    /// Fetches records that the caller inspects and drops, without waiting for a client.
-    pub(crate) async fn fetch(
+    /// Fetches records that the broker itself inspects and drops, without authorization.
+    pub(super) async fn peek(
         &self,
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, CallError> {
-        Ok(self.fetch_reserved(request).await?.0)
+        Ok(self.fetch_anywhere(&request).await?.0)
     }
 
     /// Counts what is sent to a consumer.
-    pub(crate) fn count_fetched(
+    pub(super) fn count_fetched(
         &self,
         topic: &str,
         handle: &PartitionHandle,

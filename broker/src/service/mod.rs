@@ -40,6 +40,7 @@ mod produce;
 mod provider;
 mod quota_admin;
 mod quotas;
+mod reauthorize;
 mod registry;
 mod responders;
 mod restore;
@@ -61,6 +62,7 @@ use tokio::sync::watch;
 
 pub(crate) use accounts::Charge;
 pub(crate) use append::{Customs, Enqueued, TIMEOUT_MS_DEFAULT};
+pub(crate) use ask::Announced;
 pub(crate) use authenticate::READABLE;
 pub(crate) use authorize::Allowed;
 pub(crate) use cursor::{Cursor, LogPosition, Piece};

@@ -9,7 +9,8 @@ use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
 use super::positions::{check_epoch, fence_recovered};
-use super::{FaultPoint, Service};
+use super::{FaultPoint, NodeId, Service};
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::TopicView;
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
@@ -44,13 +45,13 @@ impl Place {
 
 /// How long to wait, and for how much.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PollBounds {
+pub(crate) struct PollBounds<'a> {
     pub(crate) wait: Duration,
     /// The wait ends once all partitions together have this much.
     pub(crate) bytes_min: u64,
     pub(crate) bytes_max: u64,
-    /// Whether followers on this node may serve the request.
-    pub(crate) from_replicas: bool,
+    /// The client's rack, or empty. It reads from a replica there if one is in sync.
+    pub(crate) rack: &'a str,
 }
 
 /// What was found in one partition.
@@ -62,6 +63,8 @@ pub(crate) struct Polled {
     pub(crate) log_start_offset: u64,
     /// Set instead of batches if the client's last records are not in this log.
     pub(crate) diverging: Option<EpochEnd>,
+    /// Set instead of all other fields if the client should read from a replica in its rack.
+    pub(crate) preferred_replica: Option<NodeId>,
 }
 
 /// A partition that is being read.
@@ -85,15 +88,26 @@ struct Poll {
 
 impl Service {
     /// Reads the partitions in order, and waits for more data if there is too little. An error in
-    /// any partition ends the wait.
+    /// any partition ends the wait, and so does a preferred replica. `can_reach` tells whether the
+    /// client has an address of a node.
     pub(crate) async fn poll(
         &self,
+        principal: &Principal,
         places: &[Place],
-        bounds: PollBounds,
+        bounds: PollBounds<'_>,
+        can_reach: impl Fn(NodeId) -> bool,
     ) -> Vec<Result<Polled, BrokerError>> {
         let deadline = self.clock.monotonic() + bounds.wait;
-        let mut partitions: Vec<_> =
-            places.iter().map(|place| self.open(place, bounds.from_replicas)).collect();
+        let open = |place: &Place| {
+            self.authorize(principal, Right::Consume, Resource::Topic(&place.topic))?;
+            let mut reading = self.open(place, bounds.rack)?;
+            if !bounds.rack.is_empty() {
+                let nearest = self.nearest_to(place, bounds.rack);
+                reading.polled.preferred_replica = nearest.filter(|node| can_reach(*node));
+            }
+            Ok(reading)
+        };
+        let mut partitions: Vec<_> = places.iter().map(open).collect();
         let suspect = partitions.iter_mut().zip(places).filter(|(reading, place)| {
             reading.as_ref().is_ok_and(|reading| place.needs_validation(&reading.handle))
         });
@@ -113,6 +127,14 @@ impl Service {
             // A timeout is no error: the response holds what has arrived.
             _ = tokio::time::timeout(left, poll.wait_for(bounds.bytes_min)).await;
             poll = self.read_all(poll).await;
+            for (partition, place) in poll.partitions.iter_mut().zip(places) {
+                let topic = Resource::Topic(&place.topic);
+                if partition.as_ref().is_ok_and(|reading| !reading.polled.batches.is_empty())
+                    && let Err(error) = self.reauthorize(principal, Right::Consume, topic)
+                {
+                    *partition = Err(error);
+                }
+            }
         }
         let found: Vec<_> =
             poll.partitions.into_iter().map(|it| it.map(|reading| reading.polled)).collect();
@@ -120,7 +142,8 @@ impl Service {
         found
     }
 
-    fn open(&self, place: &Place, from_replicas: bool) -> Result<Reading, BrokerError> {
+    fn open(&self, place: &Place, rack: &str) -> Result<Reading, BrokerError> {
+        let from_replicas = !rack.is_empty() && rack == self.own_rack();
         self.check(FaultPoint::Read, &place.topic)?;
         let (handle, source) = match self.node.route(&place.topic, "", place.partition) {
             Err(BrokerError::NotLeader { .. }) if from_replicas => {
@@ -272,7 +295,12 @@ impl Reading {
     /// Whether everything was read. A read stops short at a size limit and at the end of the
     /// compacted part; the client then fetches again at once.
     fn is_waiting(&self) -> bool {
-        self.polled.diverging.is_none() && self.next_offset >= self.polled.high_watermark
+        !self.is_redirected() && self.next_offset >= self.polled.high_watermark
+    }
+
+    /// Whether the client is sent to another offset or replica instead of receiving records.
+    fn is_redirected(&self) -> bool {
+        self.polled.diverging.is_some() || self.polled.preferred_replica.is_some()
     }
 
     /// Adds what is readable now and returns its size. `room` is what the response still takes; its
@@ -287,7 +315,7 @@ impl Reading {
             (false, true) => room,
             (false, false) => wanted,
         };
-        if allowed == 0 || self.polled.diverging.is_some() {
+        if allowed == 0 || self.is_redirected() {
             return Ok(0);
         }
         let Stored { entries, next_offset } =

@@ -5,6 +5,7 @@
 use highwater_proto::epochs::may_span_recovery;
 
 use super::{Service, wire_offset};
+use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 
@@ -55,8 +56,16 @@ pub(super) fn fence_recovered(
 }
 
 impl Service {
-    /// The first record that is kept, if this node leads the partition.
-    pub(crate) fn log_start(&self, topic: &str, partition: u32) -> Option<i64> {
+    /// The log start offset, if this node leads the partition and `principal` may publish to it.
+    pub(crate) fn log_start_for_producer(
+        &self,
+        principal: &Principal,
+        topic: &str,
+        partition: u32,
+    ) -> Option<i64> {
+        if !self.is_allowed(principal, Right::Publish.needs(), Resource::Topic(topic)) {
+            return None;
+        }
         let (_, handle) = self.node.route(topic, "", partition).ok()?;
         Some(wire_offset(handle.log_start_offset()))
     }
@@ -78,11 +87,13 @@ impl Service {
     /// Finds a record; `None` if there is none such. `known_epoch` is the leader epoch that its client has heard of, or less than any.
     pub(crate) async fn locate(
         &self,
+        principal: &Principal,
         topic: &str,
         partition: u32,
         sought: Sought,
         known_epoch: i32,
     ) -> Result<Option<Found>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(topic))?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
         let leader_epoch = handle.leader_epoch();

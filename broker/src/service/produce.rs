@@ -13,6 +13,7 @@ use highwater_proto::v1;
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
 use super::{Customs, Service, batch_limits, reject_internal_topic};
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
@@ -28,19 +29,54 @@ struct Spread {
     places: Vec<u32>,
 }
 
+/// The permission to publish one request to a topic. It is obtained before the request's body is
+/// read, so that a denied request takes no memory.
+pub(crate) struct PublishPermit<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    topic: &'a str,
+}
+
+impl PublishPermit<'_> {
+    /// Publishes records, and returns the partition and offset of each.
+    pub(crate) async fn publish(
+        self,
+        in_flight: &InFlight,
+        partition: Option<u32>,
+        records: Vec<v1::Record>,
+    ) -> Result<Vec<(u32, i64)>, CallError> {
+        let Self { service, principal, topic } = self;
+        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        let topic = topic.to_owned();
+        let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
+        service.publish_records(in_flight, request).await
+    }
+}
+
 impl Service {
-    /// Produces for a client: any partition, wherever its leader is.
+    /// Publishes to any partition, wherever its leader is.
     pub(crate) async fn produce(
         &self,
+        principal: &Principal,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, CallError> {
+        self.authorize(principal, Right::Publish, Resource::Topic(&request.topic))?;
         let Spread { batches, .. } = self.partitioned(&request).await?;
         self.produce_each(in_flight, &request, batches).await
     }
 
-    /// The same for records; answers with the partition and the offset of each.
-    pub(crate) async fn publish(
+    /// Authorizes one request that publishes records to `topic`.
+    pub(crate) fn begin_publish<'a>(
+        &'a self,
+        principal: &'a Principal,
+        topic: &'a str,
+    ) -> Result<PublishPermit<'a>, BrokerError> {
+        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+        Ok(PublishPermit { service: self, principal, topic })
+    }
+
+    async fn publish_records(
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
@@ -160,7 +196,7 @@ impl Service {
             batch: request.batch,
             timeout_ms: request.timeout_ms,
         };
-        let enqueued = self.append(in_flight, batch, customs).await?;
+        let enqueued = self.enqueue(in_flight, batch, customs, true).await?;
         let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }

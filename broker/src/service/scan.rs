@@ -13,6 +13,7 @@ use super::Service;
 use super::cursor::{Cursor, LogPosition, Piece};
 use super::decode::memory_bytes;
 use super::error::CallError;
+use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 
 /// Partitions read at once.
@@ -94,11 +95,13 @@ impl Service {
     /// is scarce.
     pub(crate) async fn page(
         &self,
+        principal: &Principal,
         cursor: &Cursor,
         way: Way,
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Page, CallError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         let budget = &self.read_limits.pages;
         let mut cursor = cursor.clone();
         let mut memory = match way {

@@ -18,6 +18,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cursor::{Cursor, Piece};
 use super::error::CallError;
 use super::{Service, SharedView};
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
 use crate::replica::Source;
 
 /// The longest wait before a partition is read again, which also detects a deleted topic.
@@ -30,19 +32,50 @@ const BACKOFF: Duration = Duration::from_millis(500);
 /// Invariant: between calls, each partition of the cursor is in `ready` or in `waiting`, once.
 pub(crate) struct Tail {
     service: Arc<Service>,
+    principal: Principal,
     cursor: Cursor,
     views: watch::Receiver<Arc<SharedView>>,
     ready: VecDeque<u32>,
     waiting: FuturesUnordered<BoxFuture<'static, u32>>,
 }
 
-impl Tail {
-    pub(crate) fn new(service: Arc<Service>, cursor: Cursor) -> Self {
-        let ready = cursor.next.keys().copied().collect();
-        let views = service.node.watch_shared_view();
-        Self { service, cursor, views, ready, waiting: FuturesUnordered::new() }
+impl Service {
+    /// Starts to follow a topic from `cursor`.
+    pub(crate) async fn tail(
+        self: &Arc<Self>,
+        principal: &Principal,
+        cursor: Cursor,
+    ) -> Result<Tail, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
+        self.check_cursor(&cursor).await?;
+        Ok(Tail {
+            service: Arc::clone(self),
+            principal: principal.clone(),
+            views: self.node.watch_shared_view(),
+            ready: cursor.next.keys().copied().collect(),
+            waiting: FuturesUnordered::new(),
+            cursor,
+        })
     }
 
+    /// Waits until a record or a gap follows `cursor`. Returns false if none does within `wait`.
+    pub(crate) async fn wait_for_records(
+        self: &Arc<Self>,
+        principal: &Principal,
+        cursor: &Cursor,
+        wait: Duration,
+    ) -> Result<bool, CallError> {
+        let mut tail = self.tail(principal, cursor.clone()).await?;
+        let arrival = tokio::time::timeout(wait, tail.next());
+        let topic = Resource::Topic(&cursor.topic);
+        match self.while_authorized(principal, Right::Consume, topic, arrival).await? {
+            Ok(piece) => piece.map(|_| true),
+            Err(_timeout) => Ok(false),
+        }
+    }
+}
+
+impl Tail {
     /// The position after all pieces that were returned.
     pub(crate) fn cursor(&self) -> &Cursor {
         &self.cursor
@@ -65,6 +98,8 @@ impl Tail {
                 }
                 continue;
             };
+            let topic = Resource::Topic(&self.cursor.topic);
+            self.service.reauthorize(&self.principal, Right::Consume, topic)?;
             let position = self.cursor.position(partition);
             let outcome = self.service.piece(&self.cursor, partition, position, u32::MAX).await;
             self.ready.pop_front();
@@ -127,7 +162,7 @@ async fn wait_readable(
     // A task, because a response that is not polled would fill the connection to the leader.
     let tasks = service.tasks.clone();
     let task = tasks.spawn(async move {
-        while service.fetch(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
+        while service.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
             tokio::time::sleep(BACKOFF).await;
         }
     });

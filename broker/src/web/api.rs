@@ -11,7 +11,6 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::TryFutureExt;
 use highwater_proto::v1;
 use prost::Message;
 use serde::Deserialize;
@@ -27,9 +26,8 @@ use super::refusal::Refusal;
 use super::route::{get, post};
 use super::shapes::{LostShape, PageShape, PlacedShape, RecordShape};
 use crate::access::{Resource, Right};
-use crate::error::BrokerError;
 use crate::quantity::Quantity;
-use crate::service::{Charge, Cursor, PageBounds, Tail, Way};
+use crate::service::{Charge, Cursor, PageBounds, Way};
 
 /// The events of a topic.
 const EVENTS: &str = "/v1/topics/{topic}/events";
@@ -70,7 +68,7 @@ async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    caller.may(Right::Publish, Resource::Topic(&topic))?;
+    let permit = web.service.begin_publish(&caller.principal, &topic)?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PUBLISH_PARAMETERS)?;
     let partition = parameters.number("partition")?;
@@ -80,8 +78,7 @@ async fn publish(
         Brought::One(record) => (vec![record], true),
         Brought::Several(records) => (records, false),
     };
-    let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
-    let placed = web.service.publish(&caller.in_flight, request).await?;
+    let placed = permit.publish(&caller.in_flight, partition, records).await?;
     web.service.rest(&caller.principal, Charge::Publish, || body.bytes.len() as u64).await;
     let mut placed =
         placed.into_iter().map(|(partition, offset)| PlacedShape { partition, offset });
@@ -134,30 +131,21 @@ async fn read(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let (head, _) = request.into_parts();
     if wants_page(&head.headers)? {
         let parameters = Parameters::read(query(&head.uri), &PAGE_PARAMETERS)?;
-        check_group(&caller, &parameters)?;
         return page(&web, &caller, &topic, &parameters).await;
     }
     let parameters = Parameters::read(query(&head.uri), &STREAM_PARAMETERS)?;
-    check_group(&caller, &parameters)?;
     let last = head.headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let cursor = match last {
-        None => web.cursor(&topic, &parameters, places::end()).await?,
+        None => web.cursor(&caller, &topic, &parameters, places::end()).await?,
         Some(last) => {
             let cursor = last.to_str().ok().and_then(|last| places::cursor(&topic, last));
             cursor.ok_or_else(|| Refusal::invalid(LAST_EVENT_ID, "is no id of an event here"))?
         }
     };
-    web.service.check_cursor(&cursor).await?;
-    web.follow(&caller, cursor)
-}
-
-fn check_group(caller: &Caller, parameters: &Parameters) -> Result<(), BrokerError> {
-    let group = parameters.text("group");
-    group.map_or(Ok(()), |group| caller.may(Right::Consume, Resource::Group(group)))
+    web.follow(&caller, cursor).await
 }
 
 /// Whether JSON is asked for, and not a stream.
@@ -186,23 +174,21 @@ async fn page(
         return Err(Refusal::invalid("max", format!("takes a number from 1 to {PAGE_EVENTS_MAX}")));
     }
     let wait = time(parameters, "wait")?.unwrap_or_default();
-    let cursor = web.cursor(topic, parameters, places::start()).await?;
+    let cursor = web.cursor(caller, topic, parameters, places::start()).await?;
     let bounds = PageBounds {
         records_max,
         step: u32::try_from(records_max).unwrap_or(u32::MAX),
         looked_at_max: u64::MAX,
         time_max: WAIT_MAX,
     };
-    let read =
-        |cursor| async move { web.service.page(&cursor, Way::Onwards, bounds, &|_| true).await };
-    let mut page = read(cursor).await?;
-    if page.records.is_empty() && page.lost.is_empty() && !wait.is_zero() {
-        let mut tail = Tail::new(Arc::clone(&web.service), page.cursor.clone());
-        if let Ok(arrived) = tokio::time::timeout(wait, tail.next().map_ok(drop)).await {
-            arrived?;
-            drop(tail);
-            page = read(page.cursor).await?;
-        }
+    let (service, principal) = (&web.service, &caller.principal);
+    let mut page = service.page(principal, &cursor, Way::Onwards, bounds, &|_| true).await?;
+    let is_empty = page.records.is_empty() && page.lost.is_empty();
+    if is_empty
+        && !wait.is_zero()
+        && service.wait_for_records(principal, &page.cursor, wait).await?
+    {
+        page = service.page(principal, &page.cursor, Way::Onwards, bounds, &|_| true).await?;
     }
     let bytes = || page.records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
     web.service.rest(&caller.principal, Charge::Consume, bytes).await;
@@ -240,6 +226,7 @@ impl Web {
     /// Where the parameters `from`, `partition` and `group` lead, or `default` without them.
     async fn cursor(
         &self,
+        caller: &Caller,
         topic: &str,
         parameters: &Parameters,
         default: v1::Position,
@@ -254,11 +241,12 @@ impl Web {
             None => Place::At(default),
         };
         match (place, group) {
-            (Place::At(position), Some(group)) => {
-                Ok(self.service.cursor_of_group(group, topic, partition, position).await?)
-            }
+            (Place::At(position), Some(group)) => Ok(self
+                .service
+                .cursor_of_group(&caller.principal, group, topic, partition, position)
+                .await?),
             (Place::At(position), None) => {
-                Ok(self.service.cursor(topic, partition, position).await?)
+                Ok(self.service.cursor(&caller.principal, topic, partition, position).await?)
             }
             (Place::Cursor(cursor), _)
                 if partition.is_none_or(|it| cursor.next.keys().eq([&it])) =>

@@ -22,7 +22,6 @@ use super::parameters::Parameters;
 use super::refusal::Refusal;
 use super::shapes::{SaidShape, SilentShape};
 use super::streams::written;
-use crate::access::{Resource, Right};
 use crate::service::Charge;
 
 /// Asks a service.
@@ -41,7 +40,7 @@ pub(super) async fn ask(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    caller.may(Right::Consume, Resource::Group(&service))?;
+    let permit = web.service.begin_ask(&caller.principal, &service)?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let timeout = time(&parameters, "timeout")?;
@@ -56,11 +55,10 @@ pub(super) async fn ask(
     };
     web.service.rest(&caller.principal, Charge::Publish, || body.bytes.len() as u64).await;
     if parameters.truth("all")? {
-        let request = v1::AskAllRequest { question: Some(question), answers_max: 0 };
-        let answers = web.service.ask_all(request)?;
+        let answers = permit.ask_all(question, 0)?;
         return web.stream(&caller, answers.map(|heard| event(&heard)));
     }
-    let said = web.service.ask(question).await?;
+    let said = permit.ask(question).await?;
     web.service.rest(&caller.principal, Charge::Consume, || said.encoded_len() as u64).await;
     answer(said)
 }

@@ -31,10 +31,14 @@ const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
     /// Follows a topic from a cursor on, until the visitor goes or the broker does.
-    pub(super) fn follow(&self, caller: &Caller, cursor: Cursor) -> Result<Response, Refusal> {
+    pub(super) async fn follow(
+        &self,
+        caller: &Caller,
+        cursor: Cursor,
+    ) -> Result<Response, Refusal> {
         let first = Event::default().id(show(&cursor));
         let follower = Box::new(Follower {
-            tail: Tail::new(Arc::clone(&self.service), cursor.clone()),
+            tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
             reader: caller.principal.clone(),
             sent: cursor,
@@ -63,8 +67,7 @@ impl Web {
             BrokerError::Overloaded { what: "number of event streams", limit }
         })?;
         let guard = self.service.metrics.stream_opened("events");
-        let (mut stopping, mut closing) =
-            (self.service.node.watch_stopping(), self.closing.clone());
+        let (mut stopping, mut closing) = (self.service.watch_stopping(), self.closing.clone());
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         let ended = async move {
             tokio::select! {

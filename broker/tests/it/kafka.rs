@@ -148,6 +148,16 @@ impl Wire {
     }
 
     pub(crate) async fn fetch(&mut self, topic: &str, offset: i64, wait_ms: i32) -> FetchResponse {
+        self.try_fetch(topic, offset, wait_ms).await.unwrap()
+    }
+
+    /// Returns `None` if the broker closes the connection instead of responding.
+    pub(crate) async fn try_fetch(
+        &mut self,
+        topic: &str,
+        offset: i64,
+        wait_ms: i32,
+    ) -> Option<FetchResponse> {
         let partition =
             FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
         let topic =
@@ -157,8 +167,10 @@ impl Wire {
             .with_min_bytes(1)
             .with_max_bytes(1 << 20)
             .with_topics(vec![topic]);
-        match self.ask(ApiKey::Fetch, 11, RequestKind::Fetch(request)).await {
-            ResponseKind::Fetch(answer) => answer,
+        self.send(ApiKey::Fetch, 11, &RequestKind::Fetch(request)).await;
+        soon("an answer", self.stream.peek(&mut [0])).await.ok().filter(|bytes| *bytes > 0)?;
+        match self.answer(ApiKey::Fetch, 11).await {
+            (id, ResponseKind::Fetch(answer)) if id == self.sent => Some(answer),
             _ => unreachable!(),
         }
     }

@@ -6,6 +6,7 @@ mod bad_input;
 mod certs;
 mod cluster;
 mod consume;
+mod data_access;
 mod front;
 mod groups;
 mod harness;

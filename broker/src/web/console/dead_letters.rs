@@ -74,7 +74,7 @@ pub(super) async fn put_back(
 ) -> Result<Response, Refusal> {
     web.may_change()?;
     caller.may(Right::Consume, Resource::Topic(&topic))?;
-    let record = event::find(&web, &topic, partition, offset).await?;
+    let record = event::find(&web, &caller, &topic, partition, offset).await?;
     let unsaid = || Refusal::invalid("event", "does not say which topic it came from");
     let origin = Origin::of(&record).ok_or_else(unsaid)?;
     caller.may(Right::Publish, Resource::Topic(&origin.topic))?;
@@ -144,7 +144,10 @@ pub(super) async fn put_all_back(
     caller.may(Right::Consume, Resource::Group(&group))?;
     // Of two who press at the same time, the second finds nothing left.
     let _alone = web.returning.lock().await;
-    let mut cursor = web.service.cursor_of_group(&group, &topic, None, places::start()).await?;
+    let mut cursor = web
+        .service
+        .cursor_of_group(&caller.principal, &group, &topic, None, places::start())
+        .await?;
     let bounds = PageBounds {
         records_max: RETURNED_AT_ONCE,
         step: 50,
@@ -153,7 +156,8 @@ pub(super) async fn put_all_back(
     };
     let (mut returned, mut kept) = (0, 0);
     let is_over = loop {
-        let page = web.service.page(&cursor, Way::Onwards, bounds, &|_| true).await?;
+        let page =
+            web.service.page(&caller.principal, &cursor, Way::Onwards, bounds, &|_| true).await?;
         let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
         for (_, record) in page.records {
             match Origin::of(&record) {

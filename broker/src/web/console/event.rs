@@ -15,7 +15,6 @@ use super::Column::Text;
 use super::dead_letters::{self, Origin};
 use super::text::{escaped, excerpt, indented, moment, size, word};
 use super::{Shown, command, events, field, go_to, head, table};
-use crate::access::{Resource, Right};
 use crate::budget::Reservation;
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -35,16 +34,18 @@ const DONE: [(&str, &str); 3] = [
 /// The record at this place.
 pub(super) async fn find(
     web: &Web,
+    caller: &Caller,
     topic: &str,
     partition: u32,
     offset: i64,
 ) -> Result<v1::FetchedRecord, Refusal> {
-    Ok(find_reserved(web, topic, partition, offset).await?.0)
+    Ok(find_reserved(web, caller, topic, partition, offset).await?.0)
 }
 
 /// The record at this place, and the reservation to keep until it is sent.
 async fn find_reserved(
     web: &Web,
+    caller: &Caller,
     topic: &str,
     partition: u32,
     offset: i64,
@@ -57,7 +58,7 @@ async fn find_reserved(
         bytes_max: 1,
         ..Default::default()
     };
-    let (fetched, memory) = web.service.fetch_reserved(fetch).await?;
+    let (fetched, memory) = web.service.fetch(&caller.principal, fetch).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
     found.map(|record| (record, memory)).ok_or_else(|| {
         Refusal::invalid("offset", format!("there is no event {partition}:{offset} (any more)"))
@@ -86,30 +87,8 @@ pub(super) async fn copy_all(
         let v1::FetchedRecord { timestamp_ms, key, value, headers, .. } = record;
         v1::Record { key, value, headers, timestamp_ms: Some(timestamp_ms) }
     });
-    publish_all(web, caller, topic, None, records.collect()).await
-}
-
-async fn add(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    partition: Option<u32>,
-    record: v1::Record,
-) -> Result<(u32, i64), Refusal> {
-    let placed = publish_all(web, caller, topic, partition, vec![record]).await?;
-    Ok(placed.first().copied().unwrap_or_default())
-}
-
-async fn publish_all(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    partition: Option<u32>,
-    records: Vec<v1::Record>,
-) -> Result<Vec<(u32, i64)>, Refusal> {
-    let topic = topic.to_owned();
-    let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
-    Ok(web.service.publish(&caller.in_flight, request).await?)
+    let permit = web.service.begin_publish(&caller.principal, topic)?;
+    Ok(permit.publish(&caller.in_flight, None, records.collect()).await?)
 }
 
 pub(super) async fn show(
@@ -118,12 +97,11 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> Shown {
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["done"])?;
     let done =
         parameters.said("done").and_then(|done| DONE.iter().find(|(known, _)| *known == done));
-    let record = find(&web, &topic, partition, offset).await?;
+    let record = find(&web, &caller, &topic, partition, offset).await?;
     let path = events::path(&topic, partition, offset);
     let main = html! {
         p.crumbs { a href={ "/topics/" (escaped(&topic)) } { (topic) } }
@@ -239,8 +217,7 @@ pub(super) async fn download(
     Named((topic, partition, offset)): Named<(String, u32, i64)>,
     caller: Caller,
 ) -> Result<Response, Refusal> {
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
-    let (record, memory) = find_reserved(&web, &topic, partition, offset).await?;
+    let (record, memory) = find_reserved(&web, &caller, &topic, partition, offset).await?;
     // Names of topics have nothing in them that would have to be escaped.
     let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", escaped(&topic));
     let headers = [
@@ -257,9 +234,7 @@ pub(super) async fn publish_again(
     _: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
-    caller.may(Right::Publish, Resource::Topic(&topic))?;
-    let record = find(&web, &topic, partition, offset).await?;
+    let record = find(&web, &caller, &topic, partition, offset).await?;
     let (partition, offset) = copy(&web, &caller, &topic, record).await?;
     Ok(go_to(&format!("{}?done=again", events::path(&topic, partition, offset))))
 }
@@ -294,7 +269,7 @@ pub(super) async fn publish(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Publish, Resource::Topic(&topic))?;
+    let permit = web.service.begin_publish(&caller.principal, &topic)?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["key", "value", "headers", "partition"])?;
     let mut headers = Vec::new();
@@ -316,6 +291,7 @@ pub(super) async fn publish(
         timestamp_ms: None,
     };
     let partition = fields.number("partition")?;
-    let (partition, offset) = add(&web, &caller, &topic, partition, record).await?;
+    let placed = permit.publish(&caller.in_flight, partition, vec![record]).await?;
+    let (partition, offset) = placed.first().copied().unwrap_or_default();
     Ok(go_to(&format!("{}?done=published", events::path(&topic, partition, offset))))
 }

@@ -11,7 +11,7 @@ use axum::response::sse::Event;
 use futures::stream::{self, StreamExt};
 
 use super::events::Shown;
-use crate::access::{Resource, Right};
+use crate::access::Principal;
 use crate::service::{Service, Tail};
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -28,14 +28,14 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let query = request.uri().query().unwrap_or_default();
     let partition = Parameters::read(query.as_bytes(), &["partition"])?.number("partition")?;
-    let cursor = web.service.cursor(&topic, partition, places::end()).await?;
+    let cursor = web.service.cursor(&caller.principal, &topic, partition, places::end()).await?;
     let service = Arc::clone(&web.service);
     let live = Live {
         began: service.clock.monotonic(),
-        tail: Tail::new(Arc::clone(&service), cursor),
+        tail: service.tail(&caller.principal, cursor).await?,
+        principal: caller.principal.clone(),
         service,
         partition,
         shown: 0,
@@ -47,6 +47,7 @@ pub(super) async fn show(
 /// Somebody who looks on.
 struct Live {
     service: Arc<Service>,
+    principal: Principal,
     tail: Tail,
     /// The only one that is looked at, if it is one.
     partition: Option<u32>,
@@ -82,11 +83,15 @@ impl Live {
     /// Goes on with what comes from now on; answers how many events that leaves out.
     async fn skip_to_the_end(&mut self) -> Option<u64> {
         let topic = self.tail.cursor().topic.clone();
-        let now = self.service.cursor(&topic, self.partition, places::end()).await.ok()?;
+        let now = self
+            .service
+            .cursor(&self.principal, &topic, self.partition, places::end())
+            .await
+            .ok()?;
         let stood = &self.tail.cursor().next;
         let left_out = now.next.iter().map(|(at, end)| end - stood.get(at).unwrap_or(&0));
         let left_out = u64::try_from(left_out.sum::<i64>()).unwrap_or(0);
-        self.tail = Tail::new(Arc::clone(&self.service), now);
+        self.tail = self.service.tail(&self.principal, now).await.ok()?;
         Some(left_out)
     }
 }

@@ -94,7 +94,7 @@ impl Asked {
         if self.view == "newest" { Way::Back } else { Way::Onwards }
     }
 
-    async fn cursor(&self, web: &Web, topic: &str) -> Result<Cursor, Refusal> {
+    async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, Refusal> {
         if let Some(next) = &self.next {
             let cursor = places::cursor(topic, next);
             return cursor.ok_or_else(|| Refusal::invalid("next", "is no place in this topic"));
@@ -115,7 +115,7 @@ impl Asked {
                 places::at_time(time_ms.map_err(|why| Refusal::invalid("at", why))?)
             }
         };
-        Ok(web.service.cursor(topic, self.partition, position).await?)
+        Ok(web.service.cursor(&caller.principal, topic, self.partition, position).await?)
     }
 
     /// The same question, going on where a page has ended.
@@ -148,7 +148,7 @@ pub(super) async fn show(
                 (filter(&topic, &asked, described.partitions.len()))
                 p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }
             }),
-            Ok(()) => events(&web, &topic, &asked, described.partitions.len()).await,
+            Ok(()) => events(&web, &caller, &topic, &asked, described.partitions.len()).await,
             Err(error) => Ok(html! { p.notice { (error) } }),
         }
     });
@@ -194,11 +194,12 @@ fn facts(topic: &v1::Topic) -> Markup {
 
 async fn events(
     web: &Web,
+    caller: &Caller,
     topic: &str,
     asked: &Asked,
     partitions: usize,
 ) -> Result<Markup, Refusal> {
-    let cursor = asked.cursor(web, topic).await?;
+    let cursor = asked.cursor(web, caller, topic).await?;
     let search = Search::read(&asked.search);
     let bounds = PageBounds {
         records_max: EVENTS_A_PAGE,
@@ -206,8 +207,10 @@ async fn events(
         looked_at_max: SEARCH_EVENTS_MAX,
         time_max: SEARCH_TIME_MAX,
     };
-    let page =
-        web.service.page(&cursor, asked.way(), bounds, &|record| search.matches(record)).await?;
+    let page = web
+        .service
+        .page(&caller.principal, &cursor, asked.way(), bounds, &|record| search.matches(record))
+        .await?;
     let rows = Rows { topic, may_change: !web.is_read_only() };
     Ok(html! {
         (filter(topic, asked, partitions))

@@ -1,0 +1,40 @@
+//! Authorization of requests that wait: long polls, and requests that a quota delays.
+
+use super::Service;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+
+impl Service {
+    /// Repeats a check that passed before a wait. Under `auth observe` it records no second denial.
+    pub(super) fn reauthorize(
+        &self,
+        principal: &Principal,
+        right: Right,
+        resource: Resource<'_>,
+    ) -> Result<(), BrokerError> {
+        match self.is_allowed(principal, right.needs(), resource) {
+            true => Ok(()),
+            false => self.authorize(principal, right, resource),
+        }
+    }
+
+    /// Runs `work` for a request that has been authorized, and fails if the principal loses its
+    /// credentials or the permission meanwhile. `work` must be safe to cancel and to repeat.
+    pub(super) async fn while_authorized<T>(
+        &self,
+        principal: &Principal,
+        right: Right,
+        resource: Resource<'_>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, BrokerError> {
+        let outcome = tokio::select! {
+            biased;
+            outcome = work => Ok(outcome),
+            () = self.proof_ended(principal) => Err(BrokerError::NotReady {
+                why: "the caller's credentials or permissions have changed: retry".to_owned(),
+            }),
+        };
+        self.reauthorize(principal, right, resource)?;
+        outcome
+    }
+}

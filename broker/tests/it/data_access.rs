@@ -1,0 +1,119 @@
+//! Authorization of publishing and reading, in the cases that differ between protocols.
+
+use highwater_client::NewTopic;
+use highwater_proto::v1;
+use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, RequestKind, ResponseKind};
+use tonic::{Code, Request};
+
+use crate::access::{Guarded, PASSWORD};
+use crate::harness::*;
+use crate::kafka::{Wire, produce};
+use crate::web;
+
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
+
+pub(crate) async fn kafka_as(guarded: &Guarded, user: &str) -> Wire {
+    let mut wire = Wire::to(&guarded.broker).await;
+    assert_eq!(wire.log_in(user, PASSWORD).await, 0);
+    wire
+}
+
+pub(crate) async fn new_key(guarded: &Guarded, user: &str) -> String {
+    guarded.local.admin().create_key(user, None).await.unwrap().key
+}
+
+pub(crate) fn with_key<T>(key: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("authorization", format!("Bearer {key}").parse().unwrap());
+    request
+}
+
+pub(crate) async fn http(
+    guarded: &Guarded,
+    key: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> web::Answer {
+    let head =
+        format!("host: localhost\r\naccept: application/json\r\nauthorization: Bearer {key}\r\n");
+    web::ask(guarded.broker.broker.web_addr().unwrap(), method, path, &head, body).await
+}
+
+#[tokio::test]
+async fn denied_produce_does_not_reveal_whether_the_topic_exists() {
+    let guarded = Guarded::start().await;
+    guarded.user("shop", &["publish topic orders"]).await;
+    guarded.local.admin().create_topic(NewTopic::new("salaries")).await.unwrap();
+    guarded.local.producer("salaries").build().send("a lot").await.unwrap().await.unwrap();
+    let mut wire = kafka_as(&guarded, "shop").await;
+    for topic in ["salaries", "missing"] {
+        let response = wire.ask(ApiKey::Produce, 9, produce(topic, -1, batch(&["one"]))).await;
+        let ResponseKind::Produce(response) = response else { unreachable!() };
+        let partition = &response.responses[0].partition_responses[0];
+        let found = (partition.error_code, partition.log_start_offset);
+        assert_eq!(found, (TOPIC_AUTHORIZATION_FAILED, -1), "{topic}");
+    }
+}
+
+#[tokio::test]
+async fn kafka_producer_id_needs_write_on_some_topic() {
+    let guarded = Guarded::start().await;
+    guarded.user("shop", &["publish topic orders.*"]).await;
+    guarded.user("billing", &["consume topic orders.*"]).await;
+    for (user, expected) in [("shop", 0), ("billing", CLUSTER_AUTHORIZATION_FAILED)] {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        let mut wire = kafka_as(&guarded, user).await;
+        let response =
+            wire.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request)).await;
+        let ResponseKind::InitProducerId(response) = response else { unreachable!() };
+        assert_eq!(response.error_code, expected, "{user}");
+    }
+}
+
+#[tokio::test]
+async fn auto_creation_needs_create_over_kafka_and_publish_elsewhere() {
+    let guarded = Guarded::start_with(|config| config.topics.auto_create = true).await;
+    guarded.user("shop", &["publish topic new.*"]).await;
+    let mut wire = kafka_as(&guarded, "shop").await;
+    assert_eq!(wire.produce("new.a", -1, batch(&["one"])).await.0, UNKNOWN_TOPIC_OR_PARTITION);
+    let key = new_key(&guarded, "shop").await;
+    assert_eq!(http(&guarded, &key, "POST", "/v1/topics/new.b/events", "one").await.code, 201);
+    assert_eq!(http(&guarded, &key, "POST", "/v1/topics/other/events", "one").await.code, 403);
+    // The new topic may not have a leader yet, so only its existence is checked.
+    kafka_as(&guarded, "ada").await.produce("new.c", -1, batch(&["one"])).await;
+    let topics = guarded.local.admin().list_topics(false).await.unwrap();
+    assert_eq!(topics.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["new.b", "new.c"]);
+}
+
+#[tokio::test]
+async fn long_polls_end_with_the_permission() {
+    let guarded = Guarded::start().await;
+    guarded.user("billing", &["consume topic orders"]).await;
+    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let key = new_key(&guarded, "billing").await;
+    let mut wire = kafka_as(&guarded, "billing").await;
+    let request =
+        v1::FetchRequest { topic: "orders".into(), wait_ms_max: 60_000, ..Default::default() };
+    let mut consumer = guarded.broker.clients().consumer();
+    let (grpc, page, kafka, ()) = tokio::join!(
+        consumer.fetch(with_key(&key, request)),
+        http(&guarded, &key, "GET", "/v1/topics/orders/events?wait=60s", ""),
+        wire.try_fetch("orders", 0, 60_000),
+        async {
+            // The result is the same whether or not the polls have begun to wait by then.
+            http(&guarded, &key, "GET", "/v1/topics/orders/events?wait=200ms", "").await;
+            let right = "consume topic orders".parse().unwrap();
+            guarded.local.admin().withdraw("billing", &right).await.unwrap();
+            guarded.local.producer("orders").build().send("secret").await.unwrap().await.unwrap();
+        }
+    );
+    assert_eq!(grpc.unwrap_err().code(), Code::PermissionDenied);
+    assert_eq!(page.code, 403);
+    // The broker may also have closed the connection.
+    if let Some(response) = kafka {
+        assert_eq!(response.responses[0].partitions[0].error_code, TOPIC_AUTHORIZATION_FAILED);
+    }
+}

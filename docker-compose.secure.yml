@@ -4,10 +4,11 @@
 #   scripts/dev-certs certs --for-containers --host node1 --host node2 --host node3
 #   docker compose -f docker-compose.yml -f docker-compose.secure.yml up -d
 #   docker compose exec node1 broker-cli --server unix:/var/lib/highwater/admin.sock user add ada --may 'admin cluster'
-#   docker compose exec node1 broker-cli --server unix:/var/lib/highwater/admin.sock user key add ada >ada.key
+#   (umask 077; docker compose exec -T node1 broker-cli --server unix:/var/lib/highwater/admin.sock user key add ada >ada.key)
 #   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
 #
-# It has volumes of its own: a cluster that began open goes on as it was.
+# ada.key is an administrator's credential: only you can read it, and .gitignore keeps it out of commits.
+# The file has its own volumes, because `auth.initial` applies only to a new cluster.
 
 x-secured: &secured
   HIGHWATER__AUTH__INITIAL: "on"

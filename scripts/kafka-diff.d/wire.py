@@ -8,10 +8,11 @@ import kafka.protocol.admin
 import kafka.protocol.consumer
 import kafka.protocol.metadata
 import kafka.protocol.producer
+import kafka.protocol.sasl
 from kafka.protocol.api_message import ApiMessage
 from kafka.record.util import calc_crc32c
 
-MODULES = (kafka.protocol.admin, kafka.protocol.consumer, kafka.protocol.metadata, kafka.protocol.producer)
+MODULES = (kafka.protocol.admin, kafka.protocol.consumer, kafka.protocol.metadata, kafka.protocol.producer, kafka.protocol.sasl)
 MESSAGES = {
     name: found
     for module in MODULES
@@ -40,9 +41,9 @@ class Closed(Exception):
 class Connection:
     """Requests out, answers in, in order."""
 
-    def __init__(self, address):
+    def __init__(self, address, source=None):
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host, int(port)), timeout=15)
+        self.socket = socket.create_connection((host, int(port)), timeout=15, source_address=source and (source, 0))
         self.under_way = []
         self.sent = 0
 

@@ -100,5 +100,5 @@ async fn reset_offsets(
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
     let group = &request.get_ref().group;
     door.allow(&caller_of(&request)?, Right::Admin, Resource::Group(group))?;
-    door.answer(door.reset_offsets(request.into_inner()).await)
+    door.answer(door.reset_offsets_here(request.into_inner()).await)
 }

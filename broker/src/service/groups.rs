@@ -50,7 +50,7 @@ impl Service {
     }
 
     /// Moves a group's progress, or only says where it would go.
-    pub(crate) async fn reset_offsets(
+    pub(crate) async fn reset_offsets_here(
         &self,
         request: v1::ResetOffsetsRequest,
     ) -> Result<v1::ResetOffsetsResponse, CallError> {

@@ -164,7 +164,7 @@ impl Service {
         request: v1::ResetOffsetsRequest,
     ) -> Result<v1::ResetOffsetsResponse, CallError> {
         let asked = request.clone();
-        self.at_coordinator(self.reset_offsets(request), |address| async move {
+        self.at_coordinator(self.reset_offsets_here(request), |address| async move {
             self.calls.forward_reset_offsets(&address, asked).await
         })
         .await

@@ -329,7 +329,7 @@ impl Nodes {
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
         self.check(&request)?;
-        let reset = self.door.reset_offsets(request.into_inner()).await;
+        let reset = self.door.reset_offsets_here(request.into_inner()).await;
         reset.map(Response::new).map_err(|error| status::call_status(&error, &|_| None))
     }
 }

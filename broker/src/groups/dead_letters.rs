@@ -15,8 +15,12 @@ pub(crate) fn returns_of(topic: &str) -> String {
     format!("{topic}{RETURNS}")
 }
 
+/// The inverse of [`returns_of`]; `None` for any other group.
+pub(crate) fn dead_letter_topic_of(group: &str) -> Option<&str> {
+    group.strip_suffix(RETURNS).filter(|topic| holds_dead_letters(topic))
+}
+
 /// Whether a group's progress stays for as long as the topic that it is about: forgotten, events would go back a second time.
 pub(super) fn outlives(group: &str, view: &SharedView) -> bool {
-    let topic = group.strip_suffix(RETURNS).filter(|topic| holds_dead_letters(topic));
-    topic.is_some_and(|topic| view.topics.contains_key(topic))
+    dead_letter_topic_of(group).is_some_and(|topic| view.topics.contains_key(topic))
 }

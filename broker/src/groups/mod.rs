@@ -17,12 +17,12 @@ mod shard;
 mod state;
 
 pub(crate) use commands::{
-    Activity, Assigned, Described, DescribedMember, Heartbeat, MemberName, MemberOffset, NotStored,
-    Observed, Report, Standing, ToMember,
+    Activity, Assigned, Described, DescribedMember, Heartbeat, Listed, MemberName, MemberOffset,
+    NotStored, Observed, Report, Standing, ToMember,
 };
 pub(crate) use coordinator::{Groups, MemberLine, check_count};
-pub(crate) use dead_letters::{holds_dead_letters, returns_of};
+pub(crate) use dead_letters::{dead_letter_topic_of, holds_dead_letters, returns_of};
 pub(crate) use engine::{Gone, JoinSpec, Owned, Place};
 pub(crate) use offsets::{NewOffset, Progress};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
-pub(crate) use polled::{Poll, Unpolled};
+pub(crate) use polled::{Poll, Told, Unpolled};

@@ -182,13 +182,14 @@ impl Session {
     }
 
     /// What the member is told. It is in the group's epoch when it has given up all that it was asked for.
-    fn answer(&mut self, is_anew: bool) -> Told {
+    fn answer(&mut self, is_anew: bool, mut is_visible: impl FnMut(&str) -> bool) -> Told {
         let epoch = i32::try_from(self.group_epoch).unwrap_or(i32::MAX).max(1);
         let is_settled = !self.owned.iter().any(|it| it.is_wanted_back);
         if is_settled || self.epoch == COMES {
             (self.epoch_before, self.epoch) = (self.epoch, epoch);
         }
-        let has = self.owned.iter().filter(|it| !it.is_wanted_back).map(place).collect();
+        let kept = self.owned.iter().filter(|it| !it.is_wanted_back);
+        let has = kept.filter(|it| is_visible(&it.owned.topic)).map(place).collect();
         let is_news = is_anew || self.told != has;
         self.told.clone_from(&has);
         let pause = (self.spec.session_timeout / CALLS_PER_SESSION).min(PAUSE_MAX);
@@ -252,8 +253,12 @@ impl Polled {
 }
 
 impl Groups {
-    /// Takes a member's call, and answers with what it is to have.
-    pub(crate) async fn poll(&self, said: Poll) -> Result<Told, Unpolled> {
+    /// Takes a member's call, and returns its assignment in the topics that `is_visible` accepts.
+    pub(crate) async fn poll(
+        &self,
+        said: Poll,
+        is_visible: impl FnMut(&str) -> bool,
+    ) -> Result<Told, Unpolled> {
         let name = (said.group.clone(), said.member_id.clone());
         if [GOES, PAUSES].contains(&said.epoch) {
             let Some(session) = self.polled().remove(&name) else { return Err(Unpolled::Unknown) };
@@ -273,7 +278,7 @@ impl Groups {
             _ => self.polled().find(&name).ok_or(Unpolled::Unknown)?,
         };
         let mut session = session.lock().await;
-        let outcome = self.hear_member(&mut session, said).await;
+        let outcome = self.hear_member(&mut session, said, is_visible).await;
         if outcome.is_err() {
             self.polled().remove(&name);
         }
@@ -304,7 +309,12 @@ impl Groups {
         }
     }
 
-    async fn hear_member(&self, session: &mut Session, said: Poll) -> Result<Told, Unpolled> {
+    async fn hear_member(
+        &self,
+        session: &mut Session,
+        said: Poll,
+        is_visible: impl FnMut(&str) -> bool,
+    ) -> Result<Told, Unpolled> {
         if said.epoch != session.epoch && said.epoch != session.epoch_before {
             return Err(Unpolled::Fenced);
         }
@@ -320,7 +330,7 @@ impl Groups {
             line.heartbeat(Heartbeat { sequence, has_progressed, extend, reports }).await;
         }
         session.release(said.has.as_ref()).await;
-        Ok(session.answer(is_anew))
+        Ok(session.answer(is_anew, is_visible))
     }
 
     /// Stores progress as such a member says it; `None` if it is none.

@@ -9,12 +9,8 @@ use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::groups::{Place, Poll};
-
-/// Ways of sharing out that clients name. All mean ours: evenly, with as few moves as can be.
-const ASSIGNORS: [&str; 2] = ["uniform", "range"];
+use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
 
 /// What a member is answered.
 #[derive(Default)]
@@ -66,34 +62,15 @@ impl Kafka {
             true => Uuid::new_v4().to_string(),
             false => member_id,
         };
-        let is_known = |it: &String| ASSIGNORS.contains(&it.as_str());
-        let answer = if pattern.is_some_and(|pattern| !pattern.is_empty()) {
-            let why = "topics are not found by a pattern here: let the client find them, by subscribe(java.util.regex.Pattern), or name them";
-            Answer::refused(errors::INVALID_REGULAR_EXPRESSION, why)
-        } else if !assignor.as_ref().is_none_or(is_known) {
-            let why = format!("there is no such assignor; there are {}", ASSIGNORS.join(" and "));
-            Answer::refused(errors::UNSUPPORTED_ASSIGNOR, why)
-        } else {
-            let (client_id, topics) = (client_id.to_owned(), topics.map(BTreeSet::from_iter));
-            self.polled(Poll { group, member_id, epoch, static_id, client_id, topics, has }).await
-        };
-        write(&answer, out);
+        let (client_id, topics) = (client_id.to_owned(), topics.map(BTreeSet::from_iter));
+        let member = Poll { group, member_id, epoch, static_id, client_id, topics, has };
+        write(&self.polled(ConsumerHeartbeat { member, pattern, assignor }).await, out);
         Ok(())
     }
 
-    async fn polled(&self, said: Poll) -> Answer {
-        let code = self.code_unless(Operation::READ, Right::Consume, Resource::Group(&said.group));
-        if code != errors::NONE {
-            return Answer { code, ..Answer::default() };
-        }
-        for topic in said.topics.iter().flatten() {
-            let code = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Topic(topic));
-            if code != errors::NONE {
-                return Answer { code, ..Answer::default() };
-            }
-        }
-        let member_id = said.member_id.clone();
-        match self.service.groups.poll(said).await {
+    async fn polled(&self, heartbeat: ConsumerHeartbeat) -> Answer {
+        let member_id = heartbeat.member.member_id.clone();
+        match self.service.consumer_heartbeat(&self.caller, heartbeat).await {
             Ok(told) => Answer {
                 member_id,
                 epoch: told.epoch,
@@ -101,7 +78,22 @@ impl Kafka {
                 has: told.has,
                 ..Answer::default()
             },
-            Err(why) => Answer { code: errors::of_unpolled(&why), member_id, ..Answer::default() },
+            Err(HeartbeatError::HiddenTopic) => {
+                Answer { code: errors::TOPIC_AUTHORIZATION_FAILED, ..Answer::default() }
+            }
+            Err(HeartbeatError::UnsupportedPattern) => {
+                let why = "topics are not found by a pattern here: let the client find them, by subscribe(java.util.regex.Pattern), or name them";
+                Answer::refused(errors::INVALID_REGULAR_EXPRESSION, why)
+            }
+            Err(HeartbeatError::UnsupportedAssignor) => {
+                let why =
+                    format!("there is no such assignor; there are {}", ASSIGNORS.join(" and "));
+                Answer::refused(errors::UNSUPPORTED_ASSIGNOR, why)
+            }
+            Err(HeartbeatError::Member(why)) => match errors::of_unpolled(&why) {
+                code @ errors::GROUP_AUTHORIZATION_FAILED => Answer { code, ..Answer::default() },
+                code => Answer { code, member_id, ..Answer::default() },
+            },
         }
     }
 }

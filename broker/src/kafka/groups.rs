@@ -6,16 +6,13 @@ use std::time::Duration;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::MemberName;
 use crate::groups::classic::{JoinRequest, Joined, Refusal, Reply, Synced};
+use crate::service::JoinError;
 
 /// A coordinator that clients look for: of a group; others are not there.
 const GROUP: i8 = 0;
-/// Longest session and rebalance timeouts.
-const TIMEOUT_MS_MAX: i32 = 1_800_000;
 
 /// Where a coordinator is, or why not.
 struct Place {
@@ -80,21 +77,17 @@ impl Kafka {
             let why = "this broker has no transactions yet: take transactional.id out of the producer's settings; it stays idempotent";
             return refused(key, errors::INVALID_REQUEST, why.to_owned());
         }
-        if let Err(error) = self.may(Operation::DESCRIBE, Right::See, Resource::Group(&key)) {
-            return refused(key, errors::GROUP_AUTHORIZATION_FAILED, error.to_string());
-        }
-        let found = match self.service.groups.find(&key).await {
+        let (found, node) = match self.service.find_coordinator(&self.caller, &key).await {
             Ok(found) => found,
             Err(error) => {
                 let code = match errors::of_group(&error) {
-                    errors::INVALID_GROUP_ID => errors::INVALID_GROUP_ID,
+                    code @ (errors::INVALID_GROUP_ID | errors::GROUP_AUTHORIZATION_FAILED) => code,
                     _ => errors::COORDINATOR_NOT_AVAILABLE,
                 };
                 return refused(key, code, error.to_string());
             }
         };
-        let view = self.service.node.shared_view();
-        let address = view.nodes.get(&found).and_then(|node| self.address_of(node));
+        let address = node.and_then(|node| self.address_of(&node));
         match (wire_id(found), address) {
             (Some(node), Some((host, port))) => {
                 Place { key, node, host, port, code: errors::NONE, why: None }
@@ -138,21 +131,13 @@ impl Kafka {
             client_id: client_id.to_owned(),
             client_host: format!("/{host}"),
             session_timeout: millis(session_ms),
-            rebalance_timeout: millis(rebalance_ms.min(TIMEOUT_MS_MAX)),
+            rebalance_timeout: millis(rebalance_ms),
             protocol_type,
             protocols,
             needs_id_first: version >= 4,
             may_skip_assignment: version >= 9,
         };
-        let code = self.code_unless(Operation::READ, Right::Consume, Resource::Group(&group));
-        if code != errors::NONE {
-            return join_refused(version, code, &member_id, out);
-        }
-        let outcome = match session_ms {
-            1..=TIMEOUT_MS_MAX => self.service.groups.join_classic(&group, request).await,
-            _ => return join_refused(version, errors::INVALID_SESSION_TIMEOUT, &member_id, out),
-        };
-        let joined = match outcome {
+        let joined = match self.service.join_classic(&self.caller, &group, request).await {
             Ok(Reply::Joined(joined)) => joined,
             Ok(Reply::Refused(refusal)) => {
                 let id = if let Refusal::NeedsId(id) = &refusal { id } else { &member_id };
@@ -161,15 +146,18 @@ impl Kafka {
             Ok(Reply::Synced(_)) => {
                 return join_refused(version, errors::UNKNOWN_SERVER_ERROR, &member_id, out);
             }
-            Err(error) => return join_refused(version, errors::of_group(&error), &member_id, out),
+            Err(error) => {
+                let code = match error {
+                    JoinError::InvalidSessionTimeout => errors::INVALID_SESSION_TIMEOUT,
+                    JoinError::HiddenTopic => errors::TOPIC_AUTHORIZATION_FAILED,
+                    JoinError::Group(error) => errors::of_group(&error),
+                };
+                let id = if code == errors::GROUP_AUTHORIZATION_FAILED { "" } else { &member_id };
+                return join_refused(version, code, id, out);
+            }
         };
         write_joined(version, errors::NONE, &joined, out);
         Ok(())
-    }
-
-    /// Refuses who may not be a member.
-    fn may_read(&self, group: &str) -> Result<(), BrokerError> {
-        self.may(Operation::READ, Right::Consume, Resource::Group(group))
     }
 
     pub(super) async fn sync_group(
@@ -187,11 +175,10 @@ impl Kafka {
             body.tags().map(|()| assignment)
         })?;
         let member = (member_id, instance_id);
-        let groups = &self.service.groups;
-        let outcome = match self.may_read(&group) {
-            Ok(()) => groups.sync_classic(&group, member, generation, protocol, assignments).await,
-            Err(error) => Err(error),
-        };
+        let outcome = self
+            .service
+            .sync_classic(&self.caller, &group, member, generation, protocol, assignments)
+            .await;
         let (code, synced) = match outcome {
             Ok(Reply::Synced(synced)) => (errors::NONE, synced),
             Ok(Reply::Refused(refusal)) => (errors::of_refusal(&refusal), Synced::default()),
@@ -222,10 +209,8 @@ impl Kafka {
         let member_id = body.string()?;
         let instance_id = if version >= 3 { body.nullable_string()? } else { None };
         let member = (member_id, instance_id);
-        let outcome = match self.may_read(&group) {
-            Ok(()) => self.service.groups.heartbeat_classic(&group, member, generation).await,
-            Err(error) => Err(error),
-        };
+        let outcome =
+            self.service.heartbeat_classic(&self.caller, &group, member, generation).await;
         if version >= 1 {
             out.i32(0);
         }
@@ -251,11 +236,7 @@ impl Kafka {
                 body.tags().map(|()| member)
             })?,
         };
-        // Names of members are not secret: without the question anybody could take them out.
-        let outcome = match self.may_read(&group) {
-            Ok(()) => self.service.groups.leave_classic(&group, members.clone()).await,
-            Err(error) => Err(error),
-        };
+        let outcome = self.service.leave_classic(&self.caller, &group, members.clone()).await;
         let (whole, each) = match outcome {
             Ok(each) => (errors::NONE, each),
             Err(error) => (errors::of_group(&error), Vec::new()),

@@ -2,17 +2,17 @@
 //!
 //! Owns: showing groups of ours as a consumer of Kafka would describe itself, so that its tools show both kinds. Never: what a group is.
 
+use std::collections::HashSet;
+
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
 use crate::groups::{Described, Standing};
 
-/// "Nobody has asked who may do what."
-const OPERATIONS_UNASKED: i32 = i32::MIN;
+/// The authorized operations of a group if they were not requested, or it has an error.
+const OPERATIONS_OMITTED: i32 = i32::MIN;
 /// The kind of every group here, as clients name it.
 const CLASSIC: &str = "classic";
 
@@ -67,13 +67,10 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), Malformed> {
         let names = body.list(Reader::string)?;
+        let wants_operations = version >= 3 && body.boolean()?;
         let mut groups = Vec::with_capacity(names.len());
         for name in names {
-            let described = match self.may(Operation::DESCRIBE, Right::See, Resource::Group(&name))
-            {
-                Ok(()) => self.service.groups.describe(&name).await,
-                Err(error) => Err(error),
-            };
+            let described = self.service.describe_kafka_group(&self.caller, &name).await;
             groups.push((name, described.map(as_classic)));
         }
         if version >= 1 {
@@ -88,7 +85,9 @@ impl Kafka {
                 }
                 Err(error) => {
                     let why = Some(error.to_string());
-                    (errors::of_group(&error), why, "Dead", ClassicDescription::default())
+                    let is_unknown = matches!(error, BrokerError::UnknownGroup { .. });
+                    let state = if is_unknown { "Dead" } else { "" };
+                    (errors::of_group(&error), why, state, ClassicDescription::default())
                 }
             };
             out.i16(code);
@@ -113,7 +112,10 @@ impl Kafka {
                 out.tags();
             });
             if version >= 3 {
-                out.i32(OPERATIONS_UNASKED);
+                out.i32(match wants_operations && code == errors::NONE {
+                    true => self.service.group_operations(&self.caller, &name),
+                    false => OPERATIONS_OMITTED,
+                });
             }
             out.tags();
         });
@@ -128,18 +130,14 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let states = if version >= 4 { body.list(Reader::string)? } else { Vec::new() };
         let kinds = if version >= 5 { body.list(Reader::string)? } else { Vec::new() };
-        let (code, listed) = match self.service.groups.list().await {
-            Ok(listed) if self.service.has_all_coordinators() => (errors::NONE, listed),
-            // Clients merge the lists of all brokers, and none of them would hold the missing groups.
-            Ok(_) => (errors::COORDINATOR_NOT_AVAILABLE, Vec::new()),
+        let (code, listed) = match self.service.list_kafka_groups(&self.caller).await {
+            Ok(listed) => (errors::NONE, listed),
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
         let is_wanted = |wanted: &[String], value: &str| {
             wanted.is_empty() || wanted.iter().any(|it| it.eq_ignore_ascii_case(value))
         };
-        let is_seen = |group: &str| self.service.may_see(&self.caller, Resource::Group(group));
-        let seen = listed.into_iter().filter(|it| is_seen(&it.group));
-        let rows = seen.map(|it| match it.classic {
+        let rows = listed.into_iter().map(|it| match it.classic {
             Some(classic) => (it.group, classic.protocol_type, state(classic.phase)),
             None => (it.group, CONSUMER.to_owned(), state(phase(it.standing))),
         });
@@ -168,14 +166,12 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let names = body.list(Reader::string)?;
+        let mut names = body.list(Reader::string)?;
+        let mut seen = HashSet::new();
+        names.retain(|name| seen.insert(name.clone()));
         let mut outcomes = Vec::with_capacity(names.len());
         for name in names {
-            let deleted = match self.may(Operation::DELETE, Right::Admin, Resource::Group(&name)) {
-                Ok(()) => self.service.groups.delete(&name).await,
-                Err(error) => Err(error),
-            };
-            let code = match deleted {
+            let code = match self.service.delete_group(&self.caller, &name).await {
                 Ok(()) => errors::NONE,
                 Err(error) => errors::of_group(&error),
             };

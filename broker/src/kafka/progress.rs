@@ -1,24 +1,48 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete: the same progress that every other door shows.
-//!
-//! Owns: the fields, and "none" as Kafka says it. Never: who may commit; the group decides.
-
-use std::collections::{BTreeMap, HashMap};
+//! OffsetCommit, OffsetFetch and OffsetDelete, over the committed offsets that all protocols share.
 
 use litemap::LiteMap;
 
 use super::names::Named;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
-use crate::groups::{MemberName, NewOffset, NotStored, Place, Progress};
-use crate::maps::IntoMap;
+use crate::groups::{NewOffset, Place, Progress};
+use crate::service::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 10;
 
 /// Topics of a request, each with its partitions.
 type Topics<T> = Vec<(Named, Vec<T>)>;
+
+/// One partition of an OffsetFetch response.
+struct FetchedOffset {
+    index: i32,
+    committed: Option<Progress>,
+    code: i16,
+}
+
+fn place(topic: &Named, index: i32) -> Place {
+    (topic.name.clone(), u32::try_from(index).unwrap_or(u32::MAX))
+}
+
+fn partition_code(topic: &Named, error: PartitionError) -> i16 {
+    match error {
+        PartitionError::TopicDenied => errors::TOPIC_AUTHORIZATION_FAILED,
+        PartitionError::UnknownPartition => topic.code(errors::UNKNOWN_TOPIC_OR_PARTITION),
+        PartitionError::MetadataTooLarge => errors::OFFSET_METADATA_TOO_LARGE,
+        PartitionError::NotOwned => errors::STALE_MEMBER_EPOCH,
+        PartitionError::Subscribed => errors::GROUP_SUBSCRIBED_TO_TOPIC,
+    }
+}
+
+/// Builds one result for each requested partition, in the order of the request.
+fn map_partitions<T, U>(topics: Topics<T>, result: impl Fn(&Named, T) -> U) -> Topics<U> {
+    let results = topics.into_iter().map(|(topic, partitions)| {
+        let results = partitions.into_iter().map(|it| result(&topic, it)).collect();
+        (topic, results)
+    });
+    results.collect()
+}
 
 /// Answers in the order of the request.
 fn write_codes(topics: Topics<(i32, i16)>, out: &mut Writer) {
@@ -67,59 +91,23 @@ impl Kafka {
         let all = topics.iter().flat_map(|(_, partitions)| partitions);
         let offsets = all.map(|(_, new)| new.clone()).collect();
         let member = (member_id, instance_id);
-        let allowed = self.may(Operation::READ, Right::Consume, Resource::Group(&group));
-        let named = topics.iter().filter(|(topic, _)| !topic.name.is_empty());
-        let allowed = named.fold(allowed, |allowed, (topic, _)| {
-            let topic = Resource::Topic(&topic.name);
-            allowed.and_then(|()| self.may(Operation::READ, Right::Consume, topic))
-        });
-        let (whole, not_stored) = match allowed {
-            Ok(()) => self.commit(&group, member, generation, offsets).await,
-            Err(error) => (errors::of_group(&error), Vec::new()),
+        let CommitOutcome { rejected, others } =
+            self.service.commit_partitions(&self.caller, &group, member, generation, offsets).await;
+        let others = match others {
+            Ok(()) => errors::NONE,
+            Err(CommitError::Group(error)) => errors::of_group(&error),
+            Err(CommitError::ClassicMember(refusal)) => errors::of_refusal(&refusal),
+            Err(CommitError::ConsumerMember(why)) => errors::of_unpolled(&why),
         };
-        let not_stored: HashMap<Place, NotStored> = not_stored.into_iter().collect();
-        let codes = topics.into_iter().map(|(topic, partitions)| {
-            let codes = partitions.into_iter().map(|(index, new)| {
-                let code = match not_stored.get(&(topic.name.clone(), new.partition)) {
-                    Some(NotStored::NoSuchPartition) => {
-                        topic.code(errors::UNKNOWN_TOPIC_OR_PARTITION)
-                    }
-                    Some(NotStored::MetadataTooLarge) => errors::OFFSET_METADATA_TOO_LARGE,
-                    Some(NotStored::NotOwned) => errors::STALE_MEMBER_EPOCH,
-                    None => whole,
-                };
-                (index, code)
-            });
-            let codes = codes.collect();
-            (topic, codes)
+        let codes = map_partitions(topics, |topic, (index, _)| {
+            let error = rejected.get(&place(topic, index));
+            (index, error.map_or(others, |error| partition_code(topic, *error)))
         });
         if version >= 3 {
             out.i32(0);
         }
-        write_codes(codes.collect(), out);
+        write_codes(codes, out);
         Ok(())
-    }
-
-    /// Stores progress as a member of either protocol says it; answers with a code for all, and what was left out.
-    async fn commit(
-        &self,
-        group: &str,
-        member: MemberName,
-        generation: i32,
-        offsets: Vec<NewOffset>,
-    ) -> (i16, Vec<(Place, NotStored)>) {
-        let groups = &self.service.groups;
-        if let Some(stored) = groups.commit_polled(group, &member.0, &offsets).await {
-            return match stored {
-                Ok(not_stored) => (errors::NONE, not_stored),
-                Err(why) => (errors::of_unpolled(&why), Vec::new()),
-            };
-        }
-        match groups.commit_classic(group, member, generation, offsets).await {
-            Ok(Ok(not_stored)) => (errors::NONE, not_stored),
-            Ok(Err(refusal)) => (errors::of_refusal(&refusal), Vec::new()),
-            Err(error) => (errors::of_group(&error), Vec::new()),
-        }
     }
 
     pub(super) async fn fetch_offsets(
@@ -154,14 +142,14 @@ impl Kafka {
         }
         let mut answers = Vec::with_capacity(groups.len());
         for (group, topics) in groups {
-            let (code, rows) = self.progress(version >= BY_ID, &group, topics).await;
+            let (code, rows) = self.progress(version, &group, topics).await;
             answers.push((group, code, rows));
         }
-        let write_topics = |out: &mut Writer, rows: Topics<(i32, Option<Progress>)>, code: i16| {
+        let write_topics = |out: &mut Writer, rows: Topics<FetchedOffset>| {
             out.list(rows, |out, (topic, partitions)| {
                 topic.write(out);
-                out.list(partitions, |out, (index, progress)| {
-                    let known = progress.as_ref();
+                out.list(partitions, |out, FetchedOffset { index, committed, code }| {
+                    let known = committed.as_ref();
                     out.i32(index);
                     // None is no error: the client's own setting says where to begin.
                     out.i64(known.map_or(-1, |it| it.offset));
@@ -169,7 +157,7 @@ impl Kafka {
                         out.i32(known.and_then(|it| it.leader_epoch).unwrap_or(-1));
                     }
                     out.nullable_string(Some(known.map_or("", |it| &it.metadata)));
-                    out.i16(topic.code(code));
+                    out.i16(code);
                     out.tags();
                 });
                 out.tags();
@@ -178,12 +166,12 @@ impl Kafka {
         if version >= 8 {
             out.list(answers, |out, (group, code, rows)| {
                 out.string(&group);
-                write_topics(out, rows, errors::NONE);
+                write_topics(out, rows);
                 out.i16(code);
                 out.tags();
             });
         } else if let Some((_, code, rows)) = answers.pop() {
-            write_topics(out, rows, code);
+            write_topics(out, rows);
             if version >= 2 {
                 out.i16(code);
             }
@@ -191,40 +179,46 @@ impl Kafka {
         Ok(())
     }
 
-    /// A group's progress at these places; wherever there is some if none are named.
+    /// Returns the group's error code and its offsets in `topics`, or in all visible topics.
     async fn progress(
         &self,
-        by_id: bool,
+        version: i16,
         group: &str,
         topics: Option<Topics<i32>>,
-    ) -> (i16, Topics<(i32, Option<Progress>)>) {
-        let known = match self.may(Operation::DESCRIBE, Right::See, Resource::Group(group)) {
-            Ok(()) => self.service.groups.fetch(group).await,
-            Err(error) => Err(error),
-        };
-        let (code, known) = match known {
-            Ok(known) => (errors::NONE, known),
-            Err(error) => (errors::of_group(&error), Vec::new()),
-        };
-        let mut known: BTreeMap<Place, Progress> = known.into_map();
-        let Some(topics) = topics else {
-            let mut all: LiteMap<String, Vec<(i32, Option<Progress>)>> = LiteMap::new();
-            for ((topic, partition), progress) in known {
-                let index = i32::try_from(partition).unwrap_or(-1);
-                all.entry(topic).or_default().push((index, Some(progress)));
+    ) -> (i16, Topics<FetchedOffset>) {
+        let names = topics.iter().flatten().map(|(topic, _)| topic.name.as_str());
+        // An unknown topic ID has no name.
+        let names = names.filter(|name| !name.is_empty()).collect();
+        let visible = self.service.visible_offsets(&self.caller, group, names).await;
+        let VisibleOffsets { offsets, denied } = match visible {
+            Ok(visible) => visible,
+            Err(error) => {
+                let code = errors::of_group(&error);
+                // Before version 2 only partitions can carry the error.
+                let topics = topics.filter(|_| version < 2).unwrap_or_default();
+                let failed = |_: &Named, index| FetchedOffset { index, committed: None, code };
+                return (code, map_partitions(topics, failed));
             }
-            let all = all.into_iter().map(|(name, rows)| (self.renamed(by_id, name), rows));
-            return (code, all.collect());
         };
-        let rows = topics.into_iter().map(|(topic, partitions)| {
-            let rows = partitions.into_iter().map(|index| {
-                let partition = u32::try_from(index).unwrap_or(u32::MAX);
-                (index, known.remove(&(topic.name.clone(), partition)))
-            });
-            let rows = rows.collect();
-            (topic, rows)
+        let Some(topics) = topics else {
+            let mut all: LiteMap<String, Vec<FetchedOffset>> = LiteMap::new();
+            for ((topic, partition), progress) in offsets {
+                let index = i32::try_from(partition).unwrap_or(-1);
+                let row = FetchedOffset { index, committed: Some(progress), code: errors::NONE };
+                all.entry(topic).or_default().push(row);
+            }
+            let by_id = version >= BY_ID;
+            let all = all.into_iter().map(|(name, rows)| (self.renamed(by_id, name), rows));
+            return (errors::NONE, all.collect());
+        };
+        let rows = map_partitions(topics, |topic, index| {
+            let code = match denied.contains(&topic.name) {
+                true => errors::TOPIC_AUTHORIZATION_FAILED,
+                false => topic.code(errors::NONE),
+            };
+            FetchedOffset { index, committed: offsets.get(&place(topic, index)).cloned(), code }
         });
-        (code, rows.collect())
+        (errors::NONE, rows)
     }
 
     pub(super) async fn delete_offsets(
@@ -238,31 +232,22 @@ impl Kafka {
             let partitions = body.list(Reader::i32)?;
             Ok((topic, partitions))
         })?;
-        let place = |topic: &Named, index: i32| {
-            (topic.name.clone(), u32::try_from(index).unwrap_or(u32::MAX))
-        };
-        let all =
+        let places =
             topics.iter().flat_map(|(topic, all)| all.iter().map(move |it| place(topic, *it)));
-        let outcome = match self.may(Operation::DELETE, Right::Admin, Resource::Group(&group)) {
-            Ok(()) => self.service.groups.forget(&group, all.collect()).await,
-            Err(error) => Err(error),
-        };
-        let (code, kept) = match outcome {
-            Ok(kept) => (errors::NONE, kept),
+        let outcome = self.service.delete_offsets(&self.caller, &group, places.collect()).await;
+        let (code, codes) = match outcome {
+            Ok(rejected) => {
+                let code = |topic: &Named, index| {
+                    let error = rejected.get(&place(topic, index));
+                    (index, error.map_or(errors::NONE, |error| partition_code(topic, *error)))
+                };
+                (errors::NONE, map_partitions(topics, code))
+            }
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
         out.i16(code);
         out.i32(0);
-        let topics = if code == errors::NONE { topics } else { Vec::new() };
-        let codes = topics.into_iter().map(|(topic, partitions)| {
-            let code = |index: i32| match kept.contains(&place(&topic, index)) {
-                true => errors::GROUP_SUBSCRIBED_TO_TOPIC,
-                false => errors::NONE,
-            };
-            let codes = partitions.into_iter().map(|index| (index, code(index))).collect();
-            (topic, codes)
-        });
-        write_codes(codes.collect(), out);
+        write_codes(codes, out);
         Ok(())
     }
 }

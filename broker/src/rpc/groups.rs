@@ -9,8 +9,6 @@ use tonic::{Request, Response, Status, Streaming};
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, membership};
-use crate::access::{Resource, Right};
-use crate::service::FaultPoint;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", door, join);
@@ -36,12 +34,8 @@ async fn list(
     door: ListenerContext,
     request: Request<v1::GroupServiceListRequest>,
 ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let listed = door.groups_here_with_coverage().await;
-    let (mut listed, coverage) = listed.map_err(|error| door.status(&error.into()))?;
-    let is_shown = |group: &str| door.may_see(&caller, Resource::Group(group));
-    listed.groups.retain(|group| is_shown(group));
-    listed.listings.retain(|listing| is_shown(&listing.group));
+    let listed = door.list_coordinated_groups(&caller_of(&request)?).await;
+    let (listed, coverage) = listed.map_err(|error| door.status(&error.into()))?;
     let mut response = Response::new(listed);
     let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");
     response.metadata_mut().insert(COVERAGE_KEY, coverage);
@@ -52,21 +46,17 @@ async fn describe(
     door: ListenerContext,
     request: Request<v1::GroupServiceDescribeRequest>,
 ) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
-    let group = &request.get_ref().group;
-    door.allow(&caller_of(&request)?, Right::See, Resource::Group(group))?;
-    let described = door.describe_group_here(request.into_inner().group).await;
-    door.answer(described)
+    let caller = caller_of(&request)?;
+    door.answer(door.describe_group(&caller, request.into_inner().group).await)
 }
 
 async fn delete(
     door: ListenerContext,
     request: Request<v1::GroupServiceDeleteRequest>,
 ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
-    let group = &request.get_ref().group;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Group(group))?;
-    let deleted = door.groups.delete(&request.into_inner().group).await;
-    let done = |()| v1::GroupServiceDeleteResponse {};
-    door.answer(deleted.map(done))
+    let caller = caller_of(&request)?;
+    let deleted = door.delete_group(&caller, &request.get_ref().group).await;
+    door.answer(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
 }
 
 async fn commit_offsets(
@@ -74,31 +64,21 @@ async fn commit_offsets(
     request: Request<v1::CommitOffsetsRequest>,
 ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    let v1::CommitOffsetsRequest { group, offsets } = request.into_inner();
-    door.allow(&caller, Right::Consume, Resource::Group(&group))?;
-    for offset in &offsets {
-        door.allow(&caller, Right::Consume, Resource::Topic(&offset.topic))?;
-    }
-    let refused = offsets.iter().try_for_each(|it| door.check(FaultPoint::Commit, &it.topic));
-    refused.map_err(|error| door.status(&error.into()))?;
-    let stored = door.commit_offsets_here(v1::CommitOffsetsRequest { group, offsets }).await;
-    door.answer(stored)
+    door.answer(door.commit_offsets(&caller, request.into_inner()).await)
 }
 
 async fn fetch_offsets(
     door: ListenerContext,
     request: Request<v1::FetchOffsetsRequest>,
 ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-    let group = &request.get_ref().group;
-    door.allow(&caller_of(&request)?, Right::See, Resource::Group(group))?;
-    door.answer(door.fetch_offsets_here(group).await)
+    let caller = caller_of(&request)?;
+    door.answer(door.fetch_offsets(&caller, &request.get_ref().group).await)
 }
 
 async fn reset_offsets(
     door: ListenerContext,
     request: Request<v1::ResetOffsetsRequest>,
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
-    let group = &request.get_ref().group;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Group(group))?;
-    door.answer(door.reset_offsets_here(request.into_inner()).await)
+    let caller = caller_of(&request)?;
+    door.answer(door.reset_offsets(&caller, request.into_inner()).await)
 }

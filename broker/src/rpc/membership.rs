@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use highwater_proto::v1;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use v1::join_request::Message as Request;
@@ -14,14 +14,12 @@ use v1::join_response::Message as Response;
 
 use super::calls::Answers;
 use super::listener_context::{ListenerContext, expired, rights_changed};
-use super::turned_on;
-use crate::access::{Principal, Resource, Right};
+use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::groups::{
-    Activity, Gone, Heartbeat, JoinSpec, MemberLine, MemberOffset, Owned, Report, ToMember,
-    check_count,
+    Activity, Gone, Heartbeat, MemberOffset, Owned, Report, ToMember, check_count,
 };
-use crate::service::{CallError, FaultPoint};
+use crate::service::{CallError, GroupSession};
 
 /// Messages between the task and the connection.
 const QUEUED_MAX: usize = 4;
@@ -39,7 +37,7 @@ pub(super) fn serve(
     let gone = outbound.clone();
     tasks.spawn(async move {
         let _guard = guard;
-        let (line_out, mut line) = watch::channel(None);
+        let mut session = None;
         let ended = tokio::select! {
             // The connection dropped the other half: nobody listens any more.
             () = gone.closed() => Ended::Gone,
@@ -49,11 +47,10 @@ pub(super) fn serve(
             () = door.proof_ended(&caller) => {
                 Ended::With(rights_changed())
             }
-            ended = run(&door, &caller, inbound, &outbound, &line_out) => ended,
+            ended = run(&door, &caller, inbound, &outbound, &mut session) => ended,
         };
-        let line: Option<MemberLine> = line.borrow_and_update().clone();
-        if let Some(line) = line {
-            line.disconnected().await;
+        if let Some(session) = session {
+            session.disconnect().await;
         }
         if let Ended::With(status) = ended {
             // If the client has left meanwhile, there is nobody to tell.
@@ -73,12 +70,13 @@ enum Ended {
 
 type Outbound = mpsc::Sender<Result<v1::JoinResponse, Status>>;
 
-async fn run(
-    door: &ListenerContext,
-    caller: &Principal,
+/// Serves the stream. The session goes into `joined`, so that it outlives a cancellation.
+async fn run<'a>(
+    door: &'a ListenerContext,
+    caller: &'a Principal,
     mut inbound: Streaming<v1::JoinRequest>,
     outbound: &Outbound,
-    line_out: &watch::Sender<Option<MemberLine>>,
+    joined: &mut Option<GroupSession<'a>>,
 ) -> Ended {
     let refuse = |error: BrokerError| Ended::With(door.status(&CallError::Local(error)));
     let init = match inbound.message().await {
@@ -88,33 +86,23 @@ async fn run(
         }
         Ok(None) | Err(_) => return Ended::Gone,
     };
-    let (group, returns) = (init.group.clone(), init.returns);
-    let topics = init.topics.iter().map(|topic| Resource::Topic(topic));
-    let mut needed = std::iter::once(Resource::Group(&group)).chain(topics);
-    if let Err(error) = needed.try_for_each(|it| door.authorize(caller, Right::Consume, it)) {
-        return refuse(error);
-    }
-    let spec = spec(door, init);
-    let (session_timeout, progress_timeout) = (spec.session_timeout, spec.progress_timeout);
-    let (line, mut told) = match door.groups.join(&group, spec, returns).await {
-        Ok(joined) => joined,
+    let session = match door.join_group(caller, init).await {
+        Ok(session) => joined.insert(session),
         Err(error) => return refuse(error),
     };
-    line_out.send_replace(Some(line.clone()));
     let joined = Response::Joined(v1::Joined {
         broker: Some(door.broker_info()),
-        session_timeout_ms: millis(session_timeout),
-        progress_timeout_ms: millis(progress_timeout),
+        session_timeout_ms: millis(session.spec().session_timeout),
+        progress_timeout_ms: millis(session.spec().progress_timeout),
     });
     if send(outbound, joined).await.is_err() {
         return Ended::Gone;
     }
-    let mut stopping = door.node.watch_stopping();
     loop {
         tokio::select! {
             request = inbound.message() => match request {
                 Ok(Some(request)) => {
-                    let refused = match took(door, &line, request).await {
+                    let refused = match took(door, session, request).await {
                         Ok(refused) => refused,
                         Err(error) => return Ended::With(error.unwrap_or_else(|error| {
                             door.status(&CallError::Local(error))
@@ -127,16 +115,11 @@ async fn run(
                 // A member that says nothing any more has no use for the stream.
                 Ok(None) | Err(_) => return Ended::Gone,
             },
-            message = told.recv() => {
-                let Some(mut message) = message else {
-                    return refuse(BrokerError::NotCoordinator { leader: None });
+            message = session.receive() => {
+                let message = match message {
+                    Ok(message) => session.open(message).await,
+                    Err(error) => return refuse(error),
                 };
-                if let ToMember::Assignment { partitions, .. } = &mut message {
-                    let passed = door.pass_retention(partitions).await;
-                    if !passed.is_empty() {
-                        line.pass(passed).await;
-                    }
-                }
                 let message = match response(door, message) {
                     Ok(message) => message,
                     Err(Some(fenced)) => return refuse(fenced),
@@ -147,9 +130,6 @@ async fn run(
                     return Ended::Gone;
                 }
             }
-            () = turned_on(&mut stopping) => {
-                return refuse(BrokerError::NotCoordinator { leader: None });
-            }
         }
     }
 }
@@ -159,22 +139,10 @@ async fn send(outbound: &Outbound, message: Response) -> Result<(), ()> {
     outbound.send(Ok(response)).await.map_err(|_| ())
 }
 
-fn spec(door: &ListenerContext, init: v1::JoinInit) -> JoinSpec {
-    let options = door.groups.options();
-    JoinSpec {
-        session_timeout: options.session_timeout(init.session_timeout_ms),
-        progress_timeout: options.progress_timeout(init.progress_timeout_ms),
-        member_id: init.member_id,
-        static_id: init.static_id,
-        client_id: init.client.map(|client| client.client_id).unwrap_or_default(),
-        topics: init.topics.into_iter().collect(),
-    }
-}
-
 /// Passes on what a member says, or answers it where that is refused. The error is what its stream ends with.
 async fn took(
     door: &ListenerContext,
-    line: &MemberLine,
+    session: &GroupSession<'_>,
     request: v1::JoinRequest,
 ) -> Result<Option<Response>, Result<Status, BrokerError>> {
     match request.message {
@@ -187,31 +155,21 @@ async fn took(
                 place: (it.topic, it.partition),
                 activity: Activity(it.activity),
             };
-            line.heartbeat(Heartbeat {
-                sequence: heartbeat.sequence,
-                has_progressed: heartbeat.has_progressed,
-                extend: Duration::from_millis(heartbeat.extend_ms.into()),
-                reports: heartbeat.reports.into_iter().map(report).collect(),
-            })
-            .await;
+            session
+                .heartbeat(Heartbeat {
+                    sequence: heartbeat.sequence,
+                    has_progressed: heartbeat.has_progressed,
+                    extend: Duration::from_millis(heartbeat.extend_ms.into()),
+                    reports: heartbeat.reports.into_iter().map(report).collect(),
+                })
+                .await;
         }
         Some(Request::Release(release)) => {
             check_count(release.partitions.len()).map_err(Err)?;
-            line.release(release.partitions.into_iter().map(owned).collect()).await;
+            session.release(release.partitions.into_iter().map(owned).collect()).await;
         }
         Some(Request::Commit(commit)) => {
             check_count(commit.offsets.len()).map_err(Err)?;
-            let mut topics = commit.offsets.iter().filter_map(|it| it.partition.as_ref());
-            if let Err(error) = topics.try_for_each(|it| door.check(FaultPoint::Commit, &it.topic))
-            {
-                let (request_id, fenced) = (commit.request_id, Vec::new());
-                let error = Some(door.detail(&error));
-                return Ok(Some(Response::Committed(v1::MemberCommitted {
-                    request_id,
-                    fenced,
-                    error,
-                })));
-            }
             let offset = |it: v1::OwnedOffset| MemberOffset {
                 owned: owned(it.partition.unwrap_or_default()),
                 offset: it.offset,
@@ -220,9 +178,15 @@ async fn took(
                 may_rewind: false,
             };
             let offsets = commit.offsets.into_iter().map(offset).collect();
-            line.commit(commit.request_id, offsets).await;
+            if let Err(error) = session.commit(commit.request_id, offsets).await {
+                return Ok(Some(Response::Committed(v1::MemberCommitted {
+                    request_id: commit.request_id,
+                    fenced: Vec::new(),
+                    error: Some(door.detail(&error)),
+                })));
+            }
         }
-        Some(Request::Leave(_)) => line.leave().await,
+        Some(Request::Leave(_)) => session.leave().await,
         // A message of a later version.
         None => {}
     }

@@ -14,7 +14,7 @@ use crate::groups::OFFSETS_TOPIC;
 
 impl Service {
     /// Lists the groups that this node coordinates, with the partitions that the list covers.
-    pub(crate) async fn groups_here_with_coverage(
+    pub(super) async fn groups_here_with_coverage(
         &self,
     ) -> Result<(v1::GroupServiceListResponse, Coverage), BrokerError> {
         let before = self.coordinator_epochs_here();
@@ -28,7 +28,7 @@ impl Service {
     }
 
     /// Whether every partition of the offsets topic has a live leader, as far as this node knows.
-    pub(crate) fn has_all_coordinators(&self) -> bool {
+    pub(super) fn has_all_coordinators(&self) -> bool {
         let view = self.node.shared_view();
         let Some(topic) = view.topics.get(OFFSETS_TOPIC) else { return true };
         topic.partitions.iter().zip(self.coordinator_epochs_here()).all(|(partition, here)| {

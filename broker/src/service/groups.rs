@@ -1,11 +1,15 @@
-//! A group's progress, for whoever is no member of it: read, stored, moved. Owns: who is asked for it. Never: what a group is.
+//! Reads, commits and resets a group's offsets for callers that are not members.
+
+use std::collections::BTreeSet;
 
 use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
 use super::error::{CallError, from_peer};
 use super::fetch::start;
-use super::{Cursor, Service};
+use super::{Cursor, FaultPoint, Service};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{NewOffset, Progress};
@@ -14,6 +18,76 @@ use crate::groups::{NewOffset, Progress};
 const LOOKUPS_AT_ONCE: usize = 16;
 
 impl Service {
+    /// Commits offsets of an empty group that this node coordinates, all or none. Requires
+    /// `consume` on the group and on every topic.
+    pub(crate) async fn commit_offsets(
+        &self,
+        principal: &Principal,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
+        let topics: BTreeSet<&str> = request.offsets.iter().map(|it| it.topic.as_str()).collect();
+        for topic in topics {
+            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.check(FaultPoint::Commit, topic)?;
+        }
+        self.commit_offsets_here(request).await
+    }
+
+    /// Returns the offsets of a group that this node coordinates, in the topics that `principal`
+    /// may see. Requires `see` on the group.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let mut fetched = self.fetch_offsets_here(group).await?;
+        let mut is_visible = self.topic_filter(principal);
+        fetched.offsets.retain(|it| is_visible(&it.topic));
+        Ok(fetched)
+    }
+
+    /// Resets the offsets of an empty group that this node coordinates. Requires `admin` on the
+    /// group and `see` on the topic.
+    pub(crate) async fn reset_offsets(
+        &self,
+        principal: &Principal,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        self.authorize_reset(principal, &request).await?;
+        self.reset_offsets_here(request).await
+    }
+
+    /// Like [`Self::reset_offsets`], wherever the coordinator is. A dry run requires only `see` on
+    /// both, which shows the same offsets.
+    pub(crate) async fn reset_offsets_anywhere(
+        &self,
+        principal: &Principal,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        if request.dry_run {
+            self.authorize(principal, Right::See, Resource::Group(&request.group))?;
+            self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+        } else {
+            self.authorize_reset(principal, &request).await?;
+        }
+        let forwarded = request.clone();
+        self.at_coordinator(self.reset_offsets_here(request), |address| async move {
+            self.calls.forward_reset_offsets(&address, forwarded).await
+        })
+        .await
+    }
+
+    async fn authorize_reset(
+        &self,
+        principal: &Principal,
+        request: &v1::ResetOffsetsRequest,
+    ) -> Result<(), BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Group(&request.group)).await?;
+        self.authorize(principal, Right::See, Resource::Topic(&request.topic))
+    }
+
     /// Where a reset would put each partition.
     async fn reset_positions(
         &self,
@@ -59,9 +133,7 @@ impl Service {
         self.groups.reset(&request.group, new, request.dry_run).await?;
         Ok(v1::ResetOffsetsResponse { offsets })
     }
-}
 
-impl Service {
     /// Stores progress of a group that this node coordinates.
     pub(crate) async fn commit_offsets_here(
         &self,
@@ -90,7 +162,7 @@ impl Service {
     }
 
     /// The same wherever the coordinator is.
-    pub(crate) async fn fetch_offsets_anywhere(
+    pub(super) async fn fetch_offsets_anywhere(
         &self,
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, CallError> {

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::{internal, v1};
 
-use super::error::CallError;
 use super::{Service, SharedView};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
@@ -44,7 +43,7 @@ impl Service {
     }
 
     /// A group that this node coordinates, with its members and partitions.
-    pub(crate) async fn describe_group_here(
+    pub(super) async fn describe_group_here(
         &self,
         group: String,
     ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
@@ -84,7 +83,7 @@ impl Service {
     }
 
     /// All groups, by name.
-    pub(crate) async fn list_groups(&self) -> Result<Gathered<v1::GroupListing>, BrokerError> {
+    pub(super) async fn gather_listings(&self) -> Result<Gathered<v1::GroupListing>, BrokerError> {
         let view = self.node.shared_view();
         let here = self.groups_here().await?.listings;
         let ask = |address: String| async move {
@@ -156,18 +155,6 @@ impl Service {
             ));
         }
         Gathered { found: by_name.into_values().collect(), silent: unheard }
-    }
-
-    /// Moves a group's progress, or only says where it would go, wherever its coordinator is.
-    pub(crate) async fn reset_offsets_anywhere(
-        &self,
-        request: v1::ResetOffsetsRequest,
-    ) -> Result<v1::ResetOffsetsResponse, CallError> {
-        let asked = request.clone();
-        self.at_coordinator(self.reset_offsets_here(request), |address| async move {
-            self.calls.forward_reset_offsets(&address, asked).await
-        })
-        .await
     }
 }
 

@@ -1,7 +1,7 @@
 //! What consumers say to one another within the classic protocol: which topics they want, and which partitions they get.
 //!
-//! Owns: reading that for people who ask about a group, and writing it for members of ours. Never: decides by it. Whoever writes it may be newer:
-//! what cannot be read is nothing, and is passed on as it came.
+//! The broker decodes these to describe groups and to hide topics, and encodes them for members of
+//! other protocols. It never assigns by them. Bytes that cannot be decoded name no topics.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
@@ -22,16 +22,42 @@ pub(super) fn topics_named(subscription: &Bytes) -> Option<Vec<String>> {
     read_version(&mut rest).and_then(|()| list(&mut rest, text))
 }
 
+/// The topics that a subscription names, and those of the partitions that it reports as owned.
+pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
+    let mut rest = subscription.clone();
+    let mut topics = read_version(&mut rest).and_then(|()| list(&mut rest, text));
+    if let Some(topics) = &mut topics {
+        // Version 0 ends after the user data.
+        let owned = skip_user_data(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
+        topics.extend(owned.into_iter().flatten().map(|(topic, _)| topic));
+    }
+    topics.unwrap_or_default()
+}
+
+/// Encodes a subscription again, with only the topics that `keep` accepts and no other fields.
+pub(crate) fn filter_subscription(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
+    let Some(mut topics) = topics_named(encoded) else { return Bytes::new() };
+    topics.retain(|topic| keep(topic));
+    subscription(topics.iter())
+}
+
+/// Encodes an assignment again, with only the topics that `keep` accepts and no user data.
+pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
+    if encoded.is_empty() {
+        // A member has no assignment during a rebalance.
+        return Bytes::new();
+    }
+    assignment(places_given(encoded).iter().filter(|(topic, _)| keep(topic)))
+}
+
 /// The partitions that an assignment gives.
 pub(crate) fn places_given(assignment: &Bytes) -> Vec<Place> {
     let mut rest = assignment.clone();
-    let topic = |rest: &mut Bytes| {
-        let name = text(rest)?;
-        let partitions = list(rest, |rest| u32::try_from(rest.try_get_i32().ok()?).ok())?;
-        Some(partitions.into_iter().map(move |partition| (name.clone(), partition)))
+    let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
+    let places = |(topic, partitions): (String, Vec<u32>)| {
+        partitions.into_iter().map(move |partition| (topic.clone(), partition))
     };
-    let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic));
-    topics.into_iter().flatten().flatten().collect()
+    topics.into_iter().flatten().flat_map(places).collect()
 }
 
 /// A subscription to these topics.
@@ -65,6 +91,16 @@ pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a Place>) -> Bytes {
 /// Later versions add to the end.
 fn read_version(rest: &mut Bytes) -> Option<()> {
     (rest.try_get_i16().ok()? >= 0).then_some(())
+}
+
+fn topic_partitions(rest: &mut Bytes) -> Option<(String, Vec<u32>)> {
+    Some((text(rest)?, list(rest, |rest| u32::try_from(rest.try_get_i32().ok()?).ok())?))
+}
+
+fn skip_user_data(rest: &mut Bytes) -> Option<()> {
+    // A negative length means null.
+    let length = usize::try_from(rest.try_get_i32().ok()?).unwrap_or(0);
+    (length <= rest.len()).then(|| rest.advance(length))
 }
 
 fn text(rest: &mut Bytes) -> Option<String> {
@@ -105,6 +141,22 @@ mod tests {
             [("orders".to_owned(), 0), ("orders".to_owned(), 2), ("payments".to_owned(), 1)];
         assert_eq!(places_given(&assignment(places.iter())), places);
         assert_eq!(places_given(&assignment([].iter())), []);
+    }
+
+    #[test]
+    fn filtering_drops_other_topics_user_data_and_owned_partitions() {
+        // Version 1: topics a and b, user data "c", and partition 7 of the topic d as owned.
+        let encoded = Bytes::from_static(
+            b"\0\x01\0\0\0\x02\0\x01a\0\x01b\0\0\0\x01c\0\0\0\x01\0\x01d\0\0\0\x01\0\0\0\x07",
+        );
+        assert_eq!(topics_mentioned(&encoded), ["a", "b", "d"]);
+        let filtered = filter_subscription(&encoded, |topic| topic == "b");
+        assert_eq!(filtered, subscription(["b".to_owned()].iter()));
+        assert_eq!(topics_mentioned(&filtered), ["b"]);
+
+        let places = [("a".to_owned(), 0), ("b".to_owned(), 1)];
+        let filtered = filter_assignment(&assignment(places.iter()), |topic| topic == "b");
+        assert_eq!(places_given(&filtered), places[1..]);
     }
 
     #[test]

@@ -14,8 +14,6 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::text::{count, duration, escaped, number, number_if_known, word};
 use super::{Shown, command, field, go_to, groups, head, table};
-use crate::access::{Resource, Right};
-use crate::error::BrokerError;
 use crate::service::{Flow, GroupReport, Lag, PartitionReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, Named};
@@ -40,18 +38,6 @@ fn explained(flow: Flow) -> &'static str {
     }
 }
 
-async fn find(web: &Web, caller: &Caller, group: &str) -> Result<GroupReport, Refusal> {
-    caller.may(Right::See, Resource::Group(group))?;
-    let described = web.service.describe_groups(vec![group.to_owned()], "").await?;
-    let unknown = || BrokerError::UnknownGroup { group: group.to_owned() };
-    if let (true, Some(why)) = (described.found.is_empty(), described.silent.first()) {
-        // It may be that one's.
-        return Err(BrokerError::NotReady { why: why.clone() }.into());
-    }
-    let mut reports = web.service.with_lag(described.found).await;
-    Ok(reports.pop().ok_or_else(unknown)?)
-}
-
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
     Named(group): Named<String>,
@@ -60,7 +46,7 @@ pub(super) async fn show(
 ) -> Shown {
     let query = request.uri().query().unwrap_or_default();
     let is_moved = Parameters::read(query.as_bytes(), &["done"])?.said("done").is_some();
-    let report = find(&web, &caller, &group).await?;
+    let report = web.service.group_report(&caller.principal, &group).await?;
     let main = html! {
         p.crumbs { a href="/groups" { "Consumer groups" } }
         h1 { (group) }
@@ -216,10 +202,10 @@ pub(super) async fn preview(
     caller: Caller,
     request: Request,
 ) -> Shown {
-    let report = find(&web, &caller, &group).await?;
+    let report = web.service.group_report(&caller.principal, &group).await?;
     let reset = Reset::read(&web, request.uri().query().unwrap_or_default().as_bytes())?;
-    caller.may(Right::See, Resource::Topic(&reset.topic))?;
-    let moved = web.service.reset_offsets_anywhere(reset.request(&group, true)).await?.offsets;
+    let dry_run = reset.request(&group, true);
+    let moved = web.service.reset_offsets_anywhere(&caller.principal, dry_run).await?.offsets;
     let before = |partition: u32| {
         let mut all = report.partitions.iter();
         let found = all.find(|it| it.topic == reset.topic && it.partition == partition);
@@ -282,10 +268,8 @@ pub(super) async fn reset(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Admin, Resource::Group(&group))?;
     let body = web.read(request.into_body()).await?;
     let reset = Reset::read(&web, &body.bytes)?;
-    caller.may(Right::See, Resource::Topic(&reset.topic))?;
-    web.service.reset_offsets_anywhere(reset.request(&group, false)).await?;
+    web.service.reset_offsets_anywhere(&caller.principal, reset.request(&group, false)).await?;
     Ok(go_to(&format!("/groups/{}?done=moved", escaped(&group))))
 }

@@ -12,7 +12,6 @@ use maud::html;
 use super::Column::{Number, Text};
 use super::text::{UNKNOWN, count, duration, escaped, number, partial_sum};
 use super::{Shown, head, pages, table};
-use crate::access::{Resource, Right};
 use crate::service::{Gathered, GroupReport, Lag};
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -39,19 +38,15 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
     let wanted = parameters.said("q").unwrap_or_default().to_lowercase();
-    let Gathered { mut found, silent } = web.service.list_groups().await?;
-    found.retain(|it| {
-        let may_see = caller.may(Right::See, Resource::Group(&it.group)).is_ok();
-        may_see && it.group.to_lowercase().contains(&wanted)
-    });
+    let Gathered { mut found, silent } = web.service.list_groups(&caller.principal).await?;
+    found.retain(|it| it.group.to_lowercase().contains(&wanted));
     let all = found.len();
     let page_count = all.div_ceil(GROUPS_A_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
     let found: Vec<v1::GroupListing> =
         found.into_iter().skip((page - 1) * GROUPS_A_PAGE).take(GROUPS_A_PAGE).collect();
     let names = found.iter().map(|it| it.group.clone()).collect();
-    let described = web.service.describe_groups(names, "").await?.found;
-    let reports = web.service.with_lag(described).await;
+    let reports = web.service.group_reports(&caller.principal, names).await?.found;
     let reports: HashMap<&str, &GroupReport> =
         reports.iter().map(|report| (report.group.as_str(), report)).collect();
     let main = html! {

@@ -1,0 +1,151 @@
+//! Lists, describes and deletes consumer groups on behalf of a caller.
+//!
+//! Coordinators report everything. The node that the caller is connected to checks the permissions
+//! and removes hidden topics, so this also holds while other nodes run an older version.
+
+use highwater_proto::coverage::Coverage;
+use highwater_proto::v1;
+
+use super::group_visibility::{hide_topics, hide_topics_of_members};
+use super::{Gathered, GroupReport, Service};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::{Described, Listed};
+
+impl Service {
+    /// Lists the visible groups of the whole cluster, by name.
+    pub(crate) async fn list_groups(
+        &self,
+        principal: &Principal,
+    ) -> Result<Gathered<v1::GroupListing>, BrokerError> {
+        let mut groups = self.gather_listings().await?;
+        groups.found.retain(|it| self.may_list_group(principal, &it.group));
+        Ok(groups)
+    }
+
+    /// Lists the visible groups that this node coordinates, with the partitions of the offsets
+    /// topic that the list covers.
+    pub(crate) async fn list_coordinated_groups(
+        &self,
+        principal: &Principal,
+    ) -> Result<(v1::GroupServiceListResponse, Coverage), BrokerError> {
+        let (mut listed, coverage) = self.groups_here_with_coverage().await?;
+        listed.listings.retain(|it| self.may_list_group(principal, &it.group));
+        listed.groups = listed.listings.iter().map(|it| it.group.clone()).collect();
+        Ok((listed, coverage))
+    }
+
+    /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster shows them
+    /// all. The other lists do not, because their callers go on to read each group.
+    pub(crate) async fn list_kafka_groups(
+        &self,
+        principal: &Principal,
+    ) -> Result<Vec<Listed>, BrokerError> {
+        let mut listed = self.groups.list().await?;
+        if !self.has_all_coordinators() {
+            // Clients merge the lists of all brokers, and none would hold the missing groups.
+            return Err(BrokerError::NotReady { why: "a group coordinator is missing".into() });
+        }
+        let sees_all = self.may_see(principal, Resource::Cluster);
+        listed.retain(|it| {
+            (sees_all || self.may_see(principal, Resource::Group(&it.group)))
+                && !self.is_named_after_hidden_topic(principal, &it.group)
+        });
+        Ok(listed)
+    }
+
+    /// Describes a group that this node coordinates. Requires `see` on the group.
+    pub(crate) async fn describe_group(
+        &self,
+        principal: &Principal,
+        group: String,
+    ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(&group))?;
+        let mut described = self.describe_group_here(group).await?;
+        hide_topics(&mut described, self.topic_filter(principal));
+        Ok(described)
+    }
+
+    /// Describes a group that this node coordinates, with the encoded subscriptions and assignments
+    /// of classic members. Requires `see` on the group.
+    pub(crate) async fn describe_kafka_group(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<Described, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let mut described = self.groups.describe(group).await?;
+        hide_topics_of_members(&mut described, self.topic_filter(principal));
+        Ok(described)
+    }
+
+    /// The operations that `principal` may do on a group, as Kafka's bit field (KIP-430).
+    pub(crate) fn group_operations(&self, principal: &Principal, group: &str) -> i32 {
+        self.authorized_operations(principal, Resource::Group(group))
+    }
+
+    /// Describes a group with its lag, wherever its coordinator is. Requires `see` on the group.
+    pub(crate) async fn group_report(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<GroupReport, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let described = self.describe_groups(vec![group.to_owned()], "").await?;
+        let Gathered { mut found, silent } = self.visible_reports(principal, described).await;
+        found.pop().ok_or_else(|| match silent.into_iter().next() {
+            // The coordinator that did not respond may have the group.
+            Some(why) => BrokerError::NotReady { why },
+            None => BrokerError::UnknownGroup { group: group.to_owned() },
+        })
+    }
+
+    /// Describes those of `groups` that exist and are visible, with their lag.
+    pub(crate) async fn group_reports(
+        &self,
+        principal: &Principal,
+        mut groups: Vec<String>,
+    ) -> Result<Gathered<GroupReport>, BrokerError> {
+        groups.retain(|group| self.may_list_group(principal, group));
+        let described = self.describe_groups(groups, "").await?;
+        Ok(self.visible_reports(principal, described).await)
+    }
+
+    /// Describes the visible groups that read a topic, with their lag. Requires `see` on the topic.
+    pub(crate) async fn group_reports_of_topic(
+        &self,
+        principal: &Principal,
+        topic: &str,
+    ) -> Result<Gathered<GroupReport>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        let mut described = self.describe_groups(Vec::new(), topic).await?;
+        described.found.retain(|it| self.may_list_group(principal, &it.group));
+        Ok(self.visible_reports(principal, described).await)
+    }
+
+    /// Deletes an empty group with its offsets in all topics. As in Kafka, DELETE on the group
+    /// suffices.
+    pub(crate) async fn delete_group(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(), BrokerError> {
+        self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        self.groups.delete(group).await
+    }
+
+    /// Adds the lag after removing hidden topics, so that totals do not include them.
+    async fn visible_reports(
+        &self,
+        principal: &Principal,
+        described: Gathered<v1::GroupServiceDescribeResponse>,
+    ) -> Gathered<GroupReport> {
+        let Gathered { mut found, silent } = described;
+        let mut is_visible = self.topic_filter(principal);
+        for group in &mut found {
+            hide_topics(group, &mut is_visible);
+        }
+        Gathered { found: self.with_lag(found).await, silent }
+    }
+}

@@ -1,0 +1,84 @@
+//! Removes the topics that a caller may not see from what a consumer group reports.
+
+use std::collections::HashMap;
+
+use highwater_proto::v1;
+
+use super::Service;
+use crate::access::{Principal, Resource};
+use crate::groups::classic::consumer::{self, CONSUMER};
+use crate::groups::{Described, dead_letter_topic_of};
+
+impl Service {
+    /// Returns a predicate for the topics that `principal` may see. It decides each topic once, so
+    /// it must not outlive the request.
+    pub(super) fn topic_filter(&self, principal: &Principal) -> impl FnMut(&str) -> bool + Send {
+        let mut decided: HashMap<String, bool> = HashMap::new();
+        move |topic| {
+            if let Some(is_visible) = decided.get(topic) {
+                return *is_visible;
+            }
+            let is_visible = self.may_see(principal, Resource::Topic(topic));
+            decided.insert(topic.to_owned(), is_visible);
+            is_visible
+        }
+    }
+
+    /// Whether a group may appear in a list for `principal`.
+    pub(super) fn may_list_group(&self, principal: &Principal, group: &str) -> bool {
+        self.may_see(principal, Resource::Group(group))
+            && !self.is_named_after_hidden_topic(principal, group)
+    }
+
+    /// Whether the broker derived this group's name from a topic that `principal` may not see.
+    pub(super) fn is_named_after_hidden_topic(&self, principal: &Principal, group: &str) -> bool {
+        dead_letter_topic_of(group)
+            .is_some_and(|topic| !self.may_see(principal, Resource::Topic(topic)))
+    }
+}
+
+/// Removes hidden topics from the subscriptions, partitions and partition counts of a group.
+pub(super) fn hide_topics(
+    group: &mut v1::GroupServiceDescribeResponse,
+    mut is_visible: impl FnMut(&str) -> bool,
+) {
+    let mut hidden_by_member: HashMap<String, u32> = HashMap::new();
+    for hidden in group.partitions.extract_if(.., |it| !is_visible(&it.topic)) {
+        *hidden_by_member.entry(hidden.member_id).or_default() += 1;
+    }
+    for member in &mut group.members {
+        member.topics.retain(|topic| is_visible(topic));
+        let hidden = hidden_by_member.get(&member.member_id).copied().unwrap_or(0);
+        member.partitions = member.partitions.saturating_sub(hidden);
+    }
+}
+
+/// Removes hidden topics from a coordinator's description, including the encoded subscriptions and
+/// assignments of classic consumers.
+///
+/// Assignors put topic names into their user data, in formats of their own: the sticky assignor its
+/// previous assignment, Kafka Streams the partitions of every host. So one hidden topic anywhere in
+/// the group drops the user data of all members.
+pub(super) fn hide_topics_of_members(
+    group: &mut Described,
+    mut is_visible: impl FnMut(&str) -> bool,
+) {
+    let hidden: Vec<_> = group.partitions.extract_if(.., |it| !is_visible(&it.place.0)).collect();
+    for member in &mut group.members {
+        member.topics.retain(|topic| is_visible(topic));
+        member.partitions =
+            group.partitions.iter().filter(|it| it.member_id == member.member_id).count();
+    }
+    let Some(classic) = group.classic.as_mut().filter(|it| it.protocol_type == CONSUMER) else {
+        return;
+    };
+    let mut mentioned =
+        classic.members.iter().flat_map(|it| consumer::topics_mentioned(&it.metadata));
+    if hidden.is_empty() && mentioned.all(|topic| is_visible(&topic)) {
+        return;
+    }
+    for member in &mut classic.members {
+        member.metadata = consumer::filter_subscription(&member.metadata, &mut is_visible);
+        member.assignment = consumer::filter_assignment(&member.assignment, &mut is_visible);
+    }
+}

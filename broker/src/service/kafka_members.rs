@@ -1,0 +1,179 @@
+//! Membership in Kafka's two group protocols, with the permissions that Kafka requires.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{NodeId, NodeView, Service};
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::classic::consumer::{self, CONSUMER};
+use crate::groups::classic::{JoinRequest, Joined, Refusal, Reply};
+use crate::groups::{MemberName, Poll, Told, Unpolled};
+
+/// The longest session and rebalance timeouts of a classic member.
+const TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
+/// The server-side assignors that clients may name. Both select ours: even, with few moves.
+pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
+
+/// Why a classic member did not join.
+#[derive(Debug)]
+pub(crate) enum JoinError {
+    InvalidSessionTimeout,
+    /// It became the leader, and would have to assign a topic that it may not see.
+    HiddenTopic,
+    Group(BrokerError),
+}
+
+impl From<BrokerError> for JoinError {
+    fn from(error: BrokerError) -> Self {
+        Self::Group(error)
+    }
+}
+
+/// A heartbeat of the consumer protocol (KIP-848).
+#[derive(Debug)]
+pub(crate) struct ConsumerHeartbeat {
+    pub(crate) member: Poll,
+    /// A regular expression for the broker to find topics by.
+    pub(crate) pattern: Option<String>,
+    pub(crate) assignor: Option<String>,
+}
+
+/// Why a [`ConsumerHeartbeat`] failed.
+#[derive(Debug)]
+pub(crate) enum HeartbeatError {
+    /// The subscription names a topic that the caller may not see.
+    HiddenTopic,
+    UnsupportedPattern,
+    UnsupportedAssignor,
+    Member(Unpolled),
+}
+
+impl Service {
+    /// Returns a group's coordinator, and its addresses if they are known. Requires `see`.
+    pub(crate) async fn find_coordinator(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(NodeId, Option<NodeView>), BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let coordinator = self.groups.find(group).await?;
+        Ok((coordinator, self.node.shared_view().nodes.get(&coordinator).cloned()))
+    }
+
+    /// Adds a classic member, and returns when the rebalance has completed.
+    pub(crate) async fn join_classic(
+        &self,
+        principal: &Principal,
+        group: &str,
+        mut request: JoinRequest,
+    ) -> Result<Reply, JoinError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        if request.session_timeout.is_zero() || request.session_timeout > TIMEOUT_MAX {
+            return Err(JoinError::InvalidSessionTimeout);
+        }
+        request.rebalance_timeout = request.rebalance_timeout.min(TIMEOUT_MAX);
+        let reply = self.groups.join_classic(group, request).await?;
+        if let Reply::Joined(joined) = &reply
+            && !self.may_assign(principal, joined)
+        {
+            // With filtered subscriptions it would silently leave the hidden topics unassigned.
+            // Without it, the other members elect another leader.
+            self.groups.leave_classic(group, vec![(joined.member_id.clone(), None)]).await?;
+            return Err(JoinError::HiddenTopic);
+        }
+        Ok(reply)
+    }
+
+    /// Whether `principal` may see the topics that only other members' subscriptions mention.
+    /// Only the leader receives those.
+    fn may_assign(&self, principal: &Principal, joined: &Joined) -> bool {
+        if joined.protocol_type != CONSUMER {
+            return true;
+        }
+        let (mut own, mut others) = (BTreeSet::new(), BTreeSet::new());
+        for (member_id, _, subscription) in &joined.members {
+            let topics = if *member_id == joined.member_id { &mut own } else { &mut others };
+            topics.extend(consumer::topics_mentioned(subscription));
+        }
+        // The error names the topic, so it goes only to the audit log.
+        others
+            .difference(&own)
+            .all(|topic| self.authorize(principal, Right::See, Resource::Topic(topic)).is_ok())
+    }
+
+    /// Returns a classic member's assignment without hidden topics. The leader passes everyone's.
+    pub(crate) async fn sync_classic(
+        &self,
+        principal: &Principal,
+        group: &str,
+        member: MemberName,
+        generation: i32,
+        protocol: Option<(String, String)>,
+        assignments: Vec<(String, Bytes)>,
+    ) -> Result<Reply, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        let mut reply =
+            self.groups.sync_classic(group, member, generation, protocol, assignments).await?;
+        // Member IDs are not secret, so this may be another user's assignment.
+        if let Reply::Synced(synced) = &mut reply
+            && synced.protocol_type == CONSUMER
+        {
+            let mut is_visible = self.topic_filter(principal);
+            let assigned = consumer::places_given(&synced.assignment);
+            if !assigned.iter().all(|(topic, _)| is_visible(topic)) {
+                synced.assignment = consumer::filter_assignment(&synced.assignment, is_visible);
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Extends a classic member's session.
+    pub(crate) async fn heartbeat_classic(
+        &self,
+        principal: &Principal,
+        group: &str,
+        member: MemberName,
+        generation: i32,
+    ) -> Result<Result<(), Refusal>, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.groups.heartbeat_classic(group, member, generation).await
+    }
+
+    /// Removes classic members, and returns one result for each.
+    pub(crate) async fn leave_classic(
+        &self,
+        principal: &Principal,
+        group: &str,
+        members: Vec<MemberName>,
+    ) -> Result<Vec<Result<(), Refusal>>, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.groups.leave_classic(group, members).await
+    }
+
+    /// Handles a heartbeat of the consumer protocol. Requires `consume` on the group, and `see` on
+    /// the subscribed topics; Fetch and OffsetCommit check `consume` on those.
+    pub(crate) async fn consumer_heartbeat(
+        &self,
+        principal: &Principal,
+        heartbeat: ConsumerHeartbeat,
+    ) -> Result<Told, HeartbeatError> {
+        let ConsumerHeartbeat { member, pattern, assignor } = heartbeat;
+        self.authorize(principal, Right::Consume, Resource::Group(&member.group))
+            .map_err(|error| HeartbeatError::Member(error.into()))?;
+        for topic in member.topics.iter().flatten() {
+            self.authorize(principal, Right::See, Resource::Topic(topic))
+                .map_err(|_| HeartbeatError::HiddenTopic)?;
+        }
+        if pattern.is_some_and(|pattern| !pattern.is_empty()) {
+            return Err(HeartbeatError::UnsupportedPattern);
+        }
+        if assignor.is_some_and(|assignor| !ASSIGNORS.contains(&assignor.as_str())) {
+            return Err(HeartbeatError::UnsupportedAssignor);
+        }
+        let told = self.groups.poll(member, self.topic_filter(principal)).await;
+        told.map_err(HeartbeatError::Member)
+    }
+}

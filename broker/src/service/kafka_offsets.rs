@@ -1,0 +1,162 @@
+//! Committed offsets with Kafka's semantics: a request succeeds or fails for each topic separately.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::Service;
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::classic::Refusal;
+use crate::groups::{MemberName, NewOffset, NotStored, Place, Progress, Unpolled};
+
+/// Why one partition of a request was left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PartitionError {
+    TopicDenied,
+    UnknownPartition,
+    MetadataTooLarge,
+    /// The member no longer owns the partition.
+    NotOwned,
+    /// The offset cannot be deleted while members subscribe to the topic.
+    Subscribed,
+}
+
+impl From<NotStored> for PartitionError {
+    fn from(why: NotStored) -> Self {
+        match why {
+            NotStored::NoSuchPartition => Self::UnknownPartition,
+            NotStored::MetadataTooLarge => Self::MetadataTooLarge,
+            NotStored::NotOwned => Self::NotOwned,
+        }
+    }
+}
+
+/// Why a commit stored nothing.
+#[derive(Debug)]
+pub(crate) enum CommitError {
+    Group(BrokerError),
+    ClassicMember(Refusal),
+    ConsumerMember(Unpolled),
+}
+
+/// The result of a commit.
+#[derive(Debug)]
+pub(crate) struct CommitOutcome {
+    pub(crate) rejected: HashMap<Place, PartitionError>,
+    /// The result for all partitions that are not in `rejected`.
+    pub(crate) others: Result<(), CommitError>,
+}
+
+/// The committed offsets that a caller may see.
+#[derive(Debug, Default)]
+pub(crate) struct VisibleOffsets {
+    pub(crate) offsets: BTreeMap<Place, Progress>,
+    /// The requested topics that the caller may not see, whether or not they exist.
+    pub(crate) denied: BTreeSet<String>,
+}
+
+impl Service {
+    /// Commits for a member of either Kafka protocol, or for a client outside an empty group.
+    /// Requires `consume` on the group, and stores the topics with `consume`.
+    pub(crate) async fn commit_partitions(
+        &self,
+        principal: &Principal,
+        group: &str,
+        member: MemberName,
+        generation: i32,
+        mut offsets: Vec<NewOffset>,
+    ) -> CommitOutcome {
+        if let Err(error) = self.authorize(principal, Right::Consume, Resource::Group(group)) {
+            let others = Err(CommitError::Group(error));
+            return CommitOutcome { rejected: HashMap::new(), others };
+        }
+        let places = offsets.iter().map(|it| (it.topic.as_str(), it.partition));
+        let mut rejected = self.reject_partitions(principal, places);
+        if !rejected.is_empty() {
+            offsets.retain(|it| !rejected.contains_key(&(it.topic.clone(), it.partition)));
+        }
+        if offsets.is_empty() {
+            // Even an empty commit would create the group, or restart its retention period.
+            return CommitOutcome { rejected, others: Ok(()) };
+        }
+        let stored = match self.groups.commit_polled(group, &member.0, &offsets).await {
+            Some(stored) => stored.map_err(CommitError::ConsumerMember),
+            None => match self.groups.commit_classic(group, member, generation, offsets).await {
+                Ok(stored) => stored.map_err(CommitError::ClassicMember),
+                Err(error) => Err(CommitError::Group(error)),
+            },
+        };
+        let others = stored.map(|not_stored| {
+            rejected.extend(not_stored.into_iter().map(|(place, why)| (place, why.into())));
+        });
+        CommitOutcome { rejected, others }
+    }
+
+    /// Returns a group's offsets in the topics that `principal` may see. Requires `see` on the
+    /// group. `requested` are the topics that the caller named, if any.
+    pub(crate) async fn visible_offsets(
+        &self,
+        principal: &Principal,
+        group: &str,
+        requested: BTreeSet<&str>,
+    ) -> Result<VisibleOffsets, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let is_denied =
+            |topic: &&str| self.authorize(principal, Right::See, Resource::Topic(topic)).is_err();
+        let denied = requested.into_iter().filter(is_denied).map(str::to_owned).collect();
+        let all = self.groups.fetch(group).await?;
+        let mut is_visible = self.topic_filter(principal);
+        let offsets = all.into_iter().filter(|((topic, _), _)| is_visible(topic)).collect();
+        Ok(VisibleOffsets { offsets, denied })
+    }
+
+    /// Deletes committed offsets, and returns the partitions where it did not. Requires DELETE on
+    /// the group, and deletes in the topics with `consume`.
+    pub(crate) async fn delete_offsets(
+        &self,
+        principal: &Principal,
+        group: &str,
+        mut places: Vec<Place>,
+    ) -> Result<HashMap<Place, PartitionError>, BrokerError> {
+        self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        let named = places.iter().map(|(topic, partition)| (topic.as_str(), *partition));
+        let mut rejected = self.reject_partitions(principal, named);
+        places.retain(|place| !rejected.contains_key(place));
+        let subscribed = self.groups.forget(group, places).await?;
+        rejected.extend(subscribed.into_iter().map(|place| (place, PartitionError::Subscribed)));
+        Ok(rejected)
+    }
+
+    /// Returns the partitions that `principal` may not consume or that do not exist, checked in
+    /// that order. An empty name stands for an unknown topic ID.
+    fn reject_partitions<'a>(
+        &self,
+        principal: &Principal,
+        places: impl Iterator<Item = (&'a str, u32)>,
+    ) -> HashMap<Place, PartitionError> {
+        let partition_count = |topic: &str| {
+            if topic.is_empty() {
+                return Err(PartitionError::UnknownPartition);
+            }
+            self.authorize(principal, Right::Consume, Resource::Topic(topic))
+                .map_err(|_| PartitionError::TopicDenied)?;
+            match self.node.topic(topic, "") {
+                Ok(topic) => Ok(Some(topic.partitions.len())),
+                Err(BrokerError::UnknownTopic { .. }) => Err(PartitionError::UnknownPartition),
+                // This node cannot tell yet; the coordinator returns the error to retry on.
+                Err(_) => Ok(None),
+            }
+        };
+        let mut counts = HashMap::new();
+        let mut rejected = HashMap::new();
+        for (topic, partition) in places {
+            let error = match *counts.entry(topic).or_insert_with(|| partition_count(topic)) {
+                Ok(Some(count)) if partition as usize >= count => PartitionError::UnknownPartition,
+                Ok(_) => continue,
+                Err(error) => error,
+            };
+            rejected.insert((topic.to_owned(), partition), error);
+        }
+        rejected
+    }
+}

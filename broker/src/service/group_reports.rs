@@ -111,7 +111,7 @@ impl<'a> FromIterator<&'a PartitionReport> for Lag {
 
 impl Service {
     /// Adds to groups how far they are behind. Each topic is looked at once, however many of them read it.
-    pub(crate) async fn with_lag(
+    pub(super) async fn with_lag(
         &self,
         groups: Vec<v1::GroupServiceDescribeResponse>,
     ) -> Vec<GroupReport> {

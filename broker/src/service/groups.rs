@@ -79,6 +79,17 @@ impl Service {
         .await
     }
 
+    /// Fails unless `principal` may return dead letters to all of `origins`. Callers check this
+    /// before they publish the first one: a page that is only partly returned is not committed, so
+    /// the next attempt would duplicate events.
+    pub(crate) fn check_dead_letter_origins<'a>(
+        &self,
+        principal: &Principal,
+        mut origins: impl Iterator<Item = &'a String>,
+    ) -> Result<(), BrokerError> {
+        origins.try_for_each(|it| self.authorize(principal, Right::Publish, Resource::Topic(it)))
+    }
+
     async fn authorize_reset(
         &self,
         principal: &Principal,
@@ -193,12 +204,16 @@ impl Service {
         }
     }
 
-    /// Stores a group's progress in a topic, wherever the coordinator is: up to a place that its reader was given.
+    /// Commits a reader's cursor for a group, wherever the coordinator is. Requires `consume` on
+    /// the group and on the topic.
     pub(crate) async fn commit_cursor(
         &self,
+        principal: &Principal,
         group: &str,
         cursor: &Cursor,
     ) -> Result<(), CallError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         self.check_cursor(cursor).await?;
         // The coordinator takes a new commit to refer to the current log.
         let cursor = &self.rewind_truncated(cursor).await?;

@@ -94,7 +94,7 @@ impl Service {
     }
 
     /// Groups by name, or all that have to do with a topic, with members and partitions.
-    pub(crate) async fn describe_groups(
+    pub(super) async fn describe_groups(
         &self,
         groups: Vec<String>,
         topic: &str,

@@ -25,7 +25,6 @@ use super::places::{self, Place};
 use super::refusal::Refusal;
 use super::route::{get, post};
 use super::shapes::{LostShape, PageShape, PlacedShape, RecordShape};
-use crate::access::{Resource, Right};
 use crate::quantity::Quantity;
 use crate::service::{Charge, Cursor, PageBounds, Way};
 
@@ -111,12 +110,10 @@ async fn commit(
     let done: Done = serde_json::from_slice(&body.bytes).map_err(|error| {
         Refusal::invalid("body", format!("is no {{\"group\": ..., \"next\": ...}}: {error}"))
     })?;
-    caller.may(Right::Consume, Resource::Group(&done.group))?;
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let cursor = places::cursor(&topic, &done.next);
     let cursor =
         cursor.ok_or_else(|| Refusal::invalid("next", "is no place that was given here"))?;
-    web.service.commit_cursor(&done.group, &cursor).await?;
+    web.service.commit_cursor(&caller.principal, &done.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -15,7 +15,6 @@ use maud::{Markup, html};
 
 use super::text::{count, escaped};
 use super::{event, events, go_to};
-use crate::access::{Resource, Right};
 pub(super) use crate::service::holds_dead_letters as is_topic;
 use crate::service::{PageBounds, Way, returns_of};
 use crate::web::Web;
@@ -73,11 +72,9 @@ pub(super) async fn put_back(
     _: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let record = event::find(&web, &caller, &topic, partition, offset).await?;
     let unsaid = || Refusal::invalid("event", "does not say which topic it came from");
     let origin = Origin::of(&record).ok_or_else(unsaid)?;
-    caller.may(Right::Publish, Resource::Topic(&origin.topic))?;
     let (partition, offset) = event::copy(&web, &caller, &origin.topic, record).await?;
     Ok(go_to(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
 }
@@ -139,9 +136,7 @@ pub(super) async fn put_all_back(
     _: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Consume, Resource::Topic(&topic))?;
     let group = returns_of(&topic);
-    caller.may(Right::Consume, Resource::Group(&group))?;
     // Of two who press at the same time, the second finds nothing left.
     let _alone = web.returning.lock().await;
     let mut cursor = web
@@ -168,10 +163,7 @@ pub(super) async fn put_all_back(
                 _ => kept += 1,
             }
         }
-        // Before the first one goes: those that went would go again with the next press.
-        for origin in by_topic.keys() {
-            caller.may(Right::Publish, Resource::Topic(origin))?;
-        }
+        web.service.check_dead_letter_origins(&caller.principal, by_topic.keys())?;
         for (origin, records) in by_topic {
             let count = records.len();
             let refused = send_back(&web, &caller, &origin, records).await?;
@@ -179,7 +171,7 @@ pub(super) async fn put_all_back(
             kept += refused;
         }
         cursor = page.cursor;
-        web.service.commit_cursor(&group, &cursor).await?;
+        web.service.commit_cursor(&caller.principal, &group, &cursor).await?;
         if page.is_over || returned + kept >= RETURNED_MAX {
             break page.is_over;
         }

@@ -294,9 +294,8 @@ fn found(from: &Cursor, page: &Page) -> Markup {
 }
 
 async fn readers(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, Refusal> {
-    let Gathered { mut found, silent } = web.service.describe_groups(Vec::new(), topic).await?;
-    found.retain(|it| caller.may(Right::See, Resource::Group(&it.group)).is_ok());
-    let groups = web.service.with_lag(found).await;
+    let Gathered { found: groups, silent } =
+        web.service.group_reports_of_topic(&caller.principal, topic).await?;
     Ok(html! {
         @if groups.is_empty() {
             @if silent.is_empty() { p.none { "No consumer group reads this topic." } }

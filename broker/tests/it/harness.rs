@@ -221,8 +221,20 @@ impl Clients {
 
     /// One try to join.
     pub(crate) async fn try_join(&self, init: v1::JoinInit) -> Result<Member, Status> {
+        self.try_join_as(None, init).await
+    }
+
+    /// One try to join, with this value in the `authorization` header.
+    pub(crate) async fn try_join_as(
+        &self,
+        authorization: Option<&str>,
+        init: v1::JoinInit,
+    ) -> Result<Member, Status> {
         let (sender, receiver) = mpsc::channel(1_024);
-        let outbound = ReceiverStream::new(receiver);
+        let mut outbound = tonic::Request::new(ReceiverStream::new(receiver));
+        if let Some(authorization) = authorization {
+            outbound.metadata_mut().insert("authorization", authorization.parse().unwrap());
+        }
         let first = v1::JoinRequest { message: Some(v1::join_request::Message::Init(init)) };
         sender.send(first).await.expect("the receiver is there");
         let inbound = self.groups().join(outbound).await?.into_inner();

@@ -8,6 +8,7 @@ mod cluster;
 mod consume;
 mod data_access;
 mod front;
+mod group_access;
 mod groups;
 mod harness;
 mod kafka;

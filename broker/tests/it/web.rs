@@ -23,7 +23,7 @@ use crate::harness::*;
 pub(crate) struct Answer {
     pub(crate) code: u16,
     head: String,
-    body: String,
+    pub(crate) body: String,
 }
 
 impl Answer {

@@ -1,111 +1,295 @@
-//! Slows down whoever guesses secrets, and spares whoever knows one from proving it a thousand times.
+//! Limits the rate of password guesses without locking anybody out.
 //!
-//! Owns: a short memory of both, which may be forgotten at any time. Never: the secrets: what was proved is known by a keyed hash of it.
+//! Every password check takes a token from up to three buckets, and returns it unless the password
+//! was wrong. When a bucket is empty, checks wait their turn instead of failing, so a correct
+//! password still gets in. It has to wait like a wrong one: if it did not, a guesser could take a
+//! slow response for a rejection and move on.
+//!
+//! The bucket of a user applies only to addresses from which that user has failed before. Guessing
+//! from elsewhere therefore never delays a login.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ring::hmac;
-use ring::rand::SystemRandom;
+use tokio::sync::OwnedMutexGuard;
 
-/// Wrong secrets of one user before the first pause.
-const FREE: u32 = 5;
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Users and proofs that are remembered; with more all are forgotten.
-const REMEMBERED_MAX: usize = 10_000;
+use crate::env::Clock;
 
-/// See the module.
+/// Wrong passwords for one user from one address, for each [`Method`].
+const PER_CLIENT: Rate = Rate { burst: 5, interval: Duration::from_millis(500) };
+/// Wrong passwords for one user from all addresses that have failed before.
+const PER_USER: Rate = Rate { burst: 50, interval: Duration::from_millis(200) };
+/// Wrong passwords from one address for all users.
+const PER_ADDRESS: Rate = Rate { burst: 100, interval: Duration::from_millis(100) };
+/// How long a failure subjects an address to the user's bucket.
+const FAILURE_MEMORY: Duration = Duration::from_secs(600);
+/// Longest wait for a turn. With [`FAILURE_DELAY`] it stays below clients' usual timeout of 30 s.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(15);
+/// Delay of the error for a check that had to wait. SCRAM hides that a client repeats one outdated
+/// password; this keeps such clients out of the queue for most of the time.
+const FAILURE_DELAY: Duration = Duration::from_secs(5);
+/// Buckets that are kept, besides those that a pending check uses.
+const BUCKETS_MAX: usize = 20_000;
+
+/// How a client proves its password. Separate queues keep clients that retry SCRAM from delaying
+/// the others.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) enum Method {
+    Plain,
+    Scram,
+}
+
+/// The check did not get its turn within [`WAIT_MAX`].
+#[derive(Debug)]
+pub(crate) struct TooManyAttempts;
+
+/// The token buckets of a node.
+#[derive(Default)]
 pub(crate) struct Attempts {
-    key: hmac::Key,
-    memory: Mutex<Memory>,
+    /// Buckets are keyed by hash, because a client chooses the length of the name.
+    hasher: RandomState,
+    buckets: Mutex<Buckets>,
 }
 
 #[derive(Default)]
-struct Memory {
-    /// Wrong secrets in a row, and until when nothing is tried.
-    failures: HashMap<String, (u32, Duration)>,
-    proved: HashMap<Vec<u8>, ()>,
+struct Buckets {
+    by_key: HashMap<u64, Arc<Bucket>>,
+    /// Buckets that the last eviction had to keep because they were in use.
+    in_use: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Rate {
+    burst: u32,
+    /// The time in which one token is added.
+    interval: Duration,
+}
+
+struct Bucket {
+    rate: Rate,
+    /// Tokio's mutex is fair, so waiting checks run in the order of their arrival.
+    queue: Arc<tokio::sync::Mutex<()>>,
+    level: Mutex<Level>,
+}
+
+#[derive(Default)]
+struct Level {
+    full_at: Duration,
+    failed_at: Option<Duration>,
+}
+
+/// Permission to check one password. Dropping it returns its tokens.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    taken_from: Vec<Arc<Bucket>>,
+    has_waited: bool,
+    /// One client's checks run one at a time, so that each can use the result of the last.
+    turn: Option<OwnedMutexGuard<()>>,
 }
 
 impl Attempts {
-    pub(crate) fn new() -> Self {
-        let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new());
-        let key = key.expect("the system's random source answers");
-        Self { key, memory: Mutex::default() }
+    /// Waits until a password of `user` from `host` may be checked.
+    pub(crate) async fn begin(
+        &self,
+        clock: &dyn Clock,
+        method: Method,
+        user: &str,
+        host: &str,
+    ) -> Result<Attempt, TooManyAttempts> {
+        let address = network_of(host);
+        let wait = async {
+            let mut attempt = Attempt::default();
+            let client = self.bucket(("client", method, user, address), PER_CLIENT);
+            attempt.turn = Some(attempt.take(&client, clock).await);
+            let failed_at = client.level.lock().failed_at;
+            if failed_at.is_some_and(|at| clock.monotonic() < at + FAILURE_MEMORY) {
+                attempt.take(&self.bucket(("user", user), PER_USER), clock).await;
+            }
+            attempt.take(&self.bucket(("address", address), PER_ADDRESS), clock).await;
+            attempt
+        };
+        tokio::time::timeout(WAIT_MAX, wait).await.map_err(|_| TooManyAttempts)
     }
 
-    /// Whether `parts` prove who somebody is: as is remembered, or as `check` finds out, unless this user has to wait. What is kept of a secret
-    /// belongs among the parts, so that another one is another proof.
-    pub(crate) fn prove(
-        &self,
-        now: Duration,
-        user: &str,
-        parts: &[&[u8]],
-        check: impl FnOnce() -> bool,
-    ) -> Result<(), Option<Duration>> {
-        let mut context = hmac::Context::with_key(&self.key);
-        for part in parts {
-            context.update(&part.len().to_be_bytes());
-            context.update(part);
+    fn bucket(&self, key: impl Hash, rate: Rate) -> Arc<Bucket> {
+        let key = self.hasher.hash_one(key);
+        let mut buckets = self.buckets.lock();
+        if buckets.by_key.len() >= BUCKETS_MAX + buckets.in_use {
+            buckets.evict();
         }
-        let proof = context.sign().as_ref().to_vec();
-        if self.memory.lock().proved.contains_key(&proof) {
-            return Ok(());
+        let new = || Arc::new(Bucket { rate, queue: Arc::default(), level: Mutex::default() });
+        Arc::clone(buckets.by_key.entry(key).or_insert_with(new))
+    }
+}
+
+impl Buckets {
+    /// Removes the half of the idle buckets that is refilled first.
+    fn evict(&mut self) {
+        let idle = self.by_key.iter().filter(|(_, bucket)| Arc::strong_count(bucket) == 1);
+        let mut idle: Vec<_> = idle.map(|(key, it)| (it.level.lock().full_at, *key)).collect();
+        self.in_use = self.by_key.len() - idle.len();
+        idle.sort_unstable();
+        for (_, key) in &idle[..idle.len().saturating_sub(BUCKETS_MAX / 2)] {
+            self.by_key.remove(key);
         }
-        self.attempt(now, user, || check().then_some(()))?;
-        self.memory.lock().proved.insert(proof, ());
-        Ok(())
+    }
+}
+
+impl Bucket {
+    /// The time until a token is available.
+    fn wait(&self, now: Duration) -> Duration {
+        let refill = self.level.lock().full_at.saturating_sub(now);
+        refill.saturating_sub(self.rate.interval * (self.rate.burst - 1))
+    }
+}
+
+impl Attempt {
+    /// Waits for a token. The next check in the bucket's queue waits until the guard is dropped.
+    async fn take(&mut self, bucket: &Arc<Bucket>, clock: &dyn Clock) -> OwnedMutexGuard<()> {
+        let turn = Arc::clone(&bucket.queue).lock_owned().await;
+        let wait = bucket.wait(clock.monotonic());
+        if !wait.is_zero() {
+            self.has_waited = true;
+            tokio::time::sleep(wait).await;
+        }
+        let mut level = bucket.level.lock();
+        level.full_at = level.full_at.max(clock.monotonic()) + bucket.rate.interval;
+        self.taken_from.push(Arc::clone(bucket));
+        turn
     }
 
-    /// What `check` comes to, unless this user has to wait: for proofs that are never the same again.
-    pub(crate) fn attempt<T>(
-        &self,
-        now: Duration,
-        user: &str,
-        check: impl FnOnce() -> Option<T>,
-    ) -> Result<T, Option<Duration>> {
-        let until = self.memory.lock().failures.get(user).map(|(_, until)| *until);
-        if let Some(until) = until.filter(|until| now < *until) {
-            return Err(Some(until - now));
+    /// Counts a wrong password. Returns the time by which the error is to be delayed.
+    #[must_use]
+    pub(crate) fn fail(mut self, now: Duration) -> Duration {
+        for bucket in self.taken_from.drain(..) {
+            bucket.level.lock().failed_at = Some(now);
         }
-        let checked = check();
-        let mut memory = self.memory.lock();
-        if memory.failures.len() + memory.proved.len() >= REMEMBERED_MAX {
-            *memory = Memory::default();
-        }
-        if let Some(right) = checked {
-            memory.failures.remove(user);
-            return Ok(right);
-        }
-        let failed = memory.failures.entry(user.to_owned()).or_default();
-        failed.0 += 1;
-        if let Some(doublings) = failed.0.checked_sub(FREE) {
-            failed.1 = now + (PAUSE_FIRST * (1 << doublings.min(6))).min(PAUSE_MAX);
-        }
-        Err(None)
+        if self.has_waited { FAILURE_DELAY } else { Duration::ZERO }
     }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        for bucket in &self.taken_from {
+            let mut level = bucket.level.lock();
+            level.full_at = level.full_at.saturating_sub(bucket.rate.interval);
+        }
+    }
+}
+
+/// The address by which a client is throttled. One IPv6 host usually has a whole /64.
+fn network_of(host: &str) -> Option<IpAddr> {
+    Some(match host.parse().ok()? {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+    use tokio::task::unconstrained;
+
     use super::*;
 
-    #[test]
-    fn who_guesses_waits_longer_and_longer_and_nobody_else_does() {
-        let attempts = Attempts::new();
-        let (mut now, mut tried) = (Duration::ZERO, 0);
-        for guess in 0..100_u32 {
-            let wrong = attempts.prove(now, "ada", &[&guess.to_be_bytes()], || {
-                tried += 1;
-                false
-            });
-            assert!(wrong.is_err());
-            now += Duration::from_millis(100);
+    #[derive(Debug, Default)]
+    struct ManualClock(Mutex<Duration>);
+
+    impl Clock for ManualClock {
+        fn monotonic(&self) -> Duration {
+            *self.0.lock()
         }
-        assert!(tried < 12, "{tried} guesses in ten seconds");
-        assert_eq!(attempts.prove(now, "bob", &[b"right"], || true), Ok(()));
-        assert_eq!(attempts.prove(now, "bob", &[b"right"], || panic!("it is known")), Ok(()));
+
+        fn wall_ms(&self) -> i64 {
+            0
+        }
+    }
+
+    #[derive(Default)]
+    struct Node {
+        attempts: Attempts,
+        clock: ManualClock,
+    }
+
+    impl Node {
+        /// An attempt, unless it would have to wait.
+        fn try_begin(&self, user: &str, host: &str) -> Option<Attempt> {
+            let begin = self.attempts.begin(&self.clock, Method::Plain, user, host);
+            unconstrained(begin).now_or_never().map(Result::unwrap)
+        }
+
+        /// Whether a wrong password is checked without a wait.
+        fn guess(&self, user: &str, host: &str) -> bool {
+            self.try_begin(user, host).map(|it| it.fail(self.clock.monotonic())).is_some()
+        }
+
+        fn advance(&self, time: Duration) {
+            *self.clock.0.lock() += time;
+        }
+    }
+
+    #[tokio::test]
+    async fn guesses_are_limited_and_other_addresses_and_users_do_not_wait() {
+        let node = Node::default();
+        let mut checked = 0;
+        for _ in 0..1_000 {
+            node.advance(Duration::from_millis(10));
+            checked += u32::from(node.guess("ada", "10.0.0.1"));
+            assert!(node.try_begin("ada", "10.0.0.2").is_some());
+            assert!(node.try_begin("bob", "10.0.0.1").is_some());
+        }
+        assert_eq!(checked, PER_CLIENT.burst + 19, "two a second for ten seconds");
+    }
+
+    #[tokio::test]
+    async fn correct_passwords_cost_nothing_and_do_not_reset_the_limit() {
+        let node = Node::default();
+        for _ in 0..PER_CLIENT.burst {
+            assert!((0..500).all(|_| node.try_begin("ada", "10.0.0.1").is_some()));
+            assert!(node.guess("ada", "10.0.0.1"));
+        }
+        assert!(!node.guess("ada", "10.0.0.1"));
+    }
+
+    #[tokio::test]
+    async fn an_empty_bucket_delays_a_check_instead_of_failing_it() {
+        let node = Node::default();
+        while node.guess("ada", "10.0.0.1") {}
+        let attempt = node.attempts.begin(&node.clock, Method::Plain, "ada", "10.0.0.1").await;
+        assert_eq!(attempt.unwrap().fail(Duration::ZERO), FAILURE_DELAY);
+    }
+
+    #[tokio::test]
+    async fn guesses_from_many_addresses_share_the_limit_of_the_user() {
+        let node = Node::default();
+        let round = || (0..200).filter(|n| node.guess("ada", &format!("10.0.1.{n}"))).count();
+        assert_eq!(round(), 200, "the first check from an address never waits");
+        assert_eq!(round() + round(), PER_USER.burst as usize);
+        assert!(node.try_begin("ada", "10.0.2.1").is_some());
+        node.advance(FAILURE_MEMORY);
+        assert_eq!(round(), 200);
+    }
+
+    #[tokio::test]
+    async fn guesses_for_many_users_share_the_limit_of_the_network() {
+        let node = Node::default();
+        let guess = |n: &u32| node.guess(&format!("user-{n}"), &format!("2001:db8::{n:x}"));
+        assert_eq!((0..1_000).filter(guess).count(), PER_ADDRESS.burst as usize);
+        assert!(node.try_begin("user-1", "2001:db8:0:1::1").is_some());
+    }
+
+    #[tokio::test]
+    async fn memory_is_bounded_and_a_flood_does_not_evict_an_empty_bucket() {
+        let node = Node::default();
+        while node.guess("ada", "10.0.0.1") {}
+        for n in 0..2 * BUCKETS_MAX {
+            assert!(node.guess(&format!("user-{n}"), &format!("10.1.{}.{}", n / 256, n % 256)));
+            assert!(node.attempts.buckets.lock().by_key.len() <= BUCKETS_MAX + 3);
+        }
+        assert!(!node.guess("ada", "10.0.0.1"));
     }
 }

@@ -3,7 +3,8 @@
 //! Owns: the words for both, for every door alike. Never: a protocol, a clock, or where users are kept.
 
 mod acl;
-mod attempts;
+pub(crate) mod attempts;
+pub(crate) mod password_cache;
 pub(crate) mod rights;
 pub(crate) mod secrets;
 mod store;
@@ -12,7 +13,6 @@ pub(crate) mod tokens;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use attempts::Attempts;
 pub(crate) use store::Access;
 
 const USER_PREFIX: &str = "User:";

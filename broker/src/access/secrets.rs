@@ -105,7 +105,11 @@ fn kept(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
     // Kafka's tools may have kept it for one hash only.
     let known = Hash::ALL.into_iter().find_map(|hash| Some((hash, kept(user, hash)?)));
-    let Some((hash, kept)) = known else { return false };
+    let Some((hash, kept)) = known else {
+        // Takes as long as for a user with a password.
+        std::hint::black_box(Hash::Sha256.stretch(password, &[0; SALT_BYTES], ITERATIONS));
+        return false;
+    };
     let salted = hash.stretch(password, &kept.salt, kept.iterations);
     let client_key = hash.mac(&salted, b"Client Key");
     let stored_key = hash.digest(client_key.as_ref());
@@ -154,21 +158,44 @@ pub(crate) struct Scram {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NotProven;
 
+/// Why the client's first SCRAM message is invalid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidScram {
+    #[error("the first SCRAM message must be 'n,,n=USER,r=NONCE', without channel binding")]
+    Malformed,
+    #[error("the authorization ID differs from the user name")]
+    OtherIdentity,
+}
+
+/// Splits a message into the authorization ID of its GS2 header (RFC 5801, 4), which may be empty,
+/// and the rest. Channel binding is not supported.
+pub(crate) fn split_gs2_header(message: &str) -> Option<(String, &str)> {
+    let rest = message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"))?;
+    match rest.split_once(',')? {
+        ("", rest) => Some((String::new(), rest)),
+        (authzid, rest) => Some((unescape_name(authzid.strip_prefix("a=")?), rest)),
+    }
+}
+
+fn unescape_name(name: &str) -> String {
+    name.replace("=2C", ",").replace("=3D", "=")
+}
+
 impl Scram {
     /// The client's first message; answers with the server's. A user that there is not gets one too, and is refused in the end: who asks must not
     /// learn whom there is.
     pub(crate) fn begin<'a>(
         hash: Hash,
-        message: &[u8],
+        message: &str,
         user_of: impl FnOnce(&str) -> Option<&'a UserImage>,
-    ) -> Result<(Self, String), NotProven> {
-        let text = std::str::from_utf8(message).map_err(|_| NotProven)?;
-        // No channel binding, and nobody acts for somebody else: "n,,".
-        let first =
-            text.strip_prefix("n,,").or_else(|| text.strip_prefix("y,,")).ok_or(NotProven)?;
+    ) -> Result<(Self, String), InvalidScram> {
+        let (authzid, first) = split_gs2_header(message).ok_or(InvalidScram::Malformed)?;
         let part = |name: &str| first.split(',').find_map(|it| it.strip_prefix(name));
-        let user = part("n=").ok_or(NotProven)?.replace("=2C", ",").replace("=3D", "=");
-        let client_nonce = part("r=").filter(|it| !it.is_empty()).ok_or(NotProven)?;
+        let user = unescape_name(part("n=").ok_or(InvalidScram::Malformed)?);
+        let client_nonce = part("r=").filter(|it| !it.is_empty()).ok_or(InvalidScram::Malformed)?;
+        if !authzid.is_empty() && authzid != user {
+            return Err(InvalidScram::OtherIdentity);
+        }
         let kept = user_of(&user).and_then(|it| kept(it, hash)).cloned();
         let made_up = hash.digest(user.as_bytes());
         let (salt, iterations) = match &kept {
@@ -182,10 +209,14 @@ impl Scram {
         Ok((Self { hash, user, first: first.to_owned(), server_first, nonce, kept }, answer))
     }
 
+    /// Whether the credential on which the challenge is based is still that of `user`.
+    pub(crate) fn is_current(&self, user: &UserImage) -> bool {
+        self.kept.as_ref() == kept(user, self.hash)
+    }
+
     /// The client's last message; answers with the proof that the server knows the password too.
-    pub(crate) fn finish(&self, message: &[u8]) -> Result<String, NotProven> {
-        let text = std::str::from_utf8(message).map_err(|_| NotProven)?;
-        let (without_proof, proof) = text.rsplit_once(",p=").ok_or(NotProven)?;
+    pub(crate) fn finish(&self, message: &str) -> Result<String, NotProven> {
+        let (without_proof, proof) = message.rsplit_once(",p=").ok_or(NotProven)?;
         let nonce =
             without_proof.split(',').find_map(|it| it.strip_prefix("r=")).ok_or(NotProven)?;
         // librdkafka of before 2.7 says its own part twice.
@@ -242,29 +273,39 @@ mod tests {
         for hash in Hash::ALL {
             let first = "n=user,r=abc";
             let (scram, server) =
-                Scram::begin(hash, format!("n,,{first}").as_bytes(), |_| Some(&known)).unwrap();
+                Scram::begin(hash, &format!("n,,{first}"), |_| Some(&known)).unwrap();
             let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
             let right = proof(hash, "pencil", first, &server, nonce);
-            assert!(scram.finish(right.as_bytes()).unwrap().starts_with("v="));
+            assert!(scram.finish(&right).unwrap().starts_with("v="));
             let doubled = format!("abc{nonce}");
             let doubled = proof(hash, "pencil", first, &server, &doubled);
-            assert!(scram.finish(doubled.as_bytes()).is_ok(), "as old clients say it");
+            assert!(scram.finish(&doubled).is_ok(), "as old clients say it");
             let wrong = proof(hash, "pen", first, &server, nonce);
-            assert_eq!(scram.finish(wrong.as_bytes()), Err(NotProven));
+            assert_eq!(scram.finish(&wrong), Err(NotProven));
             let replayed = proof(hash, "pencil", first, &server, "abcdef");
-            assert_eq!(scram.finish(replayed.as_bytes()), Err(NotProven), "another nonce");
+            assert_eq!(scram.finish(&replayed), Err(NotProven), "another nonce");
         }
     }
 
     #[test]
     fn whom_there_is_not_is_answered_in_the_same_form_and_refused_in_the_end() {
-        let begin = || Scram::begin(Hash::Sha256, b"n,,n=nobody,r=abc", |_| None).unwrap();
+        let begin = || Scram::begin(Hash::Sha256, "n,,n=nobody,r=abc", |_| None).unwrap();
         let ((scram, server), (_, again)) = (begin(), begin());
         let salt = |text: &str| text.split(',').nth(1).unwrap().to_owned();
         assert_eq!(salt(&server), salt(&again), "a salt that changed would tell");
         let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
         let proof = proof(Hash::Sha256, "", "n=nobody,r=abc", &server, nonce);
-        assert_eq!(scram.finish(proof.as_bytes()), Err(NotProven));
+        assert_eq!(scram.finish(&proof), Err(NotProven));
+    }
+
+    #[test]
+    fn an_authorization_id_must_name_the_user_itself() {
+        let begin = |message| Scram::begin(Hash::Sha256, message, |_| None).map(|it| it.0.user);
+        assert_eq!(begin("n,a=a=3Db,n=a=3Db,r=abc"), Ok("a=b".to_owned()));
+        assert_eq!(begin("n,a=root,n=ada,r=abc"), Err(InvalidScram::OtherIdentity));
+        for malformed in ["", "n,", "n,ada,n=ada,r=abc", "p=tls-unique,,n=ada,r=abc", "n,,n=ada"] {
+            assert_eq!(begin(malformed), Err(InvalidScram::Malformed), "{malformed}");
+        }
     }
 
     /// The example of RFC 7677, 3.

@@ -50,8 +50,7 @@ pub(super) const APIS: &[Api] = &[
     Api { bytes_max: LARGE, ..api(14, "Kafka/SyncGroup", 0, 5, 4) },
     api(15, "Kafka/DescribeGroups", 0, 6, 5),
     api(16, "Kafka/ListGroups", 0, 5, 3),
-    // The tokens that would follow in version 0 have no header. It is announced for clients that look for it.
-    Api { announced_from: 0, ..api(17, "Kafka/SaslHandshake", 1, 1, 2) },
+    api(17, "Kafka/SaslHandshake", 0, 1, 2),
     api(API_VERSIONS, "Kafka/ApiVersions", 0, 4, 3),
     api(19, "Kafka/CreateTopics", 2, 7, 5),
     api(20, "Kafka/DeleteTopics", 1, 6, 4),

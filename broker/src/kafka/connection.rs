@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -54,9 +54,10 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
-        let caller = kafka.service.identify_on(&info, None, CALL);
+        let caller = kafka.service.identify_connection(&info, CALL);
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().from(&info.host));
         let takes_secrets = kafka.service.takes_secrets(&info);
+        let login = Login::new(info.clone());
         let net::Connection { in_flight, seat, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
@@ -65,7 +66,7 @@ impl Connection {
                 pause_ms: Arc::default(),
                 ..(*kafka).clone()
             }),
-            login: Login::default(),
+            login,
             client: Arc::new(Client { host, seat, in_flight, sequences: Default::default() }),
             socket,
             arrived: BytesMut::new(),
@@ -89,6 +90,9 @@ impl Connection {
 
     async fn serve(&mut self, mut closing: watch::Receiver<bool>) -> io::Result<()> {
         loop {
+            if let Some(error) = self.login.failure().filter(|_| self.answers.is_empty()) {
+                return Err(io::Error::other(format!("the login failed: {error}")));
+            }
             let proved = Arc::clone(&self.kafka);
             let pause_ms = self.kafka.pause_ms.swap(0, Ordering::Relaxed);
             if pause_ms > 0 {
@@ -97,8 +101,11 @@ impl Connection {
             let is_resting = self.resting.is_some();
             let is_stranger = self.kafka.service.check_proven(&self.kafka.caller).is_err();
             let bytes_max = if is_stranger { STRANGERS_BYTES_MAX } else { usize::MAX };
-            let may_read =
-                self.begun.is_none() && self.answers.len() < UNDER_WAY_MAX && !is_resting;
+            let may_read = self.begun.is_none()
+                && !self.login.blocks_reading()
+                && self.answers.len() < UNDER_WAY_MAX
+                && !is_resting;
+            let is_raw = self.login.expects_raw_token();
             tokio::select! {
                 biased;
                 answer = first(&mut self.answers), if !self.answers.is_empty() => {
@@ -111,12 +118,24 @@ impl Connection {
                     self.begun = None;
                     self.answers.push_back(begun.map_err(invalid)?);
                 }
+                (response, principal) = self.login.response() => {
+                    if let Some(principal) = principal {
+                        self.set_caller(principal);
+                    }
+                    self.answers.push_back(ready(Ok(response)).boxed());
+                }
                 () = rested(&mut self.resting), if is_resting => {}
-                frame = next(&mut self.socket, &mut self.arrived, bytes_max), if may_read => {
+                frame = next(&mut self.socket, &mut self.arrived, bytes_max, is_raw), if may_read => {
                     let Some(frame) = frame? else { return Ok(()) };
+                    if is_raw {
+                        self.login.begin_raw(&self.kafka, frame);
+                        continue;
+                    }
                     let request = Request::read(frame).map_err(invalid)?;
                     match request.api.key {
-                        SASL_HANDSHAKE | SASL_AUTHENTICATE => self.log_in(request).await?,
+                        SASL_HANDSHAKE | SASL_AUTHENTICATE => {
+                            self.login.begin(&self.kafka, request).map_err(invalid)?;
+                        }
                         key => {
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
@@ -141,19 +160,9 @@ impl Connection {
         self.kafka.service.take_seat(&self.kafka.caller, &self.client.seat)
     }
 
-    /// One step of a login. A wrong one is answered, so that the client does not try for ever, and then the connection ends.
-    async fn log_in(&mut self, mut request: Request) -> io::Result<()> {
-        let (frame, principal, is_over) =
-            self.login.answer(&self.kafka, &mut request).map_err(invalid)?;
-        if let Some(principal) = principal {
-            let caller = principal.from(&self.client.host).calling(CALL);
-            self.kafka = Arc::new(Kafka { caller, ..(*self.kafka).clone() });
-        }
-        self.send(frame).await?;
-        match is_over {
-            true => Err(io::Error::other("its login was refused")),
-            false => Ok(()),
-        }
+    fn set_caller(&mut self, principal: Principal) {
+        let caller = principal.from(&self.client.host).calling(CALL);
+        self.kafka = Arc::new(Kafka { caller, ..(*self.kafka).clone() });
     }
 
     async fn send(&mut self, mut frame: Vec<Bytes>) -> io::Result<()> {
@@ -206,9 +215,11 @@ async fn next(
     socket: &mut Socket,
     arrived: &mut BytesMut,
     bytes_max: usize,
+    is_raw_token: bool,
 ) -> io::Result<Option<Bytes>> {
     loop {
-        let missing = match whole(arrived).map_err(invalid)? {
+        let frame = if is_raw_token { whole_token(arrived) } else { whole(arrived) };
+        let missing = match frame.map_err(invalid)? {
             Ok(frame) => return Ok(Some(frame)),
             Err(missing) => missing,
         };
@@ -243,6 +254,20 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let api = api.ok_or(Malformed("it asks for an API that is not served here"))?;
     let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
     let length = length.ok_or(Malformed("a request is longer than it may be"))?;
+    if arrived.len() < 4 + length {
+        return Ok(Err(4 + length - arrived.len()));
+    }
+    arrived.advance(4);
+    Ok(Ok(arrived.split_to(length).freeze()))
+}
+
+/// The SASL token that follows SaslHandshake v0, or how many bytes of it are missing.
+fn whole_token(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
+    let Some(prefix) = arrived.first_chunk() else { return Ok(Err(4 - arrived.len())) };
+    let length = u32::from_be_bytes(*prefix) as usize;
+    if length > STRANGERS_BYTES_MAX {
+        return Err(Malformed("a SASL token is longer than 512 KiB"));
+    }
     if arrived.len() < 4 + length {
         return Ok(Err(4 + length - arrived.len()));
     }

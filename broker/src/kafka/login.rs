@@ -1,14 +1,24 @@
-//! Logging in: SaslHandshake and SaslAuthenticate.
+//! SASL authentication of one connection: SaslHandshake, then SaslAuthenticate or raw tokens.
 //!
-//! Owns: the conversation of one connection until it has shown who it is. Never: what proves a name; [`access`](crate::access) has that.
+//! After SaslHandshake v1, tokens travel in SaslAuthenticate requests (KIP-152). After v0 they
+//! travel with only a length prefix (KIP-43), which leaves no room for an error code.
+//!
+//! Clients treat SASL_AUTHENTICATION_FAILED as fatal, so only wrong credentials get it. Any other
+//! failure closes the connection without a response, and the client reconnects.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
 
 use super::request::Request;
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{Malformed, Writer};
 use super::{CALL, Kafka, errors};
-use crate::access::secrets::{Hash, Scram};
+use crate::access::secrets::{Hash, Scram, split_gs2_header};
 use crate::access::{Principal, Proof};
+use crate::error::BrokerError;
+use crate::net;
 use crate::service::READABLE;
 
 pub(super) const SASL_HANDSHAKE: i16 = 17;
@@ -18,140 +28,277 @@ const MECHANISMS: [(&str, Mechanism); 4] = [
     ("PLAIN", Mechanism::Plain),
     ("SCRAM-SHA-256", Mechanism::Scram(Hash::Sha256)),
     ("SCRAM-SHA-512", Mechanism::Scram(Hash::Sha512)),
-    ("OAUTHBEARER", Mechanism::Token),
+    ("OAUTHBEARER", Mechanism::OauthBearer),
 ];
 
-#[derive(Clone, Copy, Debug)]
+/// OAUTHBEARER's own error message (RFC 7628, 3.2.2), for clients that cannot get an error code.
+const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mechanism {
     Plain,
     Scram(Hash),
-    /// RFC 7628.
-    Token,
+    OauthBearer,
 }
 
-/// How far a connection has come.
-#[derive(Debug, Default)]
+/// The SASL state of a connection.
 pub(super) struct Login {
+    connection: net::Connection,
     mechanism: Option<Mechanism>,
-    scram: Option<Scram>,
+    /// A SCRAM exchange that waits for the client's final message.
+    scram: Option<Box<Scram>>,
+    expects_raw_token: bool,
+    /// The message that is being checked, which may wait for the throttle or for signing keys.
+    pending: Option<BoxFuture<'static, (Response, Step)>>,
+    failure: Option<BrokerError>,
 }
 
-/// What a step came to: bytes for the client, and who it is once that is known.
-type Step = Result<(Bytes, Option<Principal>), String>;
+/// The response to a message, if the protocol has one.
+type Response = Option<Vec<Bytes>>;
 
-const WRONG: &str = "the user or its password is wrong";
+/// The result of one message of the client.
+type Step = Result<Progress, BrokerError>;
+
+enum Progress {
+    MechanismChosen,
+    ScramChallenge(Box<Scram>, Bytes),
+    /// The principal, and the server's final token.
+    Authenticated(Principal, Bytes),
+}
 
 impl Login {
-    /// Answers a request; with who it is when that has been shown. After a refusal the connection ends.
-    pub(super) fn answer(
+    pub(super) fn new(connection: net::Connection) -> Self {
+        Self {
+            connection,
+            mechanism: None,
+            scram: None,
+            expects_raw_token: false,
+            pending: None,
+            failure: None,
+        }
+    }
+
+    /// Whether the next frame is a SASL token instead of a request.
+    pub(super) fn expects_raw_token(&self) -> bool {
+        self.expects_raw_token
+    }
+
+    /// Whether the connection must not read: the next frame depends on a pending check, or the
+    /// login has failed.
+    pub(super) fn blocks_reading(&self) -> bool {
+        self.pending.is_some() || self.failure.is_some()
+    }
+
+    /// The error for which the connection closes once its queued responses are sent.
+    pub(super) fn failure(&self) -> Option<&BrokerError> {
+        self.failure.as_ref()
+    }
+
+    /// Starts on a SaslHandshake or SaslAuthenticate request.
+    pub(super) fn begin(
         &mut self,
-        kafka: &Kafka,
-        request: &mut Request,
-    ) -> Result<(Vec<Bytes>, Option<Principal>, bool), Malformed> {
-        let mut out = request.answer();
-        let (version, body) = (request.version, &mut request.body);
-        let left = |left_ms| (version >= 1).then_some(left_ms);
-        let (principal, is_over) = match request.api.key {
-            SASL_HANDSHAKE => (None, !self.choose(body, &mut out)?),
-            _ => match self.step(kafka, &body.bytes()?).and_then(|step| kafka.take_in(step)) {
-                Ok((bytes, principal)) => {
-                    let ends_ms = principal.as_ref().and_then(|it| match it.proof() {
-                        Proof::Token(ends_ms) => Some(*ends_ms),
-                        _ => None,
-                    });
-                    // Before that it logs in again on this connection; 0 is never.
-                    let left_ms = ends_ms.map_or(0, |it| it - kafka.service.clock.wall_ms());
-                    write_step(errors::NONE, None, &bytes, left(left_ms), &mut out);
-                    (principal, false)
-                }
-                Err(why) => {
-                    kafka.service.note_unproven("", kafka.caller.host(), CALL, &why);
-                    let code = errors::SASL_AUTHENTICATION_FAILED;
-                    write_step(code, Some(&why), b"", left(0), &mut out);
-                    (None, true)
-                }
-            },
+        kafka: &Arc<Kafka>,
+        mut request: Request,
+    ) -> Result<(), Malformed> {
+        let (out, version) = (request.answer(), request.version);
+        self.pending = Some(if request.api.key == SASL_HANDSHAKE {
+            ready(self.handshake(&request.body.string()?, version, out)).boxed()
+        } else {
+            let step = self.check(kafka, request.body.bytes()?);
+            let clock = Arc::clone(&kafka.service.clock);
+            let respond = move |step| (sasl_response(&step, version, clock.wall_ms(), out), step);
+            step.map(respond).boxed()
+        });
+        Ok(())
+    }
+
+    /// Starts on a token that follows SaslHandshake v0.
+    pub(super) fn begin_raw(&mut self, kafka: &Arc<Kafka>, token: Bytes) {
+        let mechanism = self.mechanism;
+        let respond = move |step| (raw_response(&step, mechanism), step);
+        self.pending = Some(self.check(kafka, token).map(respond).boxed());
+    }
+
+    /// Completes with the response to the pending message, and with the principal if the login is
+    /// complete. Never completes while nothing is pending. Cancel safe.
+    pub(super) async fn response(&mut self) -> (Response, Option<Principal>) {
+        let Some(pending) = &mut self.pending else { return std::future::pending().await };
+        let (response, step) = pending.await;
+        self.pending = None;
+        match step {
+            Ok(Progress::MechanismChosen) => {}
+            Ok(Progress::ScramChallenge(scram, _)) => self.scram = Some(scram),
+            Ok(Progress::Authenticated(principal, _)) => {
+                self.expects_raw_token = false;
+                return (response, Some(principal));
+            }
+            Err(error) => self.failure = Some(error),
+        }
+        (response, None)
+    }
+
+    fn handshake(&mut self, name: &str, version: i16, mut out: Writer) -> (Response, Step) {
+        self.mechanism = MECHANISMS.iter().find(|it| it.0 == name).map(|it| it.1);
+        self.scram = None;
+        self.expects_raw_token = version == 0;
+        let (error_code, step) = match self.mechanism {
+            Some(_) => (errors::NONE, Ok(Progress::MechanismChosen)),
+            None => {
+                (errors::UNSUPPORTED_SASL_MECHANISM, Err(rejected("unsupported SASL mechanism")))
+            }
         };
-        out.tags();
-        Ok((out.into_frame(), principal, is_over))
-    }
-
-    /// Whether the mechanism is one that there is.
-    fn choose(&mut self, body: &mut Reader, out: &mut Writer) -> Result<bool, Malformed> {
-        let wanted = body.string()?;
-        let found = MECHANISMS.iter().find(|(name, _)| *name == wanted);
-        self.mechanism = found.map(|(_, mechanism)| *mechanism);
-        out.i16(if found.is_some() { errors::NONE } else { errors::UNSUPPORTED_SASL_MECHANISM });
+        out.i16(error_code);
         out.list(MECHANISMS, |out, (name, _)| out.string(name));
-        Ok(found.is_some())
+        (Some(out.into_frame()), step)
     }
 
-    fn step(&mut self, kafka: &Kafka, message: &[u8]) -> Step {
-        match (self.mechanism, self.scram.take()) {
-            (None, _) => Err("first say the mechanism (SaslHandshake)".to_owned()),
-            (Some(Mechanism::Plain), _) => plain(kafka, message),
-            (Some(Mechanism::Token), _) => token(kafka, message),
+    fn check(&mut self, kafka: &Arc<Kafka>, token: Bytes) -> BoxFuture<'static, Step> {
+        let (kafka, connection) = (Arc::clone(kafka), self.connection.clone());
+        let (mechanism, scram) = (self.mechanism, self.scram.take());
+        async move {
+            let mut check = TokenCheck { kafka: &kafka, connection: &connection, user: None };
+            let step = check.run(mechanism, scram, &token).await;
+            if let Err(error) = &step {
+                let user = check.user.unwrap_or_default();
+                kafka.service.note_failed_login(&user, &connection.host, CALL, error);
+            }
+            step
+        }
+        .boxed()
+    }
+}
+
+/// The check of one SASL token.
+struct TokenCheck<'a> {
+    kafka: &'a Kafka,
+    connection: &'a net::Connection,
+    /// The name that the client claims, for the audit log.
+    user: Option<String>,
+}
+
+impl TokenCheck<'_> {
+    async fn run(
+        &mut self,
+        mechanism: Option<Mechanism>,
+        scram: Option<Box<Scram>>,
+        token: &[u8],
+    ) -> Step {
+        let service = &self.kafka.service;
+        let token = str::from_utf8(token).map_err(|_| rejected("the SASL token is not UTF-8"))?;
+        let (principal, last_token) = match (mechanism, scram) {
+            (None, _) => return Err(rejected("choose a mechanism with SaslHandshake first")),
+            (Some(Mechanism::Plain), _) => (self.plain(token).await?, Bytes::new()),
+            (Some(Mechanism::OauthBearer), _) => (self.oauth_bearer(token).await?, Bytes::new()),
             (Some(Mechanism::Scram(hash)), None) => {
-                let view = kafka.service.node.shared_view();
-                let begun = Scram::begin(hash, message, |user| view.access.users.get(user));
-                let (scram, answer) = begun.map_err(|_| WRONG.to_owned())?;
-                self.scram = Some(scram);
-                Ok((answer.into(), None))
+                let (scram, challenge) = service.begin_scram(hash, token)?;
+                return Ok(Progress::ScramChallenge(Box::new(scram), challenge.into()));
             }
             (Some(Mechanism::Scram(_)), Some(scram)) => {
-                let (answer, principal) = kafka.service.finish_scram(&scram, message)?;
-                Ok((answer.into(), Some(principal)))
+                self.user = Some(scram.user.clone());
+                let (signature, principal) =
+                    service.finish_scram(self.connection, &scram, token).await?;
+                (principal, signature.into())
             }
-        }
-    }
-}
-
-/// A user and its password, or one of its API keys, as they are.
-fn plain(kafka: &Kafka, message: &[u8]) -> Step {
-    if !kafka.takes_secrets {
-        return Err(format!("{READABLE}; or log in with SCRAM"));
-    }
-    let text = std::str::from_utf8(message).map_err(|_| WRONG.to_owned())?;
-    let parts: Vec<&str> = text.split('\0').collect();
-    let [_, user, password] = parts[..] else { return Err(WRONG.to_owned()) };
-    let principal =
-        kafka.service.identify_user(user, password).map_err(|error| error.to_string())?;
-    Ok((Bytes::new(), Some(principal)))
-}
-
-/// A token of the identity provider: `n,,`, and then fields that end with a byte 1.
-fn token(kafka: &Kafka, message: &[u8]) -> Step {
-    if !kafka.takes_secrets {
-        return Err(READABLE.to_owned());
-    }
-    let text = std::str::from_utf8(message).map_err(|_| WRONG.to_owned())?;
-    let shown = text.split('\u{1}').find_map(|field| field.strip_prefix("auth="));
-    let (scheme, token) = shown.and_then(|it| it.split_once(' ')).unwrap_or_default();
-    if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err("the message holds no 'auth=Bearer TOKEN'".to_owned());
-    }
-    let principal = kafka.service.identify_token(token.trim()).map_err(|it| it.to_string())?;
-    Ok((Bytes::new(), Some(principal)))
-}
-
-impl Kafka {
-    /// Lets a step count, unless it shows somebody else than the connection has shown before: who logs in again stays the same.
-    fn take_in(&self, step: (Bytes, Option<Principal>)) -> Step {
-        let is_other = |it: &Principal| {
-            *self.caller.proof() != Proof::Nothing && it.name() != self.caller.name()
         };
-        match step.1.as_ref().is_some_and(is_other) {
-            true => Err(format!("this connection is {}'s already", self.caller)),
-            false => Ok(step),
+        // Re-authentication must not change the principal (KIP-368).
+        let caller = &self.kafka.caller;
+        if *caller.proof() != Proof::Nothing && principal.name() != caller.name() {
+            return Err(rejected(format!("this connection is already authenticated as {caller}")));
         }
+        Ok(Progress::Authenticated(principal, last_token))
+    }
+
+    /// `authzid NUL user NUL password` (RFC 4616). The password may be one of the user's API keys.
+    async fn plain(&mut self, token: &str) -> Result<Principal, BrokerError> {
+        if !self.kafka.takes_secrets {
+            return Err(rejected(format!("{READABLE}; or log in with SCRAM")));
+        }
+        let [authzid, user, password] = token.splitn(4, '\0').collect::<Vec<_>>()[..] else {
+            return Err(rejected("a PLAIN token must have three fields, separated by NUL"));
+        };
+        self.user = Some(user.to_owned());
+        check_authzid(authzid, user)?;
+        self.kafka.service.identify_user(self.connection, user, password).await
+    }
+
+    /// A GS2 header, then `key=value` fields that each end with byte 1 (RFC 7628, 3.1).
+    async fn oauth_bearer(&self, token: &str) -> Result<Principal, BrokerError> {
+        if !self.kafka.takes_secrets {
+            return Err(rejected(READABLE));
+        }
+        let auth = token.split('\u{1}').find_map(|field| field.strip_prefix("auth="));
+        let (scheme, bearer) = auth.and_then(|it| it.split_once(' ')).unwrap_or_default();
+        if !scheme.eq_ignore_ascii_case("bearer") {
+            return Err(rejected("the OAUTHBEARER token has no field 'auth=Bearer TOKEN'"));
+        }
+        let principal = self.kafka.service.identify_token(bearer.trim()).await?;
+        if let Some((authzid, _)) = split_gs2_header(token)
+            && *principal.proof() != Proof::Nothing
+        {
+            check_authzid(&authzid, principal.name())?;
+        }
+        Ok(principal)
     }
 }
 
-fn write_step(code: i16, why: Option<&str>, bytes: &[u8], left_ms: Option<i64>, out: &mut Writer) {
-    out.i16(code);
-    out.nullable_string(why);
-    out.bytes(bytes);
-    if let Some(left_ms) = left_ms {
-        out.i64(left_ms);
+/// A client may name the user that it acts as, but only itself.
+fn check_authzid(authzid: &str, user: &str) -> Result<(), BrokerError> {
+    match authzid.is_empty() || authzid == user {
+        true => Ok(()),
+        false => Err(rejected("the authorization ID differs from the user name")),
+    }
+}
+
+fn rejected(why: impl Into<String>) -> BrokerError {
+    BrokerError::NotAuthenticated { why: why.into() }
+}
+
+/// A SaslAuthenticate response.
+fn sasl_response(step: &Step, version: i16, now_ms: i64, mut out: Writer) -> Response {
+    let (error_code, error_message) = match step {
+        Ok(_) => (errors::NONE, None),
+        Err(error @ BrokerError::NotAuthenticated { .. }) => {
+            (errors::SASL_AUTHENTICATION_FAILED, Some(error.to_string()))
+        }
+        Err(_) => return None,
+    };
+    out.i16(error_code);
+    out.nullable_string(error_message.as_deref());
+    out.bytes(step.as_ref().map_or(&[], Progress::server_token));
+    if version >= 1 {
+        out.i64(step.as_ref().map_or(0, |progress| progress.session_lifetime_ms(now_ms)));
+    }
+    out.tags();
+    Some(out.into_frame())
+}
+
+/// The server's token with a length prefix. An empty one means success.
+fn raw_response(step: &Step, mechanism: Option<Mechanism>) -> Response {
+    let token = match step {
+        Ok(progress) => progress.server_token(),
+        Err(BrokerError::NotAuthenticated { .. }) if mechanism == Some(Mechanism::OauthBearer) => {
+            INVALID_TOKEN
+        }
+        Err(_) => return None,
+    };
+    let length = i32::try_from(token.len()).ok()?;
+    Some(vec![[&length.to_be_bytes(), token].concat().into()])
+}
+
+impl Progress {
+    fn server_token(&self) -> &[u8] {
+        match self {
+            Self::MechanismChosen => &[],
+            Self::ScramChallenge(_, token) | Self::Authenticated(_, token) => token,
+        }
+    }
+
+    /// The time within which the client must re-authenticate; 0 means never.
+    fn session_lifetime_ms(&self, now_ms: i64) -> i64 {
+        let Self::Authenticated(principal, _) = self else { return 0 };
+        match principal.proof() {
+            Proof::Token(expires_at_ms) => expires_at_ms.saturating_sub(now_ms).max(1),
+            _ => 0,
+        }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,6 +21,7 @@ use super::seats::Seat;
 use super::seldom::Seldom;
 use super::tls::{ClientTls, NodeTls};
 use super::wire::PlainOrTls;
+use crate::access::password_cache::Fingerprint;
 use crate::cluster::NodeId;
 use crate::metrics::{GaugeGuard, Metrics};
 
@@ -78,6 +80,8 @@ pub(crate) struct Connection {
     pub(crate) is_socket: bool,
     /// Nobody on the way can read what is said: it is encrypted, or does not leave the machine.
     pub(crate) is_private: bool,
+    /// The password that its last request with one has proven.
+    pub(crate) password: Arc<Mutex<Option<Fingerprint>>>,
 }
 
 /// Connections as they come in, each with what its requests find out about it. Boxed: all that serves them is compiled once for each type.
@@ -194,6 +198,7 @@ pub(crate) fn from_administrators(
                     host: "local".into(),
                     user: None,
                     is_socket: true,
+                    password: Arc::default(),
                     is_private: true,
                 };
                 let wire = PlainOrTls::Unix(stream);
@@ -306,6 +311,7 @@ fn admit(
         host: host.into(),
         user: None,
         is_socket: false,
+        password: Arc::default(),
         is_private: peer.is_some_and(|peer| peer.is_loopback()),
     };
     Some((stream, connection, (permit, limits.metrics.connection_opened())))

@@ -2,13 +2,11 @@
 //!
 //! Owns: what each request carries along for its method to ask about. Never: rights on what a message names; the methods ask for those.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use http::request::Parts;
 use http::{Request, header};
-use tonic::Status;
-use tonic::body::Body;
 
 use super::calls::Served;
 use super::listener_context::ListenerContext;
@@ -20,31 +18,33 @@ use crate::service::Charge;
 
 /// Lets in only who may, and has every call come with its caller.
 pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
-    Arc::new(move |mut request| match admit(&door, &request) {
-        Ok(caller) => {
+    Arc::new(move |request| {
+        let (door, served) = (door.clone(), Arc::clone(&served));
+        async move {
+            let (mut head, body) = request.into_parts();
+            let caller = match admit(&door, &head).await {
+                Ok(caller) => caller,
+                Err(error) => return Ok(door.status(&error.into()).into_http()),
+            };
             let pause = door.charge(&caller, Charge::Requests, || 1);
-            request.extensions_mut().insert(caller);
-            let answer = served(request);
-            if pause.is_zero() {
-                return answer;
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
             }
-            tokio::time::sleep(pause).then(|()| answer).boxed()
+            head.extensions.insert(caller);
+            served(Request::from_parts(head, body)).await
         }
-        Err(error) => {
-            let status: Status = door.status(&error.into());
-            ready(Ok(status.into_http())).boxed()
-        }
+        .boxed()
     })
 }
 
-fn admit(door: &ListenerContext, request: &Request<Body>) -> Result<Principal, BrokerError> {
-    let shown = request.headers().get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
-    let connection = request.extensions().get::<Connection>();
+async fn admit(door: &ListenerContext, request: &Parts) -> Result<Principal, BrokerError> {
+    let shown = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
+    let connection = request.extensions.get::<Connection>();
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("a request without its connection".into()))?;
-    let method = methods::find(request.uri().path());
+    let method = methods::find(request.uri.path());
     let call = method.map_or("unknown", |method| method.name);
-    let caller = door.identify_on(connection, shown, call)?;
+    let caller = door.identify_on(connection, shown, call).await?;
     match method.map(|method| method.needs) {
         Some(Needs::Nothing) => {}
         // What is in no row is not served, and whoever has shown nothing need not know that.

@@ -1,129 +1,133 @@
 //! Authentication: turns the credentials that a client presents into a principal.
 
-use std::time::Duration;
-
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
 use super::deeds::Deed;
-use crate::access::secrets::Scram;
+use super::passwords::WRONG_PASSWORD;
 use crate::access::{Principal, Proof, secrets};
 use crate::error::BrokerError;
 use crate::net::Connection;
 
 impl Service {
-    /// Who calls by what it shows: the value of an `Authorization` header, if there is one, as HTTP and gRPC have it.
-    pub(crate) fn identify(&self, authorization: Option<&str>) -> Result<Principal, BrokerError> {
-        let Some(shown) = authorization.filter(|_| self.access().state() != AuthState::Open) else {
-            return Ok(Principal::anonymous());
-        };
-        let (scheme, value) = shown.trim().split_once(' ').unwrap_or((shown, ""));
-        let value = value.trim();
-        if scheme.eq_ignore_ascii_case("bearer") {
-            let is_token = self.provider.is_some() && secrets::split_key(value).is_none();
-            return match is_token {
-                true => self.identify_token(value),
-                false => self.identify_key(None, value),
-            };
-        }
-        match basic(shown) {
-            Some((user, password)) => self.identify_user(&user, &password),
-            None => self.unproven("the authorization is neither 'Bearer KEY' nor 'Basic ...'"),
-        }
-    }
-
-    /// The same on a connection that may show something itself. Two proofs that name different users are refused.
-    pub(crate) fn identify_on(
+    /// Authenticates a gRPC or HTTP request by its connection and its `Authorization` header.
+    pub(crate) async fn identify_on(
         &self,
         connection: &Connection,
         authorization: Option<&str>,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
+        let is_needed = !connection.is_socket && self.access().state() != AuthState::Open;
+        let Some(authorization) = authorization.filter(|_| is_needed) else {
+            return self.identify_connection(connection, call);
+        };
+        let principal = self.identify_by(connection, authorization).await.inspect_err(|error| {
+            let named = basic(authorization).map(|(user, _)| user);
+            let user = named.as_deref().or(connection.user.as_deref()).unwrap_or_default();
+            self.note_failed_login(user, &connection.host, call, error);
+        })?;
+        self.admit_on(connection, principal, call)
+    }
+
+    /// Authenticates by the connection alone: the admin socket, or a client certificate.
+    pub(crate) fn identify_connection(
+        &self,
+        connection: &Connection,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
         if connection.is_socket {
             return Ok(Principal::proved("local", Proof::Socket).calling(call));
         }
-        let principal = self.identify_by(connection, authorization);
-        let principal = principal.inspect_err(|error| {
-            let named = authorization.and_then(basic).map(|(user, _)| user);
-            let user = named.as_deref().or(connection.user.as_deref()).unwrap_or_default();
-            self.note_unproven(user, &connection.host, call, &error.to_string());
-        })?;
+        let principal = match &connection.user {
+            Some(user) if self.access().state() != AuthState::Open => {
+                Principal::proved(user, Proof::Certificate)
+            }
+            _ => Principal::anonymous(),
+        };
+        self.admit_on(connection, principal, call)
+    }
+
+    /// Counts the connection against the principal's quota.
+    fn admit_on(
+        &self,
+        connection: &Connection,
+        principal: Principal,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
         let principal = principal.from(&connection.host).calling(call);
         self.take_seat(&principal, &connection.seat)?;
         Ok(principal)
     }
 
-    /// Whether a password or key may be said on a connection. Elsewhere it is not even looked at.
+    /// Whether a password, key or token is accepted on a connection.
     pub(crate) fn takes_secrets(&self, connection: &Connection) -> bool {
         connection.is_private || self.config.auth.takes_plain_secrets
     }
 
-    /// Somebody failed to show that it is who it says.
-    pub(crate) fn note_unproven(&self, user: &str, host: &str, call: &'static str, why: &str) {
-        self.metrics.denied("proof");
-        self.note(Deed::unproven(user, host, call, why.to_owned()));
+    /// Counts and audits a rejected or throttled login. An outage is not the client's failure.
+    pub(crate) fn note_failed_login(
+        &self,
+        user: &str,
+        host: &str,
+        call: &'static str,
+        error: &BrokerError,
+    ) {
+        if matches!(error, BrokerError::NotAuthenticated { .. } | BrokerError::Overloaded { .. }) {
+            self.metrics.denied("proof");
+            self.note(Deed::unproven(user, host, call, error.to_string()));
+        }
     }
 
-    fn identify_by(
+    /// Checks an `Authorization` header. A client certificate must name the same user.
+    async fn identify_by(
         &self,
         connection: &Connection,
-        authorization: Option<&str>,
+        authorization: &str,
     ) -> Result<Principal, BrokerError> {
-        let counts = authorization.is_some() && self.access().state() != AuthState::Open;
-        if counts && !self.takes_secrets(connection) {
+        if !self.takes_secrets(connection) {
             return self.unproven(READABLE);
         }
-        let shown = self.identify(authorization)?;
-        let certified =
-            connection.user.as_deref().filter(|_| self.access().state() != AuthState::Open);
-        match (shown.proof(), certified) {
+        let (scheme, value) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
+        let value = value.trim();
+        let principal = if !scheme.eq_ignore_ascii_case("bearer") {
+            match basic(authorization) {
+                Some((user, password)) => self.identify_user(connection, &user, &password).await,
+                None => self.unproven("the authorization is neither 'Bearer KEY' nor 'Basic ...'"),
+            }
+        } else if self.provider.is_some() && secrets::split_key(value).is_none() {
+            self.identify_token(value).await
+        } else {
+            self.identify_key(None, value)
+        }?;
+        match (principal.proof(), connection.user.as_deref()) {
             (Proof::Nothing, Some(user)) => Ok(Principal::proved(user, Proof::Certificate)),
-            (_, Some(user)) if user != shown.name() => {
+            (_, Some(user)) if user != principal.name() => {
                 self.unproven("the certificate and the authorization name different users")
             }
-            _ => Ok(shown),
+            _ => Ok(principal),
         }
     }
 
-    /// A user by its password, or by one of its API keys where a client knows passwords only.
-    pub(crate) fn identify_user(
+    /// Authenticates a user by password, or by one of its API keys in place of the password.
+    pub(crate) async fn identify_user(
         &self,
+        connection: &Connection,
         user: &str,
         password: &str,
     ) -> Result<Principal, BrokerError> {
         if secrets::split_key(password).is_some() {
             return self.identify_key(Some(user), password);
         }
-        let access = self.access();
-        let known = access.users.get(user);
-        let kept = known.and_then(|it| it.scram.first()).map(|it| it.stored_key.clone());
-        let parts = [user.as_bytes(), password.as_bytes(), kept.as_deref().unwrap_or_default()];
-        let check = || known.is_some_and(|known| secrets::is_password(known, password));
-        match self.attempts.prove(self.clock.monotonic(), user, &parts, check) {
-            Ok(()) => Ok(Principal::proved(user, Proof::Password(kept.unwrap_or_default()))),
-            Err(wait) => self.unproven(&wrong_password(wait)),
+        match self.check_password(connection, user, password).await? {
+            Some(principal) => Ok(principal),
+            None => self.unproven(WRONG_PASSWORD),
         }
     }
 
-    /// The end of a conversation that proves a password: what the client is answered, and who it is.
-    pub(crate) fn finish_scram(
-        &self,
-        scram: &Scram,
-        message: &[u8],
-    ) -> Result<(String, Principal), String> {
-        let finish = || scram.finish(message).ok();
-        let answer = self.attempts.attempt(self.clock.monotonic(), &scram.user, finish);
-        let answer = answer.map_err(wrong_password)?;
-        let access = self.access();
-        let kept = access.users.get(&scram.user).and_then(|it| it.scram.first());
-        let kept = kept.map(|it| it.stored_key.clone()).unwrap_or_default();
-        Ok((answer, Principal::proved(&scram.user, Proof::Password(kept))))
-    }
-
     /// A user by a token of the identity provider.
-    pub(crate) fn identify_token(&self, token: &str) -> Result<Principal, BrokerError> {
+    pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, BrokerError> {
         let Some(provider) = &self.provider else {
             return self.unproven("tokens are not taken here: auth.oidc.issuer names nobody");
         };
@@ -166,15 +170,6 @@ fn basic(authorization: &str) -> Option<(String, String)> {
     let decoded = decoded.and_then(|it| String::from_utf8(it).ok())?;
     let (user, password) = decoded.split_once(':')?;
     scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
-}
-
-fn wrong_password(wait: Option<Duration>) -> String {
-    match wait {
-        None => "the user or its password is wrong".to_owned(),
-        Some(wait) => {
-            format!("too many wrong passwords for this user; try again in {} s", wait.as_secs() + 1)
-        }
-    }
 }
 
 /// What is said to who shows a secret that others can read.

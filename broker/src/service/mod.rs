@@ -39,6 +39,7 @@ mod nearest;
 mod node_facts;
 mod ordered;
 mod passed;
+mod passwords;
 mod poll;
 mod positions;
 mod produce;
@@ -81,6 +82,7 @@ pub(crate) use groups_everywhere::Gathered;
 pub(crate) use kafka_members::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use ordered::Ordered;
+use passwords::Passwords;
 pub(crate) use poll::{Place, PollBounds, Polled};
 pub(crate) use positions::{Found, Sought};
 pub(crate) use provider::Provider;
@@ -95,7 +97,6 @@ use self::accounts::Accounts;
 use self::askers::Askers;
 use self::deeds::Audit;
 use self::responders::Responders;
-use crate::access::Attempts;
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::topic_config::TopicConfig;
@@ -137,7 +138,7 @@ pub(crate) struct Service {
     next_partition: AtomicU32,
     topic_names: topic_lookup::TopicNames,
     lags: tokio::sync::Mutex<lag::LagBook>,
-    attempts: Attempts,
+    passwords: Passwords,
     audit: Audit,
     accounts: Accounts,
     seats: Arc<Seats>,
@@ -168,6 +169,7 @@ impl Service {
             Arc::clone(&metrics),
             config.to_group_options(),
         );
+        let passwords = Passwords::new(tasks.threads());
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
             node,
@@ -181,7 +183,7 @@ impl Service {
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),
             lags: tokio::sync::Mutex::default(),
-            attempts: Attempts::new(),
+            passwords,
             audit: Audit::default(),
             accounts: Accounts::default(),
             seats: Arc::default(),

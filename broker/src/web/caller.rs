@@ -40,7 +40,7 @@ impl FromRequestParts<Arc<Web>> for Caller {
         let connection = parts.extensions.get::<Connection>();
         let missing = || BrokerError::Internal("a request without its connection".to_owned());
         let connection = connection.ok_or_else(missing)?;
-        let principal = web.service.identify_on(connection, shown, "HTTP")?;
+        let principal = web.service.identify_on(connection, shown, "HTTP").await?;
         // Also where nothing would be shown: browsers ask for a name and a password only when they are refused.
         web.service.check_proven(&principal)?;
         web.service.rest(&principal, Charge::Requests, || 1).await;

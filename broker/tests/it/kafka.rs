@@ -6,6 +6,7 @@ pub(crate) mod fetching;
 mod idempotence;
 pub(crate) mod offset_retention;
 mod polled;
+pub(crate) mod sasl;
 pub(crate) mod versions;
 
 use std::net::SocketAddr;

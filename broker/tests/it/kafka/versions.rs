@@ -402,7 +402,7 @@ pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
         // Produce is offered from 0 on for clients that would think that there is no compression.
         let from = match key {
             ApiKey::Produce => 3,
-            // So do some of them where it could not be asked from 0 on.
+            // Version 0 changes the framing of what follows; `sasl.rs` covers it.
             ApiKey::SaslHandshake => 1,
             _ => api.min_version,
         };

@@ -1,0 +1,162 @@
+//! Password checks for every protocol: throttled, cached, and hashed off the runtime's threads.
+
+use std::sync::Arc;
+
+use highwater_proto::v1::AuthState;
+use tokio::sync::Semaphore;
+
+use super::Service;
+use crate::access::attempts::{self, Attempt, Attempts, Method, TooManyAttempts};
+use crate::access::password_cache::PasswordCache;
+use crate::access::secrets::{self, Hash, Scram};
+use crate::access::{Access, Principal, Proof};
+use crate::error::BrokerError;
+use crate::net::Connection;
+
+pub(super) const WRONG_PASSWORD: &str = "the user or its password is wrong";
+
+/// The state of a node's password checks.
+pub(super) struct Passwords {
+    attempts: Attempts,
+    cache: PasswordCache,
+    /// One permit for each thread that may hash a password.
+    hashers: Arc<Semaphore>,
+}
+
+impl Passwords {
+    /// Hashing may use half as many threads as the runtime has.
+    pub(super) fn new(runtime_threads: usize) -> Self {
+        let hashers = Arc::new(Semaphore::new((runtime_threads / 2).max(1)));
+        Self { attempts: Attempts::default(), cache: PasswordCache::new(), hashers }
+    }
+}
+
+impl Service {
+    /// Checks a password that the client has sent as it is. `None` means that it is wrong.
+    pub(super) async fn check_password(
+        &self,
+        connection: &Connection,
+        user: &str,
+        password: &str,
+    ) -> Result<Option<Principal>, BrokerError> {
+        let cache = &self.passwords.cache;
+        let current = || {
+            let access = self.access();
+            (cache.fingerprint(user, password, access.users.get(user)), access)
+        };
+        let (fingerprint, access) = current();
+        // Only the connection that proved a password skips the throttle with it. On any other, a
+        // quick response would reveal a correct guess.
+        {
+            let mut proven = connection.password.lock();
+            if *proven == Some(fingerprint) {
+                return Ok(Some(password_principal(&access, user)));
+            }
+            *proven = None;
+        }
+        if cache.is_wrong(fingerprint) {
+            return Ok(None);
+        }
+        let attempt = self.begin_attempt(Method::Plain, user, connection).await?;
+        // The password may have been changed, or checked for another request, during the wait.
+        let (fingerprint, access) = current();
+        if cache.is_wrong(fingerprint) {
+            return Ok(None);
+        }
+        if !cache.is_correct(fingerprint) {
+            let is_correct = self.hash_and_compare(&access, user, password).await?;
+            cache.insert(fingerprint, is_correct);
+            if !is_correct {
+                self.fail_attempt(attempt).await;
+                return Ok(None);
+            }
+        }
+        *connection.password.lock() = Some(fingerprint);
+        Ok(Some(password_principal(&access, user)))
+    }
+
+    /// Starts a SCRAM exchange with the client's first message, and returns the challenge.
+    pub(crate) fn begin_scram(
+        &self,
+        hash: Hash,
+        message: &str,
+    ) -> Result<(Scram, String), BrokerError> {
+        let access = self.access();
+        Scram::begin(hash, message, |user| access.users.get(user))
+            .map_err(|error| BrokerError::NotAuthenticated { why: error.to_string() })
+    }
+
+    /// Checks the client's final SCRAM message, and returns the server's with the principal.
+    pub(crate) async fn finish_scram(
+        &self,
+        connection: &Connection,
+        scram: &Scram,
+        message: &str,
+    ) -> Result<(String, Principal), BrokerError> {
+        let attempt = self.begin_attempt(Method::Scram, &scram.user, connection).await?;
+        let access = self.access();
+        // The client may have held the challenge back until after a password change.
+        let is_current = access.users.get(&scram.user).is_some_and(|it| scram.is_current(it));
+        match scram.finish(message) {
+            Ok(signature) if is_current => {
+                Ok((signature, password_principal(&access, &scram.user)))
+            }
+            _ => {
+                self.fail_attempt(attempt).await;
+                Err(BrokerError::NotAuthenticated { why: WRONG_PASSWORD.to_owned() })
+            }
+        }
+    }
+
+    async fn begin_attempt(
+        &self,
+        method: Method,
+        user: &str,
+        connection: &Connection,
+    ) -> Result<Attempt, BrokerError> {
+        // Until authentication is enforced a password protects nothing.
+        if self.access().state() != AuthState::On {
+            return Ok(Attempt::default());
+        }
+        let attempt = self.passwords.attempts.begin(&*self.clock, method, user, &connection.host);
+        attempt.await.map_err(|TooManyAttempts| BrokerError::Overloaded {
+            what: "the wait for a password check, after many wrong passwords from this address,",
+            limit: format!("{} s", attempts::WAIT_MAX.as_secs()),
+        })
+    }
+
+    async fn fail_attempt(&self, attempt: Attempt) {
+        let delay = attempt.fail(self.clock.monotonic());
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    async fn hash_and_compare(
+        &self,
+        access: &Access,
+        user: &str,
+        password: &str,
+    ) -> Result<bool, BrokerError> {
+        let (user, password) = (access.users.get(user).cloned(), password.to_owned());
+        // An unknown user costs a hash too, so that the response time does not reveal who exists.
+        // That is only worth it where the throttle bounds the cost.
+        if user.is_none() && access.state() != AuthState::On {
+            return Ok(false);
+        }
+        let permit = Arc::clone(&self.passwords.hashers).acquire_owned().await;
+        self.run_blocking("checking a password", move || {
+            // The work continues if the request is cancelled, so it holds the permit.
+            let _permit = permit;
+            Ok(secrets::is_password(&user.unwrap_or_default(), &password))
+        })
+        .await
+    }
+}
+
+/// The principal of a user who has proven the password that is stored in `access`.
+fn password_principal(access: &Access, user: &str) -> Principal {
+    let stored = access.users.get(user).and_then(|it| it.scram.first());
+    let stored_key = stored.map(|it| it.stored_key.clone()).unwrap_or_default();
+    Principal::proved(user, Proof::Password(stored_key))
+}

@@ -31,6 +31,21 @@ VALUES = {
             "annotations": {"example.org/pool": "events"},
         }
     },
+    "service accounts": {
+        "config": {
+            "auth.oidc.issuer": "https://kubernetes.default.svc.cluster.local",
+            "auth.oidc.audience": "highwater",
+            "auth.oidc.ca_file": "/var/run/kubernetes/ca.crt",
+            "auth.oidc.token_file": "/var/run/kubernetes/token",
+        },
+        "extraVolumes": [
+            {
+                "name": "kubernetes",
+                "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}, {"configMap": {"name": "kube-root-ca.crt"}}]},
+            }
+        ],
+        "extraVolumeMounts": [{"name": "kubernetes", "mountPath": "/var/run/kubernetes", "readOnly": True}],
+    },
     "configured": {
         "kafka": {"enabled": False},
         "config": {"topics.auto_create": True, "groups.offsets_retention_ms": 2592000000, "log.level": 'info,raft="warn"'},
@@ -48,6 +63,7 @@ REFUSED = {
     "an even number of founders": {"founders": 2},
     "a value that does not exist": {"replicaCount": 3},
     "clients outside without an address": {"external": {"enabled": True}},
+    "a mount without a path": {"extraVolumeMounts": [{"name": "kubernetes"}]},
     "a timeout without a unit": {"upgradeCheck": {"timeout": "240"}},
     "one address for all pods": {"external": {"enabled": True, "advertise": "events.example.org:9420"}},
 }
@@ -182,6 +198,11 @@ def what_was_configured_arrives(chart):
         assert len(files) == 6 and all(str(Path(it).parent) in mounted for it in files)
 
 
+def extra_volumes_are_mounted(chart: Chart) -> None:
+    assert all(it in chart.pod["volumes"] for it in chart.values["extraVolumes"])
+    assert all(it in chart.broker["volumeMounts"] for it in chart.values["extraVolumeMounts"])
+
+
 RULES = [
     objects_fit_their_schemas,
     seeds_are_the_founders_however_many_nodes_there_are,
@@ -194,6 +215,7 @@ RULES = [
     kubernetes_own_variables_are_kept_out,
     each_pod_says_where_it_is_reached,
     what_was_configured_arrives,
+    extra_volumes_are_mounted,
 ]
 
 

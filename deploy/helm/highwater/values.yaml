@@ -62,6 +62,10 @@ upgradeCheck:
   # Set it for the one upgrade that turns TLS on: the job talks to the nodes as they were before.
   plaintext: false
 
+# Further volumes of the pods, and their mounts in the broker's container: for files that `config` names, such as auth.oidc.ca_file.
+extraVolumes: []
+extraVolumeMounts: []
+
 resources:
   requests: {cpu: "1", memory: 2Gi}
 

@@ -147,13 +147,19 @@ spec:
             {{- if .Values.internalTls.secret }}
             - {name: internal-tls, mountPath: /etc/highwater/internal-tls, readOnly: true}
             {{- end }}
-      {{- if or .Values.tls.secret .Values.internalTls.secret }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.tls.secret .Values.internalTls.secret .Values.extraVolumes }}
       volumes:
         {{- with .Values.tls.secret }}
         - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
         {{- end }}
         {{- with .Values.internalTls.secret }}
         - {name: internal-tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
   volumeClaimTemplates:

@@ -160,8 +160,10 @@ impl Broker {
             feature_level: options.feature_level,
         };
         let node_config = config.to_node_config(&addresses);
+        let confirmation = config.to_confirmation_policy();
         // Recovery reads files.
-        let node = tasks.run_blocking(move || Node::start(node_config, deps)).await;
+        let node =
+            tasks.run_blocking(move || Node::start_with(node_config, deps, confirmation)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
         streams.set_events(Arc::new(node.clone()));
         let reload_pause = Duration::from_millis(config.tls.reload_ms);

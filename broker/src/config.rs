@@ -21,7 +21,7 @@ use highwater_proto::batch::BATCH_BYTES_MAX;
 use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
-use crate::cluster::{NodeConfig, NodeId};
+use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
 use crate::groups::GroupOptions;
 use crate::maps::IntoMap;
 
@@ -392,6 +392,8 @@ pub struct Config {
     pub traces: TracesSection,
     /// Log lines.
     pub log: LogSection,
+    /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
+    pub auth_metadata_age_ms_max: u64,
     origins: LiteMap<String, Origin>,
 }
 
@@ -763,6 +765,13 @@ impl Config {
     /// Where the administrators' socket is.
     pub fn admin_socket(&self) -> PathBuf {
         self.auth.socket.clone().unwrap_or_else(|| self.node.data_dir.join("admin.sock"))
+    }
+
+    /// When a node that is cut off stops serving clients.
+    pub(crate) fn to_confirmation_policy(&self) -> ConfirmationPolicy {
+        let has_internal_tls = self.internal_tls.cert_file.is_some();
+        let age_max = Duration::from_millis(self.auth_metadata_age_ms_max);
+        ConfirmationPolicy { age_max, has_internal_tls }
     }
 
     /// What coordinators of consumer groups need to know.

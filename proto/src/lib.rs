@@ -11,6 +11,7 @@ pub mod deletion;
 pub mod epochs;
 pub mod partitioner;
 pub mod pem;
+pub mod quota_mask;
 pub mod typed;
 
 #[cfg(feature = "transport")]

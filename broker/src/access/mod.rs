@@ -13,7 +13,7 @@ pub(crate) mod tokens;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use store::Access;
+pub(crate) use store::{Access, MISSING_CREDENTIAL, Revoked, authorization, filter_matches};
 
 const USER_PREFIX: &str = "User:";
 

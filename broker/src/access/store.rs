@@ -1,21 +1,29 @@
-//! Users and rights as the metadata group holds them: one value, shared by everybody who asks.
+//! Users, rules and quotas as the metadata group stores them.
 //!
-//! Owns: what a change does. Deterministic: nothing but the state and the change decides. Never: secrets, only what is kept of them.
+//! Deterministic, and free of secrets: passwords and keys are stored as hashes.
+
+mod edit;
+mod filter;
+mod recheck;
+mod users;
 
 use highwater_proto::internal::{AccessImage, ChangeAccess, UserImage};
 use highwater_proto::v1::{AuthState, Quota};
-use litemap::LiteMap;
 
+pub(crate) use self::edit::MISSING_CREDENTIAL;
+pub(crate) use self::filter::filter_matches;
+pub(crate) use self::recheck::{Revoked, authorization};
+use self::users::Users;
 use super::rights::Rights;
-use crate::maps::IntoMap;
+use crate::shared_map::SharedMap;
 
-/// Everything about who may do what.
-#[derive(Clone, Debug, Default, PartialEq)]
+/// Users, rules and quotas. Cheap to clone.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     state: Option<AuthState>,
-    pub(crate) users: LiteMap<String, UserImage>,
+    pub(crate) users: Users,
     pub(crate) rights: Rights,
-    pub(crate) quotas: LiteMap<String, Quota>,
+    quotas: SharedMap<String, Quota>,
 }
 
 /// Whose quota counts for users that have none of their own.
@@ -30,7 +38,7 @@ impl Access {
     /// The limits that apply to a user, if any. As in Kafka, each limit that the user's own quota
     /// leaves unset falls back to the default quota. The result's `user` is empty.
     pub(crate) fn quota_of(&self, user: &str) -> Option<Quota> {
-        if self.quotas.is_empty() {
+        if self.quotas.len() == 0 {
             return None;
         }
         let (own, default) = (self.quotas.get(user), self.quotas.get(ALL_OTHERS));
@@ -47,6 +55,16 @@ impl Access {
         })
     }
 
+    /// The quota that is stored for exactly this user.
+    pub(crate) fn own_quota(&self, user: &str) -> Option<&Quota> {
+        self.quotas.get(user)
+    }
+
+    /// The stored quotas, by user.
+    pub(crate) fn quotas(&self) -> impl Iterator<Item = &Quota> {
+        self.quotas.iter().map(|(_, quota)| quota)
+    }
+
     /// The same users and rights under another state.
     pub(crate) fn founded(is_on: bool) -> Self {
         Self { state: is_on.then_some(AuthState::On), ..Self::default() }
@@ -54,12 +72,17 @@ impl Access {
 
     /// Applies a change; the error names a user that is there already.
     pub(crate) fn change(&mut self, change: &ChangeAccess) -> Result<(), String> {
-        let taken = change.new_users.iter().find(|name| self.users.contains_key(*name));
+        let taken = change.new_users.iter().find(|name| self.users.get(name).is_some());
         if let Some(taken) = taken {
             // Sent again, because its first answer was lost, it finds what it made.
             let is_same = |user: &UserImage| self.users.get(&user.name) == Some(user);
             return if change.users.iter().all(is_same) { Ok(()) } else { Err(taken.clone()) };
         }
+        self.apply(change);
+        Ok(())
+    }
+
+    fn apply(&mut self, change: &ChangeAccess) {
         if change.state() != AuthState::Unspecified {
             self.state = Some(change.state());
         }
@@ -69,18 +92,17 @@ impl Access {
             self.quotas.remove(name);
         }
         for user in &change.users {
-            self.users.insert(user.name.clone(), user.clone());
+            self.users.insert(user.clone());
         }
         change.removed_rights.iter().for_each(|right| self.rights.remove(right));
         change.rights.iter().for_each(|right| self.rights.add(right.clone()));
         for quota in &change.quotas {
             let without = Quota { user: quota.user.clone(), ..Default::default() };
             match *quota == without {
-                true => self.quotas.remove(&quota.user),
+                true => drop(self.quotas.remove(&quota.user)),
                 false => self.quotas.insert(quota.user.clone(), quota.clone()),
-            };
+            }
         }
-        Ok(())
     }
 
     pub(crate) fn to_image(&self) -> Option<AccessImage> {
@@ -88,7 +110,7 @@ impl Access {
             state: self.state.unwrap_or_default().into(),
             users: self.users.values().cloned().collect(),
             rights: self.rights.iter().cloned().collect(),
-            quotas: self.quotas.values().cloned().collect(),
+            quotas: self.quotas().cloned().collect(),
         };
         (image != AccessImage::default()).then_some(image)
     }
@@ -97,8 +119,9 @@ impl Access {
         let mut rights = Rights::default();
         let state = Some(image.state()).filter(|state| *state != AuthState::Unspecified);
         image.rights.into_iter().for_each(|right| rights.add(right));
-        let users = image.users.into_iter().map(|user| (user.name.clone(), user)).into_lite_map();
-        let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).into_lite_map();
+        let mut users = Users::default();
+        image.users.into_iter().for_each(|user| users.insert(user));
+        let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).collect();
         Self { state, users, rights, quotas }
     }
 }
@@ -147,11 +170,11 @@ mod tests {
         let mut access = Access::default();
         assert_eq!(access.to_image(), None, "nodes of before know nothing of it");
         access.change(&add("a", 0)).unwrap();
-        let once = access.clone();
+        let once = access.to_image();
         access.change(&add("a", 0)).unwrap();
-        assert_eq!(access, once, "sent again");
+        assert_eq!(access.to_image(), once, "sent again");
         assert_eq!(access.change(&add("a", 1)), Err("a".into()));
-        assert_eq!(Access::from_image(access.to_image().unwrap()), access);
+        assert_eq!(Access::from_image(access.to_image().unwrap()).to_image(), once);
         let quota = |user: &str, requests_per_s| ChangeAccess {
             quotas: vec![Quota { user: user.into(), requests_per_s, ..Default::default() }],
             ..Default::default()
@@ -164,6 +187,6 @@ mod tests {
         access
             .change(&ChangeAccess { removed_users: vec!["a".into()], ..Default::default() })
             .unwrap();
-        assert_eq!(access, Access::default());
+        assert_eq!(access.to_image(), None);
     }
 }

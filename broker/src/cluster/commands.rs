@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
-    self, MetadataCommand, MetadataOutcome, PartitionPlacement, ProposeMetadataRequest,
+    self, Authorization, MetadataCommand, MetadataOutcome, PartitionPlacement,
+    ProposeMetadataRequest, RequestId, TopicLimits,
 };
 use prost::Message;
 
 use super::log_history::LOG_HISTORY_LEVEL;
+use super::metadata::{CHECKED_COMMANDS_LEVEL, REQUEST_EXPIRED};
 use super::names::check_topic_name;
 use super::node::Node;
 use super::peer::PeerError;
@@ -23,27 +25,65 @@ use super::{GroupId, METADATA_GROUP};
 use crate::error::BrokerError;
 
 /// Longest wait for the metadata group.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for the leaders of a new topic; it exists by then, whether they are there or not.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two tries to find the metadata group's leader.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Producer ids leased at once.
 const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
 
 impl Node {
+    /// A handle whose metadata commands are applied only while `authorization` holds.
+    pub(crate) fn authorized_by(&self, authorization: Option<Authorization>) -> Self {
+        Self { inner: Arc::clone(&self.inner), authorization: authorization.map(Arc::new) }
+    }
+
+    /// Adds what the state machine is to check before it applies the command.
+    fn add_checks(&self, command: &mut MetadataCommand) {
+        let metadata = self.metadata();
+        if metadata.feature_level < CHECKED_COMMANDS_LEVEL {
+            return;
+        }
+        if let Some(authorization) = &self.authorization {
+            command.authorization = Some(Authorization::clone(authorization));
+        }
+        if let Some(Command::CreateTopic(_) | Command::AddPartitions(_)) = command.command {
+            let config = &self.inner.config;
+            let (topics_max, partitions_max) = (config.topics_max, config.partitions_max);
+            command.limits = Some(TopicLimits { topics_max, partitions_max });
+        }
+        // Other commands recognize a repetition by themselves, unless it fails the authorization.
+        let needs_id = matches!(
+            command.command,
+            Some(
+                Command::EditAccess(_)
+                    | Command::UpdateTopic(_)
+                    | Command::AdmitNode(_)
+                    | Command::DrainNode(_)
+            )
+        );
+        if needs_id || command.authorization.is_some() {
+            let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+            let (after_index, nonce) = (metadata.applied_index, high ^ low);
+            command.request_id = Some(RequestId { after_index, nonce });
+        }
+    }
+
     /// Applies a command to the metadata group, through its leader wherever that is, and waits until this node has applied it
     /// too. A refusal by the state machine becomes the matching [`BrokerError`].
     pub async fn propose_metadata(
         &self,
-        command: MetadataCommand,
+        mut command: MetadataCommand,
     ) -> Result<MetadataOutcome, BrokerError> {
         let cluster_level = self.metadata().feature_level;
         check_level(&command, needed_level, cluster_level)?;
+        self.add_checks(&mut command);
         let attempt = async {
             loop {
+                let asked_at = self.inner.deps.clock.monotonic();
                 match self.try_propose(&command).await {
-                    Ok(outcome) => return outcome,
+                    Ok(outcome) => return (outcome, asked_at),
                     Err(error) => {
                         tracing::debug!(%error, "the metadata group does not answer; trying again");
                         tokio::time::sleep(RETRY_PAUSE).await;
@@ -51,13 +91,16 @@ impl Node {
                 }
             }
         };
-        let outcome = tokio::time::timeout(COMMAND_TIMEOUT, attempt).await.map_err(|_| {
-            BrokerError::NotReady {
-                why: "the metadata group has no leader; a majority of the nodes must be up".into(),
-            }
-        })?;
+        let (outcome, asked_at) =
+            tokio::time::timeout(COMMAND_TIMEOUT, attempt).await.map_err(|_| {
+                BrokerError::NotReady {
+                    why: "the metadata group has no leader; a majority of the nodes must be up"
+                        .into(),
+                }
+            })?;
         let outcome = accepted(outcome, &command)?;
         self.wait_applied(outcome.applied_index).await?;
+        self.note_confirmed(asked_at);
         Ok(outcome)
     }
 
@@ -98,7 +141,7 @@ impl Node {
         MetadataOutcome::decode(outcome).map_err(|error| BrokerError::Internal(error.to_string()))
     }
 
-    async fn wait_applied(&self, index: u64) -> Result<(), BrokerError> {
+    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), BrokerError> {
         let mut view = self.inner.metadata.applied.subscribe();
         let applied = view.wait_for(|metadata| metadata.applied_index >= index);
         // What it answers with locks the metadata, for as long as it lives: it must be gone before they are read again, since a
@@ -204,8 +247,7 @@ impl Node {
         let limit = self.inner.config.topics_max;
         let topics = self.metadata().topics.len();
         if topics >= usize::try_from(limit).unwrap_or(usize::MAX) {
-            let what = "number of topics (limits.topics)";
-            return Err(BrokerError::Overloaded { what, limit: limit.to_string() });
+            return Err(too_many_topics(limit.to_string()));
         }
         self.check_partitions_limit(partitions)
     }
@@ -214,8 +256,7 @@ impl Node {
         let limit = self.inner.config.partitions_max;
         let total = self.metadata().topics.partition_count() as u64 + u64::from(more);
         if total > u64::from(limit) {
-            let what = "number of partitions (limits.partitions)";
-            return Err(BrokerError::Overloaded { what, limit: limit.to_string() });
+            return Err(too_many_partitions(limit.to_string()));
         }
         Ok(())
     }
@@ -268,6 +309,14 @@ impl Node {
     }
 }
 
+fn too_many_topics(limit: String) -> BrokerError {
+    BrokerError::Overloaded { what: "number of topics (limits.topics)", limit }
+}
+
+fn too_many_partitions(limit: String) -> BrokerError {
+    BrokerError::Overloaded { what: "number of partitions (limits.partitions)", limit }
+}
+
 /// How many partitions a topic lacks; an error if it has more than that.
 pub(crate) fn check_partitions(topic: &TopicView, wanted: u32) -> Result<u32, BrokerError> {
     let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
@@ -304,6 +353,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::ChangeAccess(_) => 4,
         Command::ForgetTopics(_) => 5,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
+        Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
     }
 }
 
@@ -327,7 +377,7 @@ fn check_level(
 
 /// A command in the encoding of this version.
 pub(crate) fn command(command: Command) -> MetadataCommand {
-    MetadataCommand { version: 1, command: Some(command) }
+    MetadataCommand { version: 1, command: Some(command), ..MetadataCommand::default() }
 }
 
 /// Turns a refusal by the state machine into the error that clients know.
@@ -350,6 +400,14 @@ fn accepted(
             what: "the registry of services",
             limit: outcome.message,
         }),
+        "TOO_MANY_TOPICS" => Err(too_many_topics(outcome.message)),
+        "TOO_MANY_PARTITIONS" => Err(too_many_partitions(outcome.message)),
+        "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),
+        "NOT_ALLOWED" => Err(BrokerError::NotAllowed { why: outcome.message }),
+        REQUEST_EXPIRED => Err(BrokerError::NotReady { why: outcome.message }),
+        _ if !outcome.field.is_empty() => {
+            Err(BrokerError::InvalidArgument { field: outcome.field, why: outcome.message })
+        }
         _ => Err(BrokerError::InvalidArgument {
             field: outcome.reason.to_lowercase(),
             why: outcome.message,

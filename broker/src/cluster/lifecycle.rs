@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
+use super::confirmation::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
 use super::founding::{self, Founder, Round};
 use super::full_disk::FullDisk;
@@ -65,6 +66,15 @@ impl Node {
     /// Opens the data directory, starts workers and every replica in it, and begins to found, join or rejoin the cluster in
     /// the background. Serving may begin at once: what needs the cluster answers `NotReady` until then.
     pub fn start(config: NodeConfig, deps: NodeDeps) -> Result<Node, StartError> {
+        Self::start_with(config, deps, ConfirmationPolicy::default())
+    }
+
+    /// Like [`Node::start`], with the settings that the public [`NodeConfig`] cannot gain.
+    pub(crate) fn start_with(
+        config: NodeConfig,
+        deps: NodeDeps,
+        confirmation: ConfirmationPolicy,
+    ) -> Result<Node, StartError> {
         let data_dir = config.data_dir.clone();
         let failed =
             |source: StorageError| StartError::Storage { data_dir: data_dir.clone(), source };
@@ -121,6 +131,7 @@ impl Node {
         let inner = Inner {
             membership: Membership::new(place, identity, founder, joined),
             metadata: MetadataClient::default(),
+            confirmation: Confirmation::new(confirmation),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
             leadership,
@@ -137,7 +148,7 @@ impl Node {
             config,
             deps,
         };
-        let node = Node { inner: Arc::new(inner) };
+        let node = Node { inner: Arc::new(inner), authorization: None };
         if is_member {
             node.open_addresses();
             node.open_metadata_or_repair().map_err(failed)?;
@@ -155,6 +166,7 @@ impl Node {
         tasks.spawn(self.clone().reconcile_loop());
         tasks.spawn(self.clone().ping_loop());
         tasks.spawn(self.clone().join_loop(is_restart));
+        tasks.spawn(self.clone().confirmation_loop());
         tasks.spawn(self.clone().fence_loop());
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().stranger_loop());

@@ -3,8 +3,10 @@
 //! Owns: what each command does, and the ids it hands out. Deterministic: nothing but the state and the command decides.
 //! Never: choices that depend on who is alive; those are made before a command is proposed.
 
+mod checks;
 mod nodes;
 mod recovery;
+mod requests;
 #[cfg(test)]
 mod simulation;
 
@@ -15,7 +17,7 @@ use bytes::Bytes;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     self, Founding, MetadataCommand, MetadataImage, MetadataOutcome, NodeImage, PartitionImage,
-    ReplicaImage, TopicImage,
+    ReplicaImage, TopicImage, TopicLimits,
 };
 use litemap::LiteMap;
 use prost::Message;
@@ -31,8 +33,11 @@ use crate::maps::IntoMap;
 use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
+pub(crate) use checks::CHECKED_COMMANDS_LEVEL;
 pub(crate) use nodes::{MetadataTarget, OLD_COPY, removed_message, too_old_message, was_removed};
 pub(crate) use recovery::RECOVERY_LEVEL;
+pub(crate) use requests::REQUEST_EXPIRED;
+use requests::Requests;
 
 /// Voters of the metadata group; further nodes follow as learners.
 const VOTERS_MAX: usize = 5;
@@ -60,6 +65,7 @@ pub(crate) struct Metadata {
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
+    pub(crate) requests: Requests,
     /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it.
     /// An image stands at an index of its own, which may be later: not every entry is a command.
     pub(crate) applied_index: u64,
@@ -93,8 +99,9 @@ impl Metadata {
     }
 
     fn apply(&mut self, index: u64, command: &MetadataCommand) -> MetadataOutcome {
+        let limits = command.limits.as_ref();
         match &command.command {
-            Some(Command::CreateTopic(create)) => self.create_topic(create),
+            Some(Command::CreateTopic(create)) => self.create_topic(create, limits),
             Some(Command::UpdateTopic(update)) => self.update_topic(update),
             Some(Command::DeleteTopic(delete)) => self.delete_topic(delete),
             Some(Command::NodeStarted(started)) => self.node_started(started),
@@ -109,13 +116,14 @@ impl Metadata {
             Some(Command::AdmitNode(admit)) => self.admit_node(admit.node_id),
             Some(Command::DrainNode(drain)) => self.drain_node(drain.node_id),
             Some(Command::RetireNode(retire)) => self.retire_node(retire.node_id),
-            Some(Command::AddPartitions(add)) => self.add_partitions(add),
+            Some(Command::AddPartitions(add)) => self.add_partitions(add, limits),
             Some(Command::RaiseFeatureLevel(raise)) => self.raise_feature_level(raise),
             Some(Command::ReplaceMetadataReplica(lost)) => self.replace_metadata_replica(lost),
             Some(Command::GrantLease(grant)) => self.grant_lease(self.id_floor + index, grant),
             Some(Command::RecoverMetadata(recover)) => self.recover(recover),
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
+            Some(Command::EditAccess(edit)) => self.edit_access(edit),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record),
             Some(Command::ForgetTopics(forget)) => {
                 for id in &forget.topic_ids {
@@ -127,7 +135,11 @@ impl Metadata {
         }
     }
 
-    fn create_topic(&mut self, create: &internal::CreateTopic) -> MetadataOutcome {
+    fn create_topic(
+        &mut self,
+        create: &internal::CreateTopic,
+        limits: Option<&TopicLimits>,
+    ) -> MetadataOutcome {
         if self.deleted_topic_ids.contains_key(&create.id) {
             // It was created, its first outcome was lost, and somebody has deleted it since. It must not come back under an id whose data
             // every node may delete: one that replays the log after a start would delete the new topic's.
@@ -139,6 +151,9 @@ impl Metadata {
                 return MetadataOutcome::default();
             }
             return refused("TOPIC_EXISTS", &format!("topic '{}' exists already", create.name));
+        }
+        if let Some(refusal) = self.over_limit(limits, 1, create.placements.len()) {
+            return refusal;
         }
         let partitions = match self.new_partitions(&create.placements) {
             Ok(partitions) => partitions,
@@ -177,7 +192,11 @@ impl Metadata {
         Ok(partitions)
     }
 
-    fn add_partitions(&mut self, add: &internal::AddPartitions) -> MetadataOutcome {
+    fn add_partitions(
+        &mut self,
+        add: &internal::AddPartitions,
+        limits: Option<&TopicLimits>,
+    ) -> MetadataOutcome {
         let Some(topic) = self.topics.get(&add.name).filter(|topic| topic.id == add.id) else {
             return unknown_topic(&add.name);
         };
@@ -191,6 +210,9 @@ impl Metadata {
             let message = format!("topic '{}' has {has} partitions by now; look again", add.name);
             return refused("STALE_PARTITIONS", &message);
         }
+        if let Some(refusal) = self.over_limit(limits, 0, add.placements.len()) {
+            return refusal;
+        }
         match self.new_partitions(&add.placements) {
             Ok(partitions) => {
                 self.topics.add_partitions(&add.name, partitions);
@@ -201,6 +223,12 @@ impl Metadata {
     }
 
     fn update_topic(&mut self, update: &internal::UpdateTopic) -> MetadataOutcome {
+        // The change was validated, and its deletions confirmed, for the topic with this id.
+        let has_id = self.feature_level >= CHECKED_COMMANDS_LEVEL && !update.id.is_empty();
+        if has_id && self.topics.get(&update.name).is_some_and(|topic| topic.id != update.id) {
+            let message = format!("topic '{}' was deleted and created again", update.name);
+            return refused("UNKNOWN_TOPIC", &message);
+        }
         let Some(config) = self.topics.config_mut(&update.name) else {
             return unknown_topic(&update.name);
         };
@@ -366,6 +394,7 @@ impl Metadata {
             removed_node_addresses: self.removed_addresses.clone(),
             access: self.access.to_image(),
             log_history: self.log_history.to_image(),
+            requests: self.requests.to_image(),
         }
     }
 
@@ -392,6 +421,7 @@ impl Metadata {
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),
+            requests: image.requests.map(Requests::from_image).unwrap_or_default(),
             applied_index: image.applied_index,
         }
     }
@@ -466,7 +496,7 @@ impl MetadataMachine {
 impl StateMachine for MetadataMachine {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         let mut outcome = match MetadataCommand::decode(command.clone()) {
-            Ok(command) => self.state.apply(index, &command),
+            Ok(command) => self.state.apply_checked(index, &command),
             Err(error) => refused("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
         };
         self.state.applied_index = self.state.id_floor + index;
@@ -523,7 +553,7 @@ mod tests {
         index: u64,
         command: Command,
     ) -> MetadataOutcome {
-        let command = MetadataCommand { version: 1, command: Some(command) };
+        let command = crate::cluster::command(command);
         MetadataOutcome::decode(machine.apply(index, &command.encode_to_vec().into())).unwrap()
     }
 

@@ -25,6 +25,8 @@ pub(super) struct MetadataClient {
     pub(super) subscribing: Mutex<()>,
     /// Renewals of services' leases, heard while this node leads the metadata group.
     pub(super) leases: Mutex<Leases>,
+    /// Held during an edit of users, rules or quotas below feature level 6.
+    pub(super) access_edit: tokio::sync::Mutex<()>,
     /// Producer ids left of this node's lease: next and end.
     pub(super) producer_ids: tokio::sync::Mutex<(i64, i64)>,
 }

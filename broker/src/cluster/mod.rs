@@ -3,9 +3,11 @@
 //! Owns: [`Node`], the metadata state machine, founding, the reconciler that creates and removes replicas. Never: gRPC
 //! (peers are reached through the traits in [`peer`]), records.
 
+mod access_edits;
 mod addresses;
 mod balance;
 mod commands;
+mod confirmation;
 mod copied_view;
 mod events;
 mod fences;
@@ -53,6 +55,7 @@ mod view;
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 pub use balance::PlannedMove;
 pub(crate) use commands::{check_partitions, command};
+pub(crate) use confirmation::ConfirmationPolicy;
 pub use founding::FEATURE_LEVEL;
 pub(crate) use metadata::{removed_message, was_removed};
 pub(crate) use names::check_topic_name;

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
+use super::confirmation::Confirmation;
 use super::fences::Fences;
 use super::full_disk::FullDisk;
 use super::leadership::Leadership;
@@ -36,6 +37,7 @@ pub(super) struct Inner {
     pub(super) deps: NodeDeps,
     pub(super) membership: Membership,
     pub(super) metadata: MetadataClient,
+    pub(super) confirmation: Confirmation,
     pub(super) replicas: LocalReplicas,
     pub(super) peers: Peers,
     pub(super) leadership: Arc<Leadership>,
@@ -60,6 +62,8 @@ pub(super) struct Inner {
 #[derive(Clone)]
 pub struct Node {
     pub(super) inner: Arc<Inner>,
+    /// The user on whose behalf this handle proposes metadata commands.
+    pub(super) authorization: Option<Arc<internal::Authorization>>,
 }
 
 impl std::fmt::Debug for Node {
@@ -182,6 +186,9 @@ impl Node {
             detail = format!("{detail}; {unheard}");
         }
         check(registered, "registration", detail);
+        if let Some(why) = self.unconfirmed() {
+            check(false, "permissions", why);
+        }
         if self.has_abandoned_metadata() {
             check(false, "recovery", "the metadata here predates 'cluster recover'".into());
         }

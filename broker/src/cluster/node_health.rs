@@ -50,7 +50,8 @@ impl Node {
             (self.is_stopping(), "it is shutting down"),
             (is_starting, "it is not ready yet: it is catching up with the other nodes"),
         ];
-        checks.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
+        let problems = checks.into_iter().filter(|(applies, _)| *applies);
+        problems.map(|(_, text)| text.into()).chain(self.unconfirmed()).collect()
     }
 
     /// What is wrong with each node that responds.

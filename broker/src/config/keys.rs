@@ -15,6 +15,7 @@ use super::{
     NamedListener, NodeSection, OidcSection, RaftSection, StorageSection, TlsSection,
     TopicsSection, TracesSection, WebSection, web,
 };
+use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
 use crate::quantity::Quantity;
 
@@ -245,6 +246,16 @@ pub(super) const KEYS: &[Key] = &[
         },
     },
     Key {
+        name: "auth.metadata_age_ms_max",
+        values: "a number in 1_000..=86_400_000",
+        set: |config, text| {
+            config.auth_metadata_age_ms_max =
+                parse_number("auth.metadata_age_ms_max", text, 1_000..=86_400_000)?;
+            Ok(())
+        },
+        get: |config| config.auth_metadata_age_ms_max.to_string(),
+    },
+    Key {
         name: "auth.socket",
         values: "a path, or auto: admin.sock in the data directory",
         set: |config, text| {
@@ -460,6 +471,7 @@ pub(super) fn defaults() -> Config {
         metrics: MetricsSection { series_max: SERIES_MAX },
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
+        auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
         origins: LiteMap::new(),
     }
 }

@@ -1,79 +1,119 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: the same rights that `broker-cli user` shows, as Kafka's tools say them.
-//!
-//! Owns: the fields and the filters. Never: what a right allows.
+//! DescribeAcls, CreateAcls and DeleteAcls, on the rules that `broker-cli user` shows.
 
-use highwater_proto::internal::RightImage;
+use highwater_proto::internal::{RightImage, RuleFilter};
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
+use crate::access::filter_matches;
+use crate::error::BrokerError;
+use crate::service::check_rule;
 
-/// Whatever it is; in filters.
+/// In a filter, matches every value of the field.
 const ANY: i8 = 1;
-/// Patterns: a filter may ask for those that reach a name, and tuples are one of the other two.
+/// Pattern types. MATCH, in a filter, selects the rules that apply to a name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
+/// Permission types.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Which tuples are meant.
-struct Filter {
-    kind: i8,
-    name: Option<String>,
-    pattern: i8,
-    principal: Option<String>,
-    host: Option<String>,
-    operation: i8,
-    permission: i8,
+const THROTTLE_TIME_MS: i32 = 0;
+
+/// An error code and its message.
+pub(super) type Failure = (i16, String);
+
+fn invalid(value: i8, what: &str) -> Failure {
+    (errors::INVALID_REQUEST, format!("{value} is not a valid {what}"))
 }
 
-fn read_filter(body: &mut Reader) -> Result<Filter, Malformed> {
-    let filter = Filter {
-        kind: body.i8()?,
-        name: body.nullable_string()?,
-        pattern: body.i8()?,
-        principal: body.nullable_string()?,
-        host: body.nullable_string()?,
-        operation: body.i8()?,
-        permission: body.i8()?,
-    };
-    body.tags().map(|()| filter)
+/// A resource type or an operation, other than UNKNOWN and ANY.
+fn concrete(value: i8, what: &str) -> Result<u32, Failure> {
+    u32::try_from(value).ok().filter(|_| value > ANY).ok_or_else(|| invalid(value, what))
 }
 
-fn number(value: u32) -> i8 {
-    i8::try_from(value).unwrap_or(0)
-}
-
-fn pattern(right: &RightImage) -> i8 {
-    if right.is_prefix { PREFIXED } else { LITERAL }
-}
-
-fn permission(right: &RightImage) -> i8 {
-    if right.is_denied { DENY } else { ALLOW }
-}
-
-impl Filter {
-    fn means(&self, right: &RightImage) -> bool {
-        let is = |wanted: i8, value: i8| wanted == ANY || wanted == value;
-        let says =
-            |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|it| it == value);
-        let reaches = |name: &String| match right.is_prefix {
-            true => name.starts_with(&right.name),
-            false => right.name == "*" || right.name == *name,
-        };
-        let is_named = match self.pattern {
-            MATCH => self.name.as_ref().is_none_or(reaches),
-            wanted => is(wanted, pattern(right)) && says(&self.name, &right.name),
-        };
-        is_named
-            && is(self.kind, number(right.kind))
-            && says(&self.principal, &right.principal)
-            && says(&self.host, &right.host)
-            && is(self.operation, number(right.operation))
-            && is(self.permission, permission(right))
+fn is_prefix(pattern_type: i8) -> Result<bool, Failure> {
+    match pattern_type {
+        LITERAL | PREFIXED => Ok(pattern_type == PREFIXED),
+        _ => Err(invalid(pattern_type, "pattern type")),
     }
+}
+
+fn is_denied(permission_type: i8) -> Result<bool, Failure> {
+    match permission_type {
+        DENY | ALLOW => Ok(permission_type == DENY),
+        _ => Err(invalid(permission_type, "permission type")),
+    }
+}
+
+fn read_filter(body: &mut Reader) -> Result<Result<RuleFilter, Failure>, Malformed> {
+    let (resource_type, name, pattern_type) = (body.i8()?, body.nullable_string()?, body.i8()?);
+    let (principal, host) = (body.nullable_string()?, body.nullable_string()?);
+    let (operation, permission_type) = (body.i8()?, body.i8()?);
+    body.tags()?;
+    let given = |value: i8| (value != ANY).then_some(value);
+    let filter = || {
+        Ok(RuleFilter {
+            kind: given(resource_type).map(|it| concrete(it, "resource type")).transpose()?,
+            name,
+            includes_patterns: pattern_type == MATCH,
+            is_prefix: given(pattern_type).filter(|it| *it != MATCH).map(is_prefix).transpose()?,
+            principal,
+            host,
+            operation: given(operation).map(|it| concrete(it, "operation")).transpose()?,
+            is_denied: given(permission_type).map(is_denied).transpose()?,
+        })
+    };
+    Ok(filter())
+}
+
+fn read_creation(body: &mut Reader) -> Result<Result<RightImage, Failure>, Malformed> {
+    let (resource_type, name, pattern_type) = (body.i8()?, body.string()?, body.i8()?);
+    let (principal, host) = (body.string()?, body.string()?);
+    let (operation, permission_type) = (body.i8()?, body.i8()?);
+    body.tags()?;
+    let rule = || {
+        let rule = RightImage {
+            principal,
+            kind: concrete(resource_type, "resource type")?,
+            name,
+            is_prefix: is_prefix(pattern_type)?,
+            operation: concrete(operation, "operation")?,
+            host,
+            is_denied: is_denied(permission_type)?,
+        };
+        check_rule(&rule).map_err(cluster_failure)?;
+        Ok(rule)
+    };
+    Ok(rule())
+}
+
+fn write_resource(rule: &RightImage, out: &mut Writer) {
+    out.i8(i8::try_from(rule.kind).unwrap_or_default());
+    out.string(&rule.name);
+    out.i8(if rule.is_prefix { PREFIXED } else { LITERAL });
+}
+
+fn write_entry(rule: &RightImage, out: &mut Writer) {
+    out.string(&rule.principal);
+    out.string(&rule.host);
+    out.i8(i8::try_from(rule.operation).unwrap_or_default());
+    out.i8(if rule.is_denied { DENY } else { ALLOW });
+}
+
+/// Writes an error code and its message.
+pub(super) fn write_error(failure: Option<&Failure>, out: &mut Writer) {
+    out.i16(failure.map_or(errors::NONE, |(code, _)| *code));
+    out.nullable_string(failure.map(|(_, message)| message.as_str()));
+}
+
+/// The failure of a request whose resource is the cluster.
+pub(super) fn cluster_failure(error: BrokerError) -> Failure {
+    let code = match errors::of(&error) {
+        errors::TOPIC_AUTHORIZATION_FAILED => errors::CLUSTER_AUTHORIZATION_FAILED,
+        code => code,
+    };
+    (code, error.to_string())
 }
 
 impl Kafka {
@@ -83,22 +123,15 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let filter = read_filter(body)?;
-        let code = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Cluster);
-        let view = self.service.node.shared_view();
-        let found = view.access.rights.iter().filter(|it| code == errors::NONE && filter.means(it));
-        out.i32(0);
-        out.i16(code);
-        out.nullable_string(None);
-        out.list(found.collect::<Vec<_>>(), |out, right| {
-            out.i8(number(right.kind));
-            out.string(&right.name);
-            out.i8(pattern(right));
-            out.list([right], |out, right| {
-                out.string(&right.principal);
-                out.string(&right.host);
-                out.i8(number(right.operation));
-                out.i8(permission(right));
+        let found = read_filter(body)?.and_then(|filter| {
+            self.service.matching_rules(&self.caller, &filter).map_err(cluster_failure)
+        });
+        out.i32(THROTTLE_TIME_MS);
+        write_error(found.as_ref().err(), out);
+        out.list(found.unwrap_or_default(), |out, rule| {
+            write_resource(&rule, out);
+            out.list([&rule], |out, rule| {
+                write_entry(rule, out);
                 out.tags();
             });
             out.tags();
@@ -106,36 +139,18 @@ impl Kafka {
         Ok(())
     }
 
+    /// Creates the valid rules, and fails each of the others on its own.
     pub(super) async fn create_acls(
         &self,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let wanted = body.list(|body| {
-            let (kind, name, pattern) = (body.i8()?, body.string()?, body.i8()?);
-            let (principal, host) = (body.string()?, body.string()?);
-            let (operation, permission) = (body.i8()?, body.i8()?);
-            let right = RightImage {
-                principal,
-                kind: kind.unsigned_abs().into(),
-                name,
-                is_prefix: pattern == PREFIXED,
-                operation: operation.unsigned_abs().into(),
-                host,
-                is_denied: permission == DENY,
-            };
-            body.tags().map(|()| right)
-        })?;
-        let count = wanted.len();
-        let done = self.service.add_tuples(&self.caller, wanted).await;
-        let (code, why) = match done {
-            Ok(()) => (errors::NONE, None),
-            Err(error) => (self.cluster_code(&error), Some(error.to_string())),
-        };
-        out.i32(0);
-        out.list(vec![(); count], |out, ()| {
-            out.i16(code);
-            out.nullable_string(why.as_deref());
+        let creations = body.list(read_creation)?;
+        let valid = creations.iter().flatten().cloned().collect();
+        let created = self.service.add_tuples(&self.caller, valid).await.map_err(cluster_failure);
+        out.i32(THROTTLE_TIME_MS);
+        out.list(&creations, |out, creation| {
+            write_error(created.as_ref().err().or(creation.as_ref().err()), out);
             out.tags();
         });
         Ok(())
@@ -148,44 +163,23 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), Malformed> {
         let filters = body.list(read_filter)?;
-        let view = self.service.node.shared_view();
-        let found: Vec<Vec<RightImage>> = filters
-            .iter()
-            .map(|filter| {
-                view.access.rights.iter().filter(|it| filter.means(it)).cloned().collect()
-            })
-            .collect();
-        let done = self.service.remove_tuples(&self.caller, found.concat()).await;
-        let (code, why) = match done {
-            Ok(()) => (errors::NONE, None),
-            Err(error) => (self.cluster_code(&error), Some(error.to_string())),
-        };
-        out.i32(0);
-        out.list(found, |out, rights| {
-            out.i16(code);
-            out.nullable_string(why.as_deref());
-            let gone = if code == errors::NONE { rights } else { Vec::new() };
-            out.list(&gone, |out, right| {
-                out.i16(errors::NONE);
-                out.nullable_string(None);
-                out.i8(number(right.kind));
-                out.string(&right.name);
-                out.i8(pattern(right));
-                out.string(&right.principal);
-                out.string(&right.host);
-                out.i8(number(right.operation));
-                out.i8(permission(right));
+        let valid = filters.iter().flatten().cloned().collect();
+        let removed = self.service.remove_matching_rules(&self.caller, valid).await;
+        let removed = removed.map_err(cluster_failure);
+        out.i32(THROTTLE_TIME_MS);
+        out.list(&filters, |out, filter| {
+            write_error(removed.as_ref().err().or(filter.as_ref().err()), out);
+            let matches =
+                |rule: &&RightImage| filter.as_ref().is_ok_and(|it| filter_matches(it, rule));
+            let matching: Vec<_> = removed.iter().flatten().filter(matches).collect();
+            out.list(matching, |out, rule| {
+                write_error(None, out);
+                write_resource(rule, out);
+                write_entry(rule, out);
                 out.tags();
             });
             out.tags();
         });
         Ok(())
-    }
-
-    pub(super) fn cluster_code(&self, error: &crate::error::BrokerError) -> i16 {
-        match errors::of(error) {
-            errors::TOPIC_AUTHORIZATION_FAILED => errors::CLUSTER_AUTHORIZATION_FAILED,
-            code => code,
-        }
     }
 }

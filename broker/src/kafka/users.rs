@@ -1,79 +1,81 @@
-//! Users as Kafka's tools manage them: passwords (SCRAM) and quotas.
-//!
-//! Owns: the fields, and Kafka's names for limits. Never: who may change what; [`service`](crate::service) keeps one list of users for every door.
+//! Users as Kafka's tools manage them: SCRAM credentials (KIP-554) and quotas (KIP-546).
 
-use highwater_proto::internal::{ScramImage, UserImage};
+use std::collections::BTreeMap;
+
+use highwater_proto::internal::{AlterQuota, ScramImage};
 use highwater_proto::v1;
 
+use super::acls::{Failure, cluster_failure, write_error};
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
+use crate::access::MISSING_CREDENTIAL;
 use crate::access::secrets::Hash;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
-use crate::service::quota_in_words;
+use crate::service::INVALID_CREDENTIAL;
 
-/// The one kind of entity that has quotas here.
+/// The only entity type that has quotas here.
 const USER: &str = "user";
 const PUBLISH: &str = "producer_byte_rate";
 const CONSUME: &str = "consumer_byte_rate";
-/// How a filter means an entity: by its name, the default one, or any.
+/// A filter matches an entity by its name, the default entity, or (otherwise) any.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
-/// Whom the default quota is for.
-const ALL_OTHERS: &str = "*";
+/// The user name under which the default quota is stored.
+const DEFAULT_USER: &str = "*";
 
-/// An entity: its kind, and its name unless it is the default one.
+/// Kafka's numbers for the SCRAM mechanisms, with the bits of their hashes.
+const MECHANISMS: [(i8, u32); 2] = [(1, 256), (2, 512)];
+
+const DUPLICATE_RESOURCE: i16 = 92;
+const UNACCEPTABLE_CREDENTIAL: i16 = 93;
+const THROTTLE_TIME_MS: i32 = 0;
+
+/// An entity's type, and its name unless it is the default entity.
 type Entity = (String, Option<String>);
 
-struct QuotaChange {
+struct QuotaEntry {
     entity: Vec<Entity>,
-    /// Limits by name; `None`: not bounded any more.
+    /// Limits by name; `None` removes one.
     limits: Vec<(String, Option<f64>)>,
 }
 
-fn invalid(why: &str) -> BrokerError {
-    BrokerError::InvalidArgument { field: "quota".to_owned(), why: why.to_owned() }
-}
+impl QuotaEntry {
+    fn read(body: &mut Reader) -> Result<Self, Malformed> {
+        let entity = body.list(|body| {
+            let entity = (body.string()?, body.nullable_string()?);
+            body.tags().map(|()| entity)
+        })?;
+        let limits = body.list(|body| {
+            let (name, value, is_removed) = (body.string()?, body.f64()?, body.boolean()?);
+            body.tags().map(|()| (name, (!is_removed).then_some(value)))
+        })?;
+        body.tags().map(|()| Self { entity, limits })
+    }
 
-fn read_quota_change(body: &mut Reader) -> Result<QuotaChange, Malformed> {
-    let entity = body.list(|body| {
-        let entity = (body.string()?, body.nullable_string()?);
-        body.tags().map(|()| entity)
-    })?;
-    let limits = body.list(|body| {
-        let (name, value, is_removed) = (body.string()?, body.f64()?, body.boolean()?);
-        body.tags().map(|()| (name, (!is_removed).then_some(value)))
-    })?;
-    body.tags().map(|()| QuotaChange { entity, limits })
-}
-
-impl QuotaChange {
-    /// The quota as it is after the change.
-    fn applied(&self, all: &[v1::Quota]) -> Result<v1::Quota, BrokerError> {
-        let [(kind, name)] = &self.entity[..] else {
-            return Err(invalid("is for a user: say 'users' alone"));
+    fn to_change(&self) -> Result<AlterQuota, Failure> {
+        let invalid = |why: &str| (errors::INVALID_REQUEST, format!("quota: {why}"));
+        let user = match &self.entity[..] {
+            [(kind, name)] if kind == USER => name.as_deref().unwrap_or(DEFAULT_USER).to_owned(),
+            _ => return Err(invalid("is for users alone; clients and addresses have none")),
         };
-        if kind != USER {
-            return Err(invalid("is for users; clients and addresses have none"));
-        }
-        let user = name.clone().unwrap_or_else(|| ALL_OTHERS.to_owned());
-        let known = all.iter().find(|quota| quota.user == user).cloned();
-        let mut quota = known.unwrap_or_else(|| v1::Quota { user, ..Default::default() });
+        let mut change = AlterQuota { user, ..Default::default() };
         for (name, value) in &self.limits {
-            let place = match name.as_str() {
-                PUBLISH => &mut quota.publish_bytes_per_s,
-                CONSUME => &mut quota.consume_bytes_per_s,
+            let limit = match name.as_str() {
+                PUBLISH => &mut change.publish_bytes_per_s,
+                CONSUME => &mut change.consume_bytes_per_s,
                 _ => {
                     return Err(invalid(
-                        "takes producer_byte_rate and consumer_byte_rate; 'broker-cli quota' has calls and connections",
+                        "takes producer_byte_rate and consumer_byte_rate; 'broker-cli quota' has \
+                         requests and connections",
                     ));
                 }
             };
-            let text = value.map_or_else(|| "0".to_owned(), |value| format!("{value:.0}"));
-            *place = text.parse().map_err(|_| invalid("takes a number of bytes in a second"))?;
+            // A stored 0 means no limit, the opposite of what a rate of 0 asks for.
+            let rate = |value: f64| format!("{value:.0}").parse().ok().filter(|rate| *rate > 0);
+            let rate = value.map_or(Some(0), rate);
+            *limit = Some(rate.ok_or_else(|| invalid("takes a positive number of bytes"))?);
         }
-        Ok(quota)
+        Ok(change)
     }
 }
 
@@ -85,12 +87,41 @@ fn write_entity(entity: &[Entity], out: &mut Writer) {
     });
 }
 
-/// What Kafka's numbers for mechanisms mean.
-fn hash(mechanism: i8) -> Option<Hash> {
-    match mechanism {
-        1 => Some(Hash::Sha256),
-        2 => Some(Hash::Sha512),
-        _ => None,
+/// What one AlterUserScramCredentials request does to one user. It applies as a whole.
+#[derive(Default)]
+struct ScramChange {
+    set: Vec<ScramImage>,
+    deleted_bits: Vec<u32>,
+    failure: Option<Failure>,
+}
+
+impl ScramChange {
+    /// The hash of a mechanism that the change does not name yet; otherwise the change fails.
+    fn claim(&mut self, mechanism: i8) -> Option<(Hash, u32)> {
+        let bits = MECHANISMS.iter().find(|it| it.0 == mechanism).map(|it| it.1);
+        let Some((hash, bits)) = bits.and_then(Hash::of_bits).zip(bits) else {
+            let why = "the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512".to_owned();
+            self.failure = Some((errors::UNSUPPORTED_SASL_MECHANISM, why));
+            return None;
+        };
+        if self.deleted_bits.contains(&bits) || self.set.iter().any(|it| it.bits == bits) {
+            let why = "a credential cannot be altered twice in one request".to_owned();
+            self.failure = Some((DUPLICATE_RESOURCE, why));
+            return None;
+        }
+        Some((hash, bits))
+    }
+}
+
+fn scram_failure(error: BrokerError) -> Failure {
+    match &error {
+        BrokerError::InvalidArgument { field, why } if field == MISSING_CREDENTIAL => {
+            (errors::RESOURCE_NOT_FOUND, why.clone())
+        }
+        BrokerError::InvalidArgument { field, why } if field == INVALID_CREDENTIAL => {
+            (UNACCEPTABLE_CREDENTIAL, why.clone())
+        }
+        _ => cluster_failure(error),
     }
 }
 
@@ -104,33 +135,32 @@ impl Kafka {
             let filter = (body.string()?, body.i8()?, body.nullable_string()?);
             body.tags().map(|()| filter)
         })?;
-        let is_meant = |quota: &v1::Quota| {
-            filters.iter().all(|(kind, how, name)| {
-                let is_named = match *how {
+        let matches = |quota: &&v1::Quota| {
+            filters.iter().all(|(kind, match_type, name)| {
+                let is_named = match *match_type {
                     EXACT => name.as_ref() == Some(&quota.user),
-                    DEFAULT => quota.user == ALL_OTHERS,
+                    DEFAULT => quota.user == DEFAULT_USER,
                     _ => true,
                 };
                 kind == USER && is_named
             })
         };
-        let code = self.code_unless(Operation::DESCRIBE_CONFIGS, Right::Admin, Resource::Cluster);
-        let quotas = self.service.quotas().unwrap_or_default();
+        let quotas = self.service.quotas(&self.caller).map_err(cluster_failure);
         let limits = |quota: &v1::Quota| {
             let all = [(PUBLISH, quota.publish_bytes_per_s), (CONSUME, quota.consume_bytes_per_s)];
             all.into_iter().filter(|(_, limit)| *limit > 0).collect::<Vec<_>>()
         };
         let shown: Vec<_> = quotas
             .iter()
-            .filter(|quota| code == errors::NONE && is_meant(quota))
+            .flatten()
+            .filter(matches)
             .map(|quota| (quota, limits(quota)))
             .filter(|(_, limits)| !limits.is_empty())
             .collect();
-        out.i32(0);
-        out.i16(code);
-        out.nullable_string(None);
+        out.i32(THROTTLE_TIME_MS);
+        write_error(quotas.as_ref().err(), out);
         out.list(shown, |out, (quota, limits)| {
-            let name = Some(quota.user.clone()).filter(|user| user != ALL_OTHERS);
+            let name = Some(quota.user.clone()).filter(|user| user != DEFAULT_USER);
             write_entity(&[(USER.to_owned(), name)], out);
             out.list(limits, |out, (name, limit)| {
                 out.string(name);
@@ -147,34 +177,25 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let changes = body.list(read_quota_change)?;
-        let is_trial = body.boolean()?;
-        let mut outcomes = Vec::new();
-        for change in &changes {
-            outcomes.push(self.alter_quota(change, is_trial).await);
+        let entries = body.list(QuotaEntry::read)?;
+        let validate_only = body.boolean()?;
+        let mut results = Vec::new();
+        for entry in entries {
+            let failure = self.alter_quota(&entry, validate_only).await.err();
+            results.push((entry.entity, failure));
         }
-        out.i32(0);
-        out.list(
-            changes.into_iter().zip(outcomes).collect::<Vec<_>>(),
-            |out, (change, outcome)| {
-                self.write_outcome(&outcome, out);
-                write_entity(&change.entity, out);
-                out.tags();
-            },
-        );
+        out.i32(THROTTLE_TIME_MS);
+        out.list(results, |out, (entity, failure)| {
+            write_error(failure.as_ref(), out);
+            write_entity(&entity, out);
+            out.tags();
+        });
         Ok(())
     }
 
-    async fn alter_quota(&self, change: &QuotaChange, is_trial: bool) -> Result<(), BrokerError> {
-        self.may(Operation::ALTER_CONFIGS, Right::Admin, Resource::Cluster)?;
-        let quota = change.applied(&self.service.quotas()?)?;
-        if is_trial {
-            return Ok(());
-        }
-        let (on, words) = (format!("User:{}", quota.user), quota_in_words(&quota));
-        self.service.set_quota(quota).await?;
-        self.service.note_change(&self.caller, on, words);
-        Ok(())
+    async fn alter_quota(&self, entry: &QuotaEntry, validate_only: bool) -> Result<(), Failure> {
+        let altered = self.service.alter_quota(&self.caller, entry.to_change()?, validate_only);
+        altered.await.map_err(cluster_failure)
     }
 
     pub(super) fn describe_scram(
@@ -182,31 +203,21 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let wanted = body.nullable_list(|body| {
+        let names = body.nullable_list(|body| {
             let name = body.string()?;
             body.tags().map(|()| name)
         })?;
-        let code = self.code_unless(Operation::DESCRIBE, Right::Admin, Resource::Cluster);
-        let view = self.service.node.shared_view();
-        let users = &view.access.users;
-        let has_password = |name: &str| users.get(name).filter(|it| !it.scram.is_empty());
-        let names: Vec<String> = match wanted.filter(|wanted| !wanted.is_empty()) {
-            Some(wanted) => wanted,
-            None => users.keys().filter(|name| has_password(name).is_some()).cloned().collect(),
-        };
-        let names = if code == errors::NONE { names } else { Vec::new() };
-        out.i32(0);
-        out.i16(code);
-        out.nullable_string(None);
-        out.list(&names, |out, name| {
-            let found = has_password(name);
-            out.string(name);
-            out.i16(if found.is_some() { errors::NONE } else { errors::RESOURCE_NOT_FOUND });
-            out.nullable_string(found.is_none().then_some("the user has no password"));
-            let kept: &[ScramImage] = found.map_or(&[], |user| &user.scram);
-            out.list(kept, |out, kept| {
-                out.i8(if kept.bits == 256 { 1 } else { 2 });
-                out.i32(i32::try_from(kept.iterations).unwrap_or(i32::MAX));
+        let users = self.service.scram_credentials(&self.caller, names.unwrap_or_default());
+        let users = users.map_err(cluster_failure);
+        let not_found = (errors::RESOURCE_NOT_FOUND, "the user has no password".to_owned());
+        out.i32(THROTTLE_TIME_MS);
+        write_error(users.as_ref().err(), out);
+        out.list(users.unwrap_or_default(), |out, (name, credentials)| {
+            out.string(&name);
+            write_error(credentials.is_empty().then_some(&not_found), out);
+            out.list(credentials, |out, credential| {
+                out.i8(MECHANISMS.iter().find(|it| it.1 == credential.bits).map_or(0, |it| it.0));
+                out.i32(i32::try_from(credential.iterations).unwrap_or(i32::MAX));
                 out.tags();
             });
             out.tags();
@@ -214,70 +225,45 @@ impl Kafka {
         Ok(())
     }
 
-    /// Passwords come stretched already: nobody but the tool has seen them.
+    /// The client sends salted hashes, never the passwords.
     pub(super) async fn alter_scram(
         &self,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let deleted = body.list(|body| {
-            let deleted = (body.string()?, body.i8()?);
-            body.tags().map(|()| deleted)
+        let mut changes: BTreeMap<String, ScramChange> = BTreeMap::new();
+        body.list(|body| {
+            let (name, mechanism) = (body.string()?, body.i8()?);
+            let change = changes.entry(name).or_default();
+            if let Some((_, bits)) = change.claim(mechanism) {
+                change.deleted_bits.push(bits);
+            }
+            body.tags()
         })?;
-        let set = body.list(|body| {
+        body.list(|body| {
             let (name, mechanism, iterations) = (body.string()?, body.i8()?, body.i32()?);
-            let (salt, salted) = (body.bytes()?, body.bytes()?);
-            let iterations = iterations.unsigned_abs();
-            let kept = hash(mechanism).map(|hash| hash.keep(&salted, &salt, iterations));
-            body.tags().map(|()| (name, kept))
+            let (salt, salted_password) = (body.bytes()?, body.bytes()?);
+            let change = changes.entry(name).or_default();
+            if let Some((hash, _)) = change.claim(mechanism) {
+                let iterations = u32::try_from(iterations).unwrap_or(0);
+                change.set.push(hash.keep(&salted_password, &salt, iterations));
+            }
+            body.tags()
         })?;
-        let deleted = deleted.into_iter().map(|(name, mechanism)| (name, hash(mechanism), None));
-        let set = set.into_iter().map(|(name, kept)| {
-            let hash = kept.as_ref().and_then(|it| Hash::of_bits(it.bits));
-            (name, hash, kept)
-        });
-        let mut outcomes = Vec::new();
-        for (name, hash, kept) in deleted.chain(set) {
-            let outcome = self.change_scram(&name, hash, kept).await;
-            outcomes.push((name, outcome));
+        let mut results = Vec::new();
+        for (name, ScramChange { set, deleted_bits, mut failure }) in changes {
+            if failure.is_none() {
+                let altered = self.service.alter_scram(&self.caller, &name, set, deleted_bits);
+                failure = altered.await.map_err(scram_failure).err();
+            }
+            results.push((name, failure));
         }
-        out.i32(0);
-        out.list(outcomes, |out, (name, outcome)| {
+        out.i32(THROTTLE_TIME_MS);
+        out.list(results, |out, (name, failure)| {
             out.string(&name);
-            self.write_outcome(&outcome, out);
+            write_error(failure.as_ref(), out);
             out.tags();
         });
         Ok(())
-    }
-
-    async fn change_scram(
-        &self,
-        name: &str,
-        hash: Option<Hash>,
-        kept: Option<ScramImage>,
-    ) -> Result<(), BrokerError> {
-        self.may(Operation::ALTER, Right::Admin, Resource::Cluster)?;
-        let hash = hash.ok_or_else(|| invalid("knows SCRAM-SHA-256 and SCRAM-SHA-512"))?;
-        let what = if kept.is_some() { "new password" } else { "a password removed" };
-        let change = move |user: &mut UserImage| {
-            user.scram.retain(|it| Hash::of_bits(it.bits) != Some(hash));
-            user.scram.extend(kept);
-        };
-        self.service.change_kept_password(name, change).await?;
-        self.service.note_change(&self.caller, format!("User:{name}"), what.to_owned());
-        Ok(())
-    }
-
-    fn write_outcome(&self, outcome: &Result<(), BrokerError>, out: &mut Writer) {
-        match outcome {
-            Ok(()) => {
-                out.i16(errors::NONE);
-                out.nullable_string(None);
-            }
-            Err(error) => {
-                out.i16(self.cluster_code(error));
-                out.nullable_string(Some(&error.to_string()));
-            }
-        }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::Metrics;
@@ -22,6 +23,7 @@ struct RightLabels {
 pub(super) struct AccessSeries {
     denials: Family<RightLabels, Counter>,
     audit_lost: Counter,
+    unconfirmed: Gauge,
     throttled: Counter<f64, AtomicU64>,
 }
 
@@ -31,6 +33,11 @@ impl AccessSeries {
             "denials",
             "Times that somebody lacked a right, or would have if rights counted, by the right",
             self.denials.clone(),
+        );
+        registry.register(
+            "access_unconfirmed",
+            "1 while the node rejects clients because it cannot confirm users and permissions",
+            self.unconfirmed.clone(),
         );
         registry.register(
             "audit_lost",
@@ -56,6 +63,11 @@ impl Metrics {
     /// Somebody lacked this right; `proof` for who had not shown who it is.
     pub fn denied(&self, right: &'static str) {
         self.access.denials.get_or_create(&RightLabels { right }).inc();
+    }
+
+    /// Whether the node rejects clients because its users and permissions may be outdated.
+    pub(crate) fn set_access_unconfirmed(&self, is_unconfirmed: bool) {
+        self.access.unconfirmed.set(i64::from(is_unconfirmed));
     }
 
     /// So many records of who did what are lost.

@@ -1,22 +1,28 @@
-//! Authorization of administrative changes.
+//! Authorization of administrative changes, against current metadata (ADR 29).
 
 use super::Service;
 use crate::access::rights::Operation;
-use crate::access::{Principal, Resource, Right};
+use crate::access::{Principal, Proof, Resource, Right, authorization};
 use crate::cluster::Node;
 use crate::error::BrokerError;
 
 impl Service {
     /// Authorizes an administrative change, and returns the node handle to make it through.
     ///
-    /// Where either of two permissions suffices, pick one with [`Self::is_allowed`] and pass it.
+    /// The check sees every revocation that returned before this call. The state machine repeats
+    /// it for each metadata command that the handle proposes. Where either of two permissions
+    /// suffices, pick one with [`Self::is_allowed`] and pass it.
     pub(super) async fn authorize_admin(
         &self,
         principal: &Principal,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<Node, BrokerError> {
+        if *principal.proof() != Proof::Socket && self.node.may_enforce_access() {
+            self.node.confirm_metadata().await?;
+            self.check_credential(principal)?;
+        }
         self.authorize_operation(principal, operation, resource, Right::Admin)?;
-        Ok(self.node.clone())
+        Ok(self.node.authorized_by(authorization(principal, operation, resource)))
     }
 }

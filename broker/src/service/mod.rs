@@ -40,6 +40,7 @@ mod node_facts;
 mod ordered;
 mod passed;
 mod passwords;
+mod permissions;
 mod poll;
 mod positions;
 mod produce;
@@ -83,6 +84,7 @@ pub(crate) use kafka_members::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError, Joi
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use ordered::Ordered;
 use passwords::Passwords;
+pub(crate) use permissions::check_rule;
 pub(crate) use poll::{Place, PollBounds, Polled};
 pub(crate) use positions::{Found, Sought};
 pub(crate) use provider::Provider;
@@ -92,6 +94,7 @@ pub(crate) use scan::{Page, PageBounds, Way};
 pub(crate) use tail::Tail;
 pub(crate) use topic_lookup::TopicIdError;
 pub(crate) use topics::summary;
+pub(crate) use users::INVALID_CREDENTIAL;
 
 use self::accounts::Accounts;
 use self::askers::Askers;

@@ -1,4 +1,5 @@
-//! Ends streams and connections whose credentials or permissions have been revoked.
+//! Ends requests, streams and connections whose credentials or permissions have been revoked, or
+//! may have been without this node noticing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,42 +8,67 @@ use highwater_proto::v1::AuthState;
 
 use super::Service;
 use crate::access::{Access, Principal, Proof, secrets};
+use crate::error::BrokerError;
 
 /// Interval between two checks of a long-running call's credentials and permissions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// Whether everything still holds that a call rests on which began under `began`.
-    fn still_holds(&self, principal: &Principal, began: &Arc<Access>) -> bool {
+    /// Fails, retriably, while this node's users and permissions may be too old to serve
+    /// `principal`. The admin socket needs neither.
+    pub(crate) fn check_confirmed(&self, principal: &Principal) -> Result<(), BrokerError> {
+        match principal.proof() {
+            Proof::Socket => Ok(()),
+            _ => self.node.check_confirmed(),
+        }
+    }
+
+    /// Fails if the credential with which `principal` authenticated is no longer valid.
+    pub(super) fn check_credential(&self, principal: &Principal) -> Result<(), BrokerError> {
         let access = self.access();
-        if access.state() != AuthState::On {
-            return true;
+        if access.state() != AuthState::On || self.is_credential_valid(&access, principal) {
+            return Ok(());
         }
-        // What was not asked then is asked now.
-        let is_less = || access.rights.took_from(&principal.to_string(), &began.rights);
-        if !Arc::ptr_eq(&access, began) && (began.state() != AuthState::On || is_less()) {
-            return false;
-        }
-        let user = access.users.get(principal.name());
+        let why = "the credential has been revoked or has expired".to_owned();
+        let error = BrokerError::NotAuthenticated { why };
+        self.note_failed_login(principal.name(), principal.host(), principal.call(), &error);
+        Err(error)
+    }
+
+    fn is_credential_valid(&self, access: &Access, principal: &Principal) -> bool {
         match principal.proof() {
             Proof::Nothing | Proof::Certificate | Proof::Socket => true,
-            Proof::Token(ends_ms) => self.clock.wall_ms() < *ends_ms,
-            Proof::Password(kept) => {
-                user.is_some_and(|it| it.scram.first().is_some_and(|it| it.stored_key == *kept))
-            }
-            Proof::Key(id) => user.is_some_and(|it| {
-                it.keys
-                    .iter()
-                    .any(|key| key.id == **id && secrets::lasts(key, self.clock.wall_ms()))
+            Proof::Token(expires_at_ms) => self.clock.wall_ms() < *expires_at_ms,
+            Proof::Password(stored_key) => access.has_password(principal.name(), stored_key),
+            Proof::Key(id) => access.users.key(id).is_some_and(|(owner, key)| {
+                owner.name == principal.name() && secrets::lasts(key, self.clock.wall_ms())
             }),
         }
     }
 
-    /// Completes when what somebody has shown or may do is less than when this began: calls that last end with it. Who calls again is
-    /// told what is missing, or goes on.
+    /// Whether a call that was authorized under `began` may continue.
+    fn may_continue(&self, principal: &Principal, began: &Arc<Access>) -> bool {
+        if self.node.check_confirmed().is_err() {
+            return false;
+        }
+        let access = self.access();
+        if access.state() != AuthState::On {
+            return true;
+        }
+        // A call from before `auth on` was never checked.
+        let needs_new_check = || {
+            began.state() != AuthState::On
+                || access.rights.took_from(principal.qualified_name(), &began.rights)
+        };
+        (Arc::ptr_eq(&access, began) || !needs_new_check())
+            && self.is_credential_valid(&access, principal)
+    }
+
+    /// Completes when a long-running call must end, because its principal has lost a credential or
+    /// a permission, or this node can no longer tell. A client that calls again is checked again.
     pub(crate) async fn proof_ended(&self, principal: &Principal) {
         let began = self.access();
-        while *principal.proof() == Proof::Socket || self.still_holds(principal, &began) {
+        while *principal.proof() == Proof::Socket || self.may_continue(principal, &began) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

@@ -115,7 +115,8 @@ impl Service {
         let before = self.check_update(&mut request)?;
         let change = change_in_words(&before, &request);
         let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
-        let update = internal::UpdateTopic { name: name.clone(), set, unset };
+        let update =
+            internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
         self.propose(internal::metadata_command::Command::UpdateTopic(update)).await?;
         if partitions > 0 {
             self.node.add_partitions(&name, partitions).await?;

@@ -115,6 +115,198 @@ pub struct ChangeAccess {
     #[prost(message, repeated, tag = "7")]
     pub quotas: ::prost::alloc::vec::Vec<super::super::v1::Quota>,
 }
+/// One change to users, rules or quotas, which the state machine validates against its own state.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EditAccess {
+    /// Which change.
+    #[prost(oneof = "edit_access::Edit", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub edit: ::core::option::Option<edit_access::Edit>,
+}
+/// Nested message and enum types in `EditAccess`.
+pub mod edit_access {
+    /// Which change.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Edit {
+        /// Turns authorization on or off.
+        #[prost(enumeration = "super::super::super::v1::AuthState", tag = "1")]
+        SetState(i32),
+        /// Adds a user, or sets its password and adds rules.
+        #[prost(message, tag = "2")]
+        PutUser(super::PutUser),
+        /// Removes the user of this name, with its credentials, rules and quota.
+        #[prost(string, tag = "3")]
+        RemoveUser(::prost::alloc::string::String),
+        /// Sets and deletes SCRAM credentials.
+        #[prost(message, tag = "4")]
+        AlterScram(super::AlterScram),
+        /// Adds an API key.
+        #[prost(message, tag = "5")]
+        AddKey(super::AddKey),
+        /// Removes an API key.
+        #[prost(message, tag = "6")]
+        RevokeKey(super::RevokeKey),
+        /// Adds rules.
+        #[prost(message, tag = "7")]
+        AddRules(super::Rules),
+        /// Removes those of the rules that exist.
+        #[prost(message, tag = "8")]
+        RemoveRules(super::Rules),
+        /// Removes the rules that match any of the filters.
+        #[prost(message, tag = "9")]
+        RemoveMatchingRules(super::RuleFilters),
+        /// Sets some limits of a quota.
+        #[prost(message, tag = "10")]
+        AlterQuota(super::AlterQuota),
+    }
+}
+/// Adds a user, or sets its password and adds rules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutUser {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Replaces all of its SCRAM credentials, unless it is empty.
+    #[prost(message, repeated, tag = "2")]
+    pub scram: ::prost::alloc::vec::Vec<ScramImage>,
+    /// Rules to add.
+    #[prost(message, repeated, tag = "3")]
+    pub rules: ::prost::alloc::vec::Vec<RightImage>,
+    /// Whether the user must exist (true) or must not (false). Not set: either.
+    #[prost(bool, optional, tag = "4")]
+    pub must_exist: ::core::option::Option<bool>,
+}
+/// Sets and deletes SCRAM credentials of one user.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterScram {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// At most one for each hash. If one replaces a credential, all older ones are deleted.
+    #[prost(message, repeated, tag = "2")]
+    pub set: ::prost::alloc::vec::Vec<ScramImage>,
+    /// The hashes whose credentials are deleted.
+    #[prost(uint32, repeated, tag = "3")]
+    pub deleted_bits: ::prost::alloc::vec::Vec<u32>,
+    /// The user existed when the request arrived, and must not be created again.
+    #[prost(bool, tag = "4")]
+    pub must_exist: bool,
+}
+/// Adds an API key, and drops the user's keys that had expired when it was created.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddKey {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<KeyImage>,
+}
+/// Removes an API key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeKey {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The key's id.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+/// A list of rules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rules {
+    /// The rules.
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<RightImage>,
+}
+/// A list of filters.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RuleFilters {
+    /// The filters.
+    #[prost(message, repeated, tag = "1")]
+    pub filters: ::prost::alloc::vec::Vec<RuleFilter>,
+}
+/// Selects rules, as Kafka's AclBindingFilter does. A field that is not set matches every rule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RuleFilter {
+    /// The type of the resource.
+    #[prost(uint32, optional, tag = "1")]
+    pub kind: ::core::option::Option<u32>,
+    /// The name of the resource.
+    #[prost(string, optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    /// `name` also selects the wildcard and prefix rules that apply to it.
+    #[prost(bool, tag = "3")]
+    pub includes_patterns: bool,
+    /// Whether the rule's name is a prefix.
+    #[prost(bool, optional, tag = "4")]
+    pub is_prefix: ::core::option::Option<bool>,
+    /// The principal.
+    #[prost(string, optional, tag = "5")]
+    pub principal: ::core::option::Option<::prost::alloc::string::String>,
+    /// The host.
+    #[prost(string, optional, tag = "6")]
+    pub host: ::core::option::Option<::prost::alloc::string::String>,
+    /// The operation.
+    #[prost(uint32, optional, tag = "7")]
+    pub operation: ::core::option::Option<u32>,
+    /// Whether it is a deny rule.
+    #[prost(bool, optional, tag = "8")]
+    pub is_denied: ::core::option::Option<bool>,
+}
+/// Sets some limits of a quota. A limit that is not set stays as it is; 0 removes it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterQuota {
+    /// The user's name, or "\*" for the default quota.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// See highwater.v1.Quota.
+    #[prost(uint64, optional, tag = "2")]
+    pub publish_bytes_per_s: ::core::option::Option<u64>,
+    /// See highwater.v1.Quota.
+    #[prost(uint64, optional, tag = "3")]
+    pub consume_bytes_per_s: ::core::option::Option<u64>,
+    /// See highwater.v1.Quota.
+    #[prost(uint64, optional, tag = "4")]
+    pub requests_per_s: ::core::option::Option<u64>,
+    /// See highwater.v1.Quota.
+    #[prost(uint64, optional, tag = "5")]
+    pub connections: ::core::option::Option<u64>,
+}
+/// The user behind a metadata command, and the permission that the command needs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Authorization {
+    /// The user's name. Empty for a caller without credentials.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The address that it called from.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// The operation, in Kafka's numbers.
+    #[prost(uint32, tag = "5")]
+    pub operation: u32,
+    /// The type of the resource, in Kafka's numbers.
+    #[prost(uint32, tag = "6")]
+    pub kind: u32,
+    /// The name of the resource.
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+    /// The credential that it presented. Not set for certificates and tokens, which are not stored.
+    #[prost(oneof = "authorization::Credential", tags = "3, 4")]
+    pub credential: ::core::option::Option<authorization::Credential>,
+}
+/// Nested message and enum types in `Authorization`.
+pub mod authorization {
+    /// The credential that it presented. Not set for certificates and tokens, which are not stored.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Credential {
+        /// The id of an API key.
+        #[prost(string, tag = "3")]
+        KeyId(::prost::alloc::string::String),
+        /// The stored key of a SCRAM credential.
+        #[prost(bytes, tag = "4")]
+        StoredKey(::prost::bytes::Bytes),
+    }
+}
 /// The key of a record.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupKey {
@@ -582,7 +774,7 @@ pub struct ProposeMetadataRequest {
     pub command: ::core::option::Option<MetadataCommand>,
 }
 /// The command was applied.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeMetadataResponse {
     /// What came of it.
     #[prost(message, optional, tag = "1")]
@@ -595,10 +787,19 @@ pub struct MetadataCommand {
     /// Version of the command's encoding; 1.
     #[prost(uint32, tag = "1")]
     pub version: u32,
+    /// The command is rejected if this no longer holds. Feature level 6.
+    #[prost(message, optional, tag = "100")]
+    pub authorization: ::core::option::Option<Authorization>,
+    /// A command with an id is applied at most once. Feature level 6.
+    #[prost(message, optional, tag = "101")]
+    pub request_id: ::core::option::Option<RequestId>,
+    /// Bounds CreateTopic and AddPartitions. Feature level 6.
+    #[prost(message, optional, tag = "102")]
+    pub limits: ::core::option::Option<TopicLimits>,
     /// Which command.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -667,7 +868,50 @@ pub mod metadata_command {
         /// A partition is about to be recovered. Feature level 6.
         #[prost(message, tag = "40")]
         RecordRecovery(super::RecordRecovery),
+        /// An edit of users, rules or quotas. Feature level 6.
+        #[prost(message, tag = "41")]
+        EditAccess(super::EditAccess),
     }
+}
+/// Identifies a command across retries.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestId {
+    /// The index that the proposer had applied before its first attempt.
+    #[prost(uint64, tag = "1")]
+    pub after_index: u64,
+    /// Random.
+    #[prost(fixed64, tag = "2")]
+    pub nonce: u64,
+}
+/// The limits of the proposing node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicLimits {
+    /// Topics in the cluster.
+    #[prost(uint32, tag = "1")]
+    pub topics_max: u32,
+    /// Partitions in the cluster.
+    #[prost(uint32, tag = "2")]
+    pub partitions_max: u32,
+}
+/// The outcomes of recent commands with an id.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RequestsImage {
+    /// Oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<RequestImage>,
+    /// Outcomes of requests with a lower `after_index` may have been dropped.
+    #[prost(uint64, tag = "2")]
+    pub floor: u64,
+}
+/// The outcome of a command with an id.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RequestImage {
+    /// Its id.
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<RequestId>,
+    /// Its outcome.
+    #[prost(message, optional, tag = "2")]
+    pub outcome: ::core::option::Option<MetadataOutcome>,
 }
 /// A node's replica of the metadata group cannot be repaired: a new one with another id takes its place. The same command again changes
 /// nothing.
@@ -807,6 +1051,9 @@ pub struct UpdateTopic {
     /// Keys to put back to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The topic's id, if the change is only valid for that topic. Ignored below feature level 6.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
 }
 /// A topic goes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -891,7 +1138,7 @@ pub struct FinishReassignment {
     pub reassignments: u64,
 }
 /// What came of a command.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MetadataOutcome {
     /// Why it was refused; empty if it was applied. Reasons are those of the client API, for example TOPIC_EXISTS.
     #[prost(string, tag = "1")]
@@ -905,6 +1152,12 @@ pub struct MetadataOutcome {
     /// Index of the command's entry: a node that has applied this much sees its effect.
     #[prost(uint64, tag = "4")]
     pub applied_index: u64,
+    /// The field of the client's request that is invalid, if it is known.
+    #[prost(string, tag = "5")]
+    pub field: ::prost::alloc::string::String,
+    /// The rules that an EditAccess removed by name or by filter.
+    #[prost(message, repeated, tag = "6")]
+    pub removed_rules: ::prost::alloc::vec::Vec<RightImage>,
 }
 /// The metadata group's whole state: the content of its snapshots and checkpoints.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -960,6 +1213,9 @@ pub struct MetadataImage {
     /// Deleted topics and recovered partitions. Absent below feature level 6.
     #[prost(message, optional, tag = "30")]
     pub log_history: ::core::option::Option<LogHistoryImage>,
+    /// Absent below feature level 6.
+    #[prost(message, optional, tag = "31")]
+    pub requests: ::core::option::Option<RequestsImage>,
 }
 /// An instance of a service.
 #[derive(Clone, PartialEq, ::prost::Message)]

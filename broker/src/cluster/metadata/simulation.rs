@@ -109,7 +109,12 @@ impl Users {
                     0 => (BTreeMap::new(), vec![key]),
                     _ => (BTreeMap::from([(key, value)]), Vec::new()),
                 };
-                Command::UpdateTopic(UpdateTopic { name: topic.name.clone(), set, unset })
+                Command::UpdateTopic(UpdateTopic {
+                    name: topic.name.clone(),
+                    set,
+                    unset,
+                    id: topic.id.clone(),
+                })
             }),
             28..38 => topics.choose(random).map(|topic| {
                 let (name, id) = (topic.name.clone(), topic.id.clone());
@@ -362,7 +367,7 @@ impl Subject for Users {
             Command::EndLeases(_) => "services ended",
             Command::RaiseFeatureLevel(_) => "feature levels raised",
             Command::RecoverMetadata(_) => "recoveries of the metadata",
-            Command::ChangeAccess(_) => "users or rights changed",
+            Command::ChangeAccess(_) | Command::EditAccess(_) => "users or rights changed",
             Command::ForgetTopics(_) => "deleted topics forgotten",
             Command::RecordRecovery(_) => "recoveries recorded",
         }

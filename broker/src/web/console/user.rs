@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use super::Column::Text;
 use super::text::{escaped, moment, word};
 use super::{Shown, command, field, go_to, head, table};
-use crate::access::{Resource, Right, rights};
+use crate::access::rights;
 use crate::quantity::Quantity;
 use crate::service::quota_in_words;
 use crate::web::Web;
@@ -67,23 +67,15 @@ pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, Refusal
     Ok(is_said.then(|| v1::Right { word: word.into(), kind: kind.into(), name }))
 }
 
-fn find(web: &Web, name: &str) -> Result<v1::User, Refusal> {
-    let found = web.service.users()?.into_iter().find(|user| user.name == name);
-    found.ok_or_else(|| {
-        let detail = format!("there is no user '{name}'");
-        Refusal::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
-    })
-}
-
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
     Named(name): Named<String>,
     caller: Caller,
 ) -> Shown {
-    caller.may(Right::Admin, Resource::Cluster)?;
-    let user = find(&web, &name)?;
-    let quotas = web.service.quotas()?;
-    let quota = quotas.iter().find(|quota| quota.user == name);
+    let (user, quota) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
+        let detail = format!("there is no user '{name}'");
+        Refusal::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
+    })?;
     let may_change = !web.is_read_only();
     let main = html! {
         p.crumbs { a href="/users" { "Users" } }
@@ -120,7 +112,7 @@ pub(super) async fn show(
             }
         }
         h2 { "Quota" }
-        p { (quota.map_or_else(|| "no quota of its own".to_owned(), quota_in_words)) }
+        p { (quota.as_ref().map_or_else(|| "no quota of its own".to_owned(), quota_in_words)) }
         @if may_change {
             details {
                 summary { "Remove this user" }
@@ -192,36 +184,28 @@ pub(super) async fn change(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Admin, Resource::Cluster)?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &FIELDS)?;
-    let note = |change: String| {
-        web.service.note_change(&caller.principal, format!("User:{name}"), change);
-    };
+    let (service, principal) = (&web.service, &caller.principal);
     match fields.said("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
             let right = right_of(&fields)?;
             let right =
                 right.ok_or_else(|| Refusal::invalid("name", "says which topic or group"))?;
-            let is_withdrawn = verb == "take";
-            web.service.change_right(&name, &right, is_withdrawn).await?;
-            let may = if is_withdrawn { "may not" } else { "may" };
-            note(format!("{may} {}", rights::spoken(&right)));
-            if find(&web, &name).is_err() {
-                // That right was all there was of it.
+            service.change_right(principal, &name, &right, verb == "take").await?;
+            if matches!(service.user(principal, &name), Ok(None)) {
+                // The user consisted of that rule alone.
                 return Ok(go_to("/users"));
             }
         }
         "new-key" => {
             let lifetime = fields.said("expires").map(lifetime).transpose()?;
-            let made = web.service.create_key(&name, lifetime.unwrap_or(0)).await?;
-            note(format!("new key {}", made.id));
+            let made = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
             return Ok(new_key(&web, &name, &made.key));
         }
         "revoke" => {
             let id = fields.said("key").unwrap_or_default();
-            web.service.revoke_key(&name, id).await?;
-            note(format!("key {id} revoked"));
+            service.revoke_key(principal, &name, id).await?;
         }
         "password" => {
             let password = fields.text("password").unwrap_or_default().to_owned();
@@ -229,12 +213,10 @@ pub(super) async fn change(
                 return Err(Refusal::invalid("password", "is missing"));
             }
             let user = v1::PutUserRequest { name: name.clone(), password, ..Default::default() };
-            web.service.put_user(user).await?;
-            note("new password".to_owned());
+            service.put_user(principal, user).await?;
         }
         "remove" => {
-            web.service.remove_user(name.clone()).await?;
-            note("removed".to_owned());
+            service.remove_user(principal, &name).await?;
             return Ok(go_to("/users"));
         }
         _ => return Err(Refusal::invalid("do", "is none of this page's buttons")),

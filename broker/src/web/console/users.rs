@@ -9,15 +9,14 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::{Shown, command, field, go_to, head, table, user};
-use crate::access::{Resource, Right, rights};
+use crate::access::rights;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
-    caller.may(Right::Admin, Resource::Cluster)?;
-    let users = web.service.users()?;
+    let users = web.service.users(&caller.principal)?;
     let rows = html! {
         table {
             (head(&[Text("User"), Text("Shows"), Text("May")]))
@@ -75,23 +74,18 @@ pub(super) async fn add(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Admin, Resource::Cluster)?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["user", "password", "word", "kind", "name"])?;
     let name = fields.said("user").unwrap_or_default().to_owned();
     let right = user::right_of(&fields)?;
-    let may = right.iter().map(|right| format!(", may {}", rights::spoken(right)));
     let password = fields.text("password").unwrap_or_default().to_owned();
-    let new_password = (!password.is_empty()).then(|| ", new password".to_owned());
-    let change = std::iter::once("added".to_owned()).chain(new_password).chain(may).collect();
     let request = v1::PutUserRequest {
         name: name.clone(),
         password,
         rights: right.into_iter().collect(),
         is_new: true,
     };
-    web.service.put_user(request).await?;
-    web.service.note_change(&caller.principal, format!("User:{name}"), change);
+    web.service.put_user(&caller.principal, request).await?;
     Ok(go_to(&user::path(&name)))
 }
 

@@ -1,0 +1,74 @@
+//! Checks, against a later state, a credential and a permission that a node has accepted before.
+//!
+//! The metadata state machine calls this, so it reads no clock: expiry is the node's to check.
+
+use highwater_proto::internal::Authorization;
+use highwater_proto::internal::authorization::Credential;
+use highwater_proto::v1::AuthState;
+
+use super::Access;
+use crate::access::rights::{GROUP, Operation, TOPIC};
+use crate::access::{Principal, Proof, Resource};
+
+/// Why an [`Authorization`] no longer holds.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Revoked {
+    Credential,
+    Permission,
+}
+
+/// What the state machine needs to check a permission again. `None` for the admin socket.
+pub(crate) fn authorization(
+    principal: &Principal,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> Option<Authorization> {
+    let (user, credential) = match principal.proof() {
+        Proof::Socket => return None,
+        Proof::Nothing => ("", None),
+        Proof::Certificate | Proof::Token(_) => (principal.name(), None),
+        Proof::Key(id) => (principal.name(), Some(Credential::KeyId(id.to_string()))),
+        Proof::Password(key) => (principal.name(), Some(Credential::StoredKey(key.clone()))),
+    };
+    Some(Authorization {
+        user: user.to_owned(),
+        host: principal.host().to_owned(),
+        credential,
+        operation: operation.0,
+        kind: resource.kind(),
+        name: resource.name().to_owned(),
+    })
+}
+
+impl Access {
+    /// Whether `user` has a SCRAM credential with this stored key.
+    pub(crate) fn has_password(&self, user: &str, stored_key: &[u8]) -> bool {
+        self.users.get(user).is_some_and(|it| it.scram.iter().any(|it| it.stored_key == stored_key))
+    }
+
+    /// Fails if authorization is enforced and the credential or the permission is gone.
+    pub(crate) fn recheck(&self, authorization: &Authorization) -> Result<(), Revoked> {
+        if self.state() != AuthState::On {
+            return Ok(());
+        }
+        let Authorization { user, host, credential, operation, kind, name } = authorization;
+        let is_valid = match credential {
+            None => !user.is_empty(),
+            Some(Credential::KeyId(id)) => {
+                self.users.key(id).is_some_and(|(owner, _)| owner.name == *user)
+            }
+            Some(Credential::StoredKey(stored_key)) => self.has_password(user, stored_key),
+        };
+        if !is_valid {
+            return Err(Revoked::Credential);
+        }
+        let resource = match *kind {
+            TOPIC => Resource::Topic(name),
+            GROUP => Resource::Group(name),
+            _ => Resource::Cluster,
+        };
+        let decision =
+            self.rights.decide(&format!("User:{user}"), host, Operation(*operation), resource);
+        decision.map(drop).map_err(|_| Revoked::Permission)
+    }
+}

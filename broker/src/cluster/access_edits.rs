@@ -1,0 +1,28 @@
+//! Proposes edits of users, rules and quotas, in the form that the cluster's feature level allows.
+
+use highwater_proto::internal::edit_access::Edit;
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{EditAccess, RightImage};
+
+use super::commands::command;
+use super::metadata::CHECKED_COMMANDS_LEVEL;
+use super::node::Node;
+use crate::error::BrokerError;
+
+impl Node {
+    /// Applies an edit, and returns the rules that it removed by name or by filter.
+    pub(crate) async fn edit_access(&self, edit: Edit) -> Result<Vec<RightImage>, BrokerError> {
+        if self.shared_member_view()?.feature_level >= CHECKED_COMMANDS_LEVEL {
+            let edit = Command::EditAccess(EditAccess { edit: Some(edit) });
+            return Ok(self.propose_metadata(command(edit)).await?.removed_rules);
+        }
+        // Older state machines only store results. Until the upgrade is complete, edits are safe
+        // from each other only if they go through one node or do not overlap.
+        let _one_at_a_time = self.inner.metadata.access_edit.lock().await;
+        self.confirm_metadata().await?;
+        let (_, change) = self.shared_view().access.edited(&edit)?;
+        let removed_rules = change.removed_rights.clone();
+        self.propose_metadata(command(Command::ChangeAccess(change))).await?;
+        Ok(removed_rules)
+    }
+}

@@ -1,0 +1,188 @@
+//! Bounds the age of the metadata from which a node authenticates and authorizes (ADR 29).
+//!
+//! A node *confirms* its metadata by applying everything that the metadata leader had applied when
+//! it proved its leadership. The confirmation dates from before the request, by this node's clock,
+//! so a slow response only shortens its validity.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use highwater_proto::internal::GetMembersRequest;
+use highwater_proto::v1::AuthState;
+
+use super::METADATA_GROUP;
+use super::commands::{COMMAND_TIMEOUT, RETRY_PAUSE};
+use super::majority::MEMBERS_TOLD_FROM;
+use super::node::Node;
+use crate::error::BrokerError;
+
+/// Confirmations within one `age_max`.
+const RENEWALS: u32 = 10;
+/// Longest wait for one leader. Another may have been elected by then.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest interval between background attempts while they fail.
+const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+/// When a node must stop serving clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConfirmationPolicy {
+    /// `auth.metadata_age_ms_max`.
+    pub(crate) age_max: Duration,
+    /// Without it, a cluster of several nodes rejects `auth on`.
+    pub(crate) has_internal_tls: bool,
+}
+
+impl ConfirmationPolicy {
+    /// The default: far longer than an election or the restart of a node.
+    pub(crate) const AGE_MS_MAX: u64 = 60_000;
+}
+
+impl Default for ConfirmationPolicy {
+    fn default() -> Self {
+        Self { age_max: Duration::from_millis(Self::AGE_MS_MAX), has_internal_tls: false }
+    }
+}
+
+/// A node's latest confirmation.
+pub(super) struct Confirmation {
+    policy: ConfirmationPolicy,
+    /// By the monotonic clock; 0 until the first confirmation since the start.
+    expires_at_ms: AtomicU64,
+}
+
+impl Confirmation {
+    pub(super) fn new(policy: ConfirmationPolicy) -> Self {
+        Self { policy, expires_at_ms: AtomicU64::new(0) }
+    }
+
+    fn expires_at(&self) -> Duration {
+        Duration::from_millis(self.expires_at_ms.load(Ordering::Acquire))
+    }
+}
+
+impl Node {
+    /// Fails, retriably, if this node's users and permissions may be too old to serve clients.
+    /// Call it before reading them.
+    pub(crate) fn check_confirmed(&self) -> Result<(), BrokerError> {
+        match self.unconfirmed() {
+            None => Ok(()),
+            Some(why) => Err(BrokerError::NotReady { why }),
+        }
+    }
+
+    /// Why [`Self::check_confirmed`] fails, if it does.
+    pub(super) fn unconfirmed(&self) -> Option<String> {
+        let confirmation = &self.inner.confirmation;
+        let expires_at = confirmation.expires_at();
+        if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
+            return None;
+        }
+        let period = match expires_at.is_zero() {
+            true => "since it started".to_owned(),
+            false => format!("for {:?} (auth.metadata_age_ms_max)", confirmation.policy.age_max),
+        };
+        Some(format!(
+            "the node has not confirmed users and permissions with a majority {period}, so it \
+             serves only its admin socket"
+        ))
+    }
+
+    /// Whether authorization is on, or could have been turned on without this node noticing.
+    /// Otherwise the node serves without a metadata majority.
+    pub(crate) fn may_enforce_access(&self) -> bool {
+        let view = self.shared_view();
+        let confirmation = &self.inner.confirmation;
+        let has_internal_tls = confirmation.policy.has_internal_tls;
+        if view.access.state() == AuthState::On {
+            true
+        } else if confirmation.expires_at().is_zero() {
+            // Anything may have happened while it was down, or be in the log that it still replays.
+            view.nodes.len() == 1 || (has_internal_tls && self.inner.membership.is_member())
+        } else {
+            has_internal_tls && view.access.rights.has_master()
+        }
+    }
+
+    /// Records that the view holds every change that was acknowledged before `asked_at`.
+    pub(super) fn note_confirmed(&self, asked_at: Duration) {
+        if self.has_abandoned_metadata() {
+            return;
+        }
+        let Confirmation { policy, expires_at_ms } = &self.inner.confirmation;
+        let until_ms = u64::try_from((asked_at + policy.age_max).as_millis()).unwrap_or(u64::MAX);
+        expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
+    }
+
+    /// Waits until the view holds every change that was acknowledged before this call.
+    pub(crate) async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+        let attempts = async {
+            while self.try_confirm().await.is_none() {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        tokio::time::timeout(COMMAND_TIMEOUT, attempts).await.map_err(|_| BrokerError::NotReady {
+            why: "the metadata group has no leader to confirm users and permissions with; a \
+                  majority of the nodes must be up, or use the admin socket"
+                .to_owned(),
+        })
+    }
+
+    async fn try_confirm(&self) -> Option<()> {
+        let asked_at = self.inner.deps.clock.monotonic();
+        let index = tokio::time::timeout(ATTEMPT_TIMEOUT, self.read_index()).await.ok()??;
+        // Publishing a view wakes all of its watchers, which an idle node must not do.
+        if self.shared_view().metadata_index < index {
+            self.wait_applied(index).await.ok()?;
+        }
+        self.note_confirmed(asked_at);
+        (!self.has_abandoned_metadata()).then_some(())
+    }
+
+    /// The index that the metadata leader has applied, after it has proved that it still leads.
+    async fn read_index(&self) -> Option<u64> {
+        let request = GetMembersRequest { group_ids: vec![METADATA_GROUP], wants_proof: true };
+        let (leader, view) = (self.metadata_leader(), self.shared_view());
+        let response = if leader == self.id() {
+            self.members_of_led(&request).await
+        } else {
+            let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
+            if self.inner.peers.level(leader.id).max(view.feature_level) < MEMBERS_TOLD_FROM {
+                // Such a leader lacks this request, and no cluster with it has users.
+                return Some(0);
+            }
+            self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?
+        };
+        (!response.groups.is_empty()).then_some(response.metadata_index)
+    }
+
+    /// Renews the confirmation until the node stops.
+    pub(super) async fn confirmation_loop(self) {
+        let interval = self.inner.confirmation.policy.age_max / RENEWALS;
+        let work = async {
+            let (mut backoff, mut has_warned) = (RETRY_PAUSE, false);
+            loop {
+                if self.try_confirm().await.is_some() {
+                    if std::mem::take(&mut has_warned) {
+                        tracing::info!(
+                            "users and permissions are confirmed; serving clients again"
+                        );
+                    }
+                    backoff = RETRY_PAUSE;
+                    tokio::time::sleep(interval).await;
+                    continue;
+                }
+                let has_served = !self.inner.confirmation.expires_at().is_zero();
+                if let Some(why) = self.unconfirmed().filter(|_| has_served && !has_warned) {
+                    tracing::warn!("{why}");
+                    has_warned = true;
+                }
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+}

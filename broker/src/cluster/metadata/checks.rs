@@ -1,0 +1,213 @@
+//! Checks that the proposing node cannot make, since its copy of the metadata may be outdated by
+//! the time its command is applied: permissions, limits, and edits of users (ADR 29).
+
+use std::sync::Arc;
+
+use highwater_proto::internal::{
+    Authorization, EditAccess, MetadataCommand, MetadataOutcome, TopicLimits,
+};
+
+use super::{Metadata, refused};
+use crate::access::Revoked;
+
+/// The feature level from which commands carry an authorization, a request id and limits.
+pub(crate) const CHECKED_COMMANDS_LEVEL: u32 = 6;
+
+impl Metadata {
+    /// Applies a command at most once, and only if its user may still issue it.
+    pub(super) fn apply_checked(
+        &mut self,
+        index: u64,
+        command: &MetadataCommand,
+    ) -> MetadataOutcome {
+        let id = command.request_id.as_ref();
+        if let Some(outcome) = id.and_then(|id| self.requests.settled(id)) {
+            return outcome;
+        }
+        let denial = command.authorization.as_ref().and_then(|it| self.denial(it));
+        let outcome = denial.unwrap_or_else(|| self.apply(index, command));
+        if let Some(id) = id {
+            self.requests.record(id, outcome.clone());
+        }
+        outcome
+    }
+
+    fn denial(&self, authorization: &Authorization) -> Option<MetadataOutcome> {
+        Some(match self.access.recheck(authorization).err()? {
+            Revoked::Credential => refused(
+                "NOT_AUTHENTICATED",
+                "the caller had no valid credentials when the change was to be applied",
+            ),
+            Revoked::Permission => {
+                let user = &authorization.user;
+                let why = format!("User:{user} lost the permission before the change was applied");
+                refused("NOT_ALLOWED", &why)
+            }
+        })
+    }
+
+    /// The refusal of more topics and partitions than `limits` allow. Its message is the limit.
+    pub(super) fn over_limit(
+        &self,
+        limits: Option<&TopicLimits>,
+        new_topics: usize,
+        new_partitions: usize,
+    ) -> Option<MetadataOutcome> {
+        let TopicLimits { topics_max, partitions_max } = *limits?;
+        let exceeds = |count: usize, limit: u32| count as u64 > u64::from(limit);
+        if new_topics > 0 && exceeds(self.topics.len() + new_topics, topics_max) {
+            return Some(refused("TOO_MANY_TOPICS", &topics_max.to_string()));
+        }
+        exceeds(self.topics.partition_count() + new_partitions, partitions_max)
+            .then(|| refused("TOO_MANY_PARTITIONS", &partitions_max.to_string()))
+    }
+
+    pub(super) fn edit_access(&mut self, command: &EditAccess) -> MetadataOutcome {
+        let Some(edit) = &command.edit else {
+            return refused("INVALID_ARGUMENT", "an edit that this version does not know");
+        };
+        match self.access.edited(edit) {
+            Ok((access, change)) => {
+                self.access = Arc::new(access);
+                MetadataOutcome { removed_rules: change.removed_rights, ..Default::default() }
+            }
+            Err(rejection) => invalid(rejection.field, &rejection.why),
+        }
+    }
+}
+
+fn invalid(field: &str, why: &str) -> MetadataOutcome {
+    MetadataOutcome { field: field.to_owned(), ..refused("INVALID_ARGUMENT", why) }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::internal::edit_access::Edit;
+    use highwater_proto::internal::metadata_command::Command;
+    use highwater_proto::internal::{self, AddKey, KeyImage, RequestId, RevokeKey, Rules};
+    use highwater_proto::v1::{self, AuthState};
+    use prost::Message;
+
+    use super::super::tests::{apply, create, machine};
+    use super::super::{MetadataMachine, REQUEST_EXPIRED};
+    use super::*;
+    use crate::access::rights::{self, Operation};
+    use crate::access::{Principal, Proof, Resource, authorization};
+    use crate::cluster::command;
+    use crate::replica::StateMachine;
+
+    fn edit(edit: Edit) -> Command {
+        Command::EditAccess(EditAccess { edit: Some(edit) })
+    }
+
+    fn admin_rules(user: &str) -> Rules {
+        let (word, kind) = (v1::RightWord::Admin.into(), v1::ResourceKind::Cluster.into());
+        Rules { rules: rights::tuples(user, &v1::Right { word, kind, name: String::new() }) }
+    }
+
+    fn add_key() -> Command {
+        let key = Some(KeyImage { id: "k".into(), ..Default::default() });
+        edit(Edit::AddKey(AddKey { user: "ada".into(), key }))
+    }
+
+    fn revoke_key() -> Command {
+        edit(Edit::RevokeKey(RevokeKey { user: "ada".into(), id: "k".into() }))
+    }
+
+    /// Authorization is on, with the administrators ada and bob.
+    fn enforcing() -> MetadataMachine {
+        let mut machine = machine();
+        let admins = ["ada", "bob"].map(|user| Edit::AddRules(admin_rules(user)));
+        for step in admins.into_iter().chain([Edit::SetState(AuthState::On.into())]) {
+            assert_eq!(apply(&mut machine, 6, edit(step)).reason, "");
+        }
+        machine
+    }
+
+    fn reason(machine: &mut MetadataMachine, command: &MetadataCommand) -> String {
+        MetadataOutcome::decode(machine.apply(7, &command.encode_to_vec().into())).unwrap().reason
+    }
+
+    #[test]
+    fn a_command_is_rejected_once_its_credential_or_permission_is_gone() {
+        let mut machine = enforcing();
+        apply(&mut machine, 6, add_key());
+        let by = |proof: Proof, topic: &str| {
+            let ada = Principal::proved("ada", proof);
+            let authorization = authorization(&ada, Operation::CREATE, Resource::Topic(topic));
+            MetadataCommand { authorization, ..command(create(topic, topic, &[1])) }
+        };
+        let key = || Proof::Key("k".into());
+        assert_eq!(reason(&mut machine, &by(key(), "a")), "");
+        apply(&mut machine, 7, revoke_key());
+        for proof in [key(), Proof::Password("old".into()), Proof::Nothing] {
+            assert_eq!(reason(&mut machine, &by(proof, "b")), "NOT_AUTHENTICATED");
+        }
+        assert_eq!(reason(&mut machine, &by(Proof::Certificate, "c")), "");
+        apply(&mut machine, 7, edit(Edit::RemoveRules(admin_rules("ada"))));
+        assert_eq!(reason(&mut machine, &by(Proof::Certificate, "d")), "NOT_ALLOWED");
+        assert_eq!(reason(&mut machine, &by(Proof::Socket, "e")), "");
+        let created: Vec<_> = machine.state.topics.values().map(|it| it.name.as_str()).collect();
+        assert_eq!(created, ["a", "c", "e"]);
+    }
+
+    #[test]
+    fn a_repeated_command_does_not_undo_a_later_revocation() {
+        let mut machine = enforcing();
+        let with_id = |after_index, inner| {
+            let request_id = Some(RequestId { after_index, nonce: 1 });
+            MetadataCommand { request_id, ..command(inner) }
+        };
+        let (add, revoke) = (with_id(1, add_key()), with_id(2, revoke_key()));
+        for command in [&add, &revoke, &add, &revoke] {
+            assert_eq!(reason(&mut machine, command), "");
+        }
+        machine.restore(7, &machine.image()).unwrap();
+        assert_eq!(reason(&mut machine, &add), "");
+        for after_index in 3..40 {
+            reason(&mut machine, &with_id(after_index, edit(Edit::AddRules(admin_rules("eve")))));
+        }
+        machine.restore(7, &machine.image()).unwrap();
+        assert_eq!(reason(&mut machine, &add), REQUEST_EXPIRED);
+        assert!(machine.state.access.users.key("k").is_none());
+    }
+
+    #[test]
+    fn limits_count_what_exists_when_the_command_is_applied() {
+        let mut machine = machine();
+        let limited = |inner| {
+            let limits = Some(TopicLimits { topics_max: 2, partitions_max: 3 });
+            MetadataCommand { limits, ..command(inner) }
+        };
+        let grow = |name: &str| {
+            let placements = vec![internal::PartitionPlacement { nodes: vec![1] }];
+            let (name, id) = (name.to_owned(), name.to_owned());
+            Command::AddPartitions(internal::AddPartitions { name, id, partitions: 1, placements })
+        };
+        for (inner, expected) in [
+            (create("a", "a", &[1]), ""),
+            (create("b", "b", &[1]), ""),
+            (create("b", "b", &[1]), ""),
+            (create("c", "c", &[1]), "TOO_MANY_TOPICS"),
+            (grow("a"), ""),
+            (grow("a"), ""),
+            (grow("b"), "TOO_MANY_PARTITIONS"),
+        ] {
+            assert_eq!(reason(&mut machine, &limited(inner)), expected);
+        }
+    }
+
+    #[test]
+    fn an_update_does_not_reach_a_topic_that_was_created_again() {
+        let mut machine = machine();
+        apply(&mut machine, 6, create("a", "second", &[1]));
+        let update = |id: &str| {
+            let (name, id) = ("a".to_owned(), id.to_owned());
+            command(Command::UpdateTopic(internal::UpdateTopic { name, id, ..Default::default() }))
+        };
+        assert_eq!(reason(&mut machine, &update("first")), "", "older nodes ignore the id");
+        machine.state.feature_level = CHECKED_COMMANDS_LEVEL;
+        assert_eq!(reason(&mut machine, &update("first")), "UNKNOWN_TOPIC");
+        assert_eq!(reason(&mut machine, &update("second")), "");
+    }
+}

@@ -1,0 +1,282 @@
+//! Administration of permissions: in the words of `broker-cli user may`, and as Kafka's ACL rules.
+
+use std::ops::RangeInclusive;
+
+use highwater_proto::internal::edit_access::Edit;
+use highwater_proto::internal::{RightImage, RuleFilter, RuleFilters, Rules};
+use highwater_proto::v1;
+
+use super::Service;
+use super::users::{invalid, qualified};
+use crate::access::rights::{self, ANY, CLUSTER, CLUSTER_NAME, GROUP, Operation, Rights, TOPIC};
+use crate::access::{Principal, Proof, Resource, Right, filter_matches};
+use crate::error::BrokerError;
+
+/// Kafka's resource types, from TOPIC to USER, and operations, from ALL to DESCRIBE_TOKENS.
+const RESOURCE_TYPES: RangeInclusive<u32> = 2..=7;
+const OPERATIONS: RangeInclusive<u32> = 2..=14;
+
+impl Service {
+    /// Grants or withdraws a permission.
+    ///
+    /// A withdrawal fails if the user lacks that rule, or keeps the permission through another
+    /// one. In the second case the named rule is removed all the same.
+    pub(crate) async fn change_right(
+        &self,
+        principal: &Principal,
+        user: &str,
+        right: &v1::Right,
+        is_withdrawn: bool,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        if user.is_empty() {
+            return invalid("user", "name a user, or write '*' for all");
+        }
+        let rules = Rules { rules: rules_of(user, right)? };
+        let spoken = rights::spoken(right);
+        if !is_withdrawn {
+            node.edit_access(Edit::AddRules(rules)).await?;
+            self.note_change(principal, qualified(user), format!("may {spoken}"));
+            return Ok(());
+        }
+        let was_removed = !node.edit_access(Edit::RemoveRules(rules.clone())).await?.is_empty();
+        if was_removed {
+            self.note_change(principal, qualified(user), format!("may not {spoken}"));
+        }
+        let outcome = match was_removed {
+            true => format!("the rule '{spoken}' of user '{user}' was removed"),
+            false => format!("user '{user}' has no rule '{spoken}', so nothing was changed"),
+        };
+        let access = self.access();
+        match wider_rule(&access.rights, &rules.rules) {
+            Some(wider) => {
+                let remedy = remedy(&access.rights, wider);
+                invalid("wider_rule", format!("{outcome}, but the permission remains {remedy}"))
+            }
+            None if was_removed => Ok(()),
+            None => invalid("right", format!("{outcome}; 'broker-cli user list' shows the rules")),
+        }
+    }
+
+    /// Adds all of these rules, or none.
+    pub(crate) async fn add_tuples(
+        &self,
+        principal: &Principal,
+        rules: Vec<RightImage>,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        rules.iter().try_for_each(check_rule)?;
+        if !rules.is_empty() {
+            node.edit_access(Edit::AddRules(Rules { rules: rules.clone() })).await?;
+        }
+        self.note_rules(principal, &rules, "given");
+        Ok(())
+    }
+
+    /// Removes those of these rules that exist.
+    pub(crate) async fn remove_tuples(
+        &self,
+        principal: &Principal,
+        rules: Vec<RightImage>,
+    ) -> Result<(), BrokerError> {
+        self.remove_rules(principal, Edit::RemoveRules(Rules { rules })).await.map(drop)
+    }
+
+    /// Removes and returns the rules that match any filter when the change is applied.
+    pub(crate) async fn remove_matching_rules(
+        &self,
+        principal: &Principal,
+        filters: Vec<RuleFilter>,
+    ) -> Result<Vec<RightImage>, BrokerError> {
+        self.remove_rules(principal, Edit::RemoveMatchingRules(RuleFilters { filters })).await
+    }
+
+    async fn remove_rules(
+        &self,
+        principal: &Principal,
+        edit: Edit,
+    ) -> Result<Vec<RightImage>, BrokerError> {
+        let removed = self.authorize_access_change(principal).await?.edit_access(edit).await?;
+        self.note_rules(principal, &removed, "taken away");
+        Ok(removed)
+    }
+
+    fn note_rules(&self, principal: &Principal, rules: &[RightImage], what: &str) {
+        for rule in rules {
+            let change = format!("{what}: {}", rights::plain(rule));
+            self.note_change(principal, rule.principal.clone(), change);
+        }
+    }
+
+    /// The rules that match a filter.
+    pub(crate) fn matching_rules(
+        &self,
+        principal: &Principal,
+        filter: &RuleFilter,
+    ) -> Result<Vec<RightImage>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
+        let rules = &self.node.shared_member_view()?.access.rights;
+        Ok(rules.iter().filter(|rule| filter_matches(filter, rule)).cloned().collect())
+    }
+
+    /// Whether `user` has a permission, and by which rule. An empty name means `principal` itself;
+    /// only an administrator may ask about others.
+    pub(crate) fn explain(
+        &self,
+        principal: &Principal,
+        user: &str,
+        right: &v1::Right,
+    ) -> Result<v1::ExplainResponse, BrokerError> {
+        let (name, host) = match user.trim_start_matches("User:") {
+            "" => (principal.qualified_name().to_owned(), principal.host()),
+            user => {
+                self.authorize(principal, Right::Admin, Resource::Cluster)?;
+                (qualified(user), "")
+            }
+        };
+        let Some((word, kind)) = rights::read(right) else { return meaningless() };
+        if name == principal.qualified_name() && *principal.proof() == Proof::Socket {
+            let why = "the admin socket has every permission".to_owned();
+            return Ok(v1::ExplainResponse { is_allowed: true, why });
+        }
+        let resource = resource(kind, &right.name).unwrap_or(Resource::Cluster);
+        let rules = &self.node.shared_member_view()?.access.rights;
+        let (is_allowed, why) = match rules.decide(&name, host, word.needs(), resource) {
+            Ok(rule) => (true, rights::plain(rule)),
+            Err(Some(rule)) => (false, rights::plain(rule)),
+            Err(None) => (false, format!("nothing allows {name} to {} {resource}", word.word())),
+        };
+        Ok(v1::ExplainResponse { is_allowed, why })
+    }
+}
+
+/// Validates a new rule as Kafka does.
+pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
+    let principal = rule.principal.split_once(':');
+    let why = if !RESOURCE_TYPES.contains(&rule.kind) {
+        format!("{} is not a valid resource type", rule.kind)
+    } else if !OPERATIONS.contains(&rule.operation) {
+        format!("{} is not a valid operation", rule.operation)
+    } else if rule.name.is_empty() {
+        "the resource name is empty".to_owned()
+    } else if rule.kind == CLUSTER && rule.name != CLUSTER_NAME {
+        format!("the only valid name for the cluster resource is {CLUSTER_NAME}")
+    } else if principal.is_none_or(|(kind, name)| kind.is_empty() || name.is_empty()) {
+        "the principal must be TYPE:NAME, such as User:ada".to_owned()
+    } else if rule.host.is_empty() {
+        "the host is empty; write '*' for any".to_owned()
+    } else {
+        return Ok(());
+    };
+    invalid("acl", why)
+}
+
+/// The rules that a permission in words is stored as.
+pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>, BrokerError> {
+    let rules = rights::tuples(user, right);
+    if rules.is_empty() {
+        return meaningless();
+    }
+    if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
+        return invalid("right", "name the topic or group, or write '*' for all");
+    }
+    Ok(rules)
+}
+
+fn meaningless<T>() -> Result<T, BrokerError> {
+    invalid(
+        "right",
+        "takes see|publish|consume|admin and topic|group|cluster where that means something: \
+         topics are published to and consumed, groups consumed, the cluster seen and administered",
+    )
+}
+
+fn resource(kind: u32, name: &str) -> Option<Resource<'_>> {
+    match kind {
+        TOPIC => Some(Resource::Topic(name)),
+        GROUP => Some(Resource::Group(name)),
+        CLUSTER => Some(Resource::Cluster),
+        _ => None,
+    }
+}
+
+/// A rule that still allows, from some address, an operation of `withdrawn` on all of its names.
+fn wider_rule<'a>(rules: &'a Rights, withdrawn: &[RightImage]) -> Option<&'a RightImage> {
+    withdrawn.iter().find_map(|gone| {
+        // Stands for the names of a pattern: only that pattern or a wider one matches it.
+        let name = match (gone.is_prefix, gone.name.as_str()) {
+            (true, prefix) => format!("{prefix}\0"),
+            (false, ANY) => "\0".to_owned(),
+            (false, name) => name.to_owned(),
+        };
+        let resource = resource(gone.kind, &name)?;
+        // A user with ALTER on the cluster can grant itself the rest of `admin cluster`.
+        let operation = match (resource, Operation(gone.operation)) {
+            (Resource::Cluster, Operation::ALL) => Operation::ALTER,
+            (_, operation) => operation,
+        };
+        let mut candidates = rules.of(&gone.principal).iter().chain(rules.of(&qualified(ANY)));
+        candidates.find_map(|it| rules.decide(&gone.principal, &it.host, operation, resource).ok())
+    })
+}
+
+/// Names `rule`, in words if it is part of a permission in words, and says how to remove it.
+fn remedy(rules: &Rights, rule: &RightImage) -> String {
+    let owner = rule.principal.trim_start_matches("User:");
+    let (in_words, _) = rights::in_words(rules.of(&rule.principal));
+    match in_words.iter().find(|right| rights::tuples(owner, right).contains(rule)) {
+        Some(right) => format!(
+            "through the rule '{}' of {}: withdraw that rule and grant narrower ones, or add a \
+             deny rule",
+            rights::spoken(right),
+            rule.principal
+        ),
+        None => format!(
+            "through the ACL '{}' of {}: remove that ACL, or add a deny rule",
+            rights::plain(rule),
+            rule.principal
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use v1::{ResourceKind as Kind, RightWord as Word};
+
+    use super::*;
+
+    fn rules(user: &str, word: Word, kind: Kind, name: &str) -> Vec<RightImage> {
+        let right = v1::Right { word: word.into(), kind: kind.into(), name: name.into() };
+        rights::tuples(user, &right)
+    }
+
+    #[test]
+    fn a_wider_rule_is_found_by_pattern_principal_operation_and_host() {
+        let consume = |user, name| rules(user, Word::Consume, Kind::Topic, name);
+        let from_one_host = RightImage { host: "10.0.0.1".into(), ..consume("a", "pay").remove(0) };
+        let denied = RightImage { is_denied: true, ..consume("a", "pay").remove(0) };
+        let cases = [
+            (consume("a", "p*"), consume("a", "pay"), Some("'consume topic p*' of User:a")),
+            (consume("a", "p*"), consume("a", "pay*"), Some("'consume topic p*'")),
+            (consume("*", "*"), consume("a", "*"), Some("'consume topic *' of User:*")),
+            (
+                rules("a", Word::Admin, Kind::Cluster, ""),
+                consume("a", "pay"),
+                Some("admin cluster"),
+            ),
+            (consume("a", "pay"), rules("a", Word::See, Kind::Topic, "pay"), Some("consume topic")),
+            (vec![from_one_host], consume("a", "pay"), Some("READ on topic pay from 10.0.0.1")),
+            (consume("a", "pay"), consume("a", "pay*"), None),
+            (consume("a", "p*"), consume("a", "*"), None),
+            (consume("b", "*"), consume("a", "pay"), None),
+            ([consume("a", "*"), vec![denied]].concat(), consume("a", "pay"), None),
+        ];
+        for (remaining, withdrawn, expected) in cases {
+            let mut rights = Rights::default();
+            remaining.into_iter().for_each(|rule| rights.add(rule));
+            let found = wider_rule(&rights, &withdrawn).map(|rule| remedy(&rights, rule));
+            assert_eq!(found.is_some(), expected.is_some(), "{found:?} for {withdrawn:?}");
+            assert!(found.iter().zip(expected).all(|(it, part)| it.contains(part)), "{found:?}");
+        }
+    }
+}

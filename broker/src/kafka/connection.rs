@@ -127,6 +127,8 @@ impl Connection {
                 () = rested(&mut self.resting), if is_resting => {}
                 frame = next(&mut self.socket, &mut self.arrived, bytes_max, is_raw), if may_read => {
                     let Some(frame) = frame? else { return Ok(()) };
+                    // Clients retry after a closed connection, but not after a failed login.
+                    proved.service.check_confirmed(&proved.caller).map_err(io::Error::other)?;
                     if is_raw {
                         self.login.begin_raw(&self.kafka, frame);
                         continue;

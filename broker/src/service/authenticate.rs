@@ -19,6 +19,10 @@ impl Service {
         authorization: Option<&str>,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
+        // Without credentials this comes later, so that health probes get their response.
+        if !connection.is_socket && (authorization.is_some() || connection.user.is_some()) {
+            self.node.check_confirmed()?;
+        }
         let is_needed = !connection.is_socket && self.access().state() != AuthState::Open;
         let Some(authorization) = authorization.filter(|_| is_needed) else {
             return self.identify_connection(connection, call);
@@ -140,9 +144,7 @@ impl Service {
     fn identify_key(&self, user: Option<&str>, key: &str) -> Result<Principal, BrokerError> {
         let access = self.access();
         let found = secrets::split_key(key).and_then(|(id, secret)| {
-            let mut all =
-                access.users.values().flat_map(|it| it.keys.iter().map(move |key| (it, key)));
-            let (owner, key) = all.find(|(_, key)| key.id == id)?;
+            let (owner, key) = access.users.key(id)?;
             secrets::is_secret(key, secret, self.clock.wall_ms()).then_some((owner, key))
         });
         match found.filter(|(owner, _)| user.is_none_or(|user| user == owner.name)) {

@@ -39,6 +39,7 @@ impl Service {
         principal: &Principal,
         topic: &str,
     ) -> Result<(), BrokerError> {
+        self.check_confirmed(principal)?;
         let view = self.node.shared_view();
         if !allowed.under.as_ref().is_some_and(|under| Arc::ptr_eq(under, &view.access)) {
             *allowed = Allowed { under: Some(Arc::clone(&view.access)), topics: BTreeSet::new() };
@@ -81,6 +82,7 @@ impl Service {
         resource: Resource<'_>,
         right: Right,
     ) -> Result<(), BrokerError> {
+        self.check_confirmed(principal)?;
         let view = self.node.shared_view();
         let access = &view.access;
         if access.state() == AuthState::Open {
@@ -158,6 +160,7 @@ impl Service {
 
     /// Fails for a caller without credentials while authorization is enforced.
     pub(crate) fn check_proven(&self, principal: &Principal) -> Result<(), BrokerError> {
+        self.check_confirmed(principal)?;
         match self.access().state() == AuthState::On && *principal.proof() == Proof::Nothing {
             true => Err(BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() }),
             false => Ok(()),

@@ -31,6 +31,7 @@ impl Service {
         let group_lags = self.group_lags().await;
         let (disk, is_disk_full) = self.node.disk();
         self.metrics.forget_topics(|name| view.topics.contains_key(name));
+        self.metrics.set_access_unconfirmed(self.node.check_confirmed().is_err());
         let alive = view.nodes.keys().filter(|&&id| self.node.is_alive(id)).count();
         ScrapeFigures {
             ready: self.node.ready_state().ready,

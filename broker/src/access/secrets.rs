@@ -103,11 +103,11 @@ fn kept(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 
 /// Whether this is the user's password. Takes as long as stretching it does.
 pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
-    // Kafka's tools may have kept it for one hash only.
-    let known = Hash::ALL.into_iter().find_map(|hash| Some((hash, kept(user, hash)?)));
+    // Kafka's tools set each hash on its own, and the one set last is the current password.
+    let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
     let Some((hash, kept)) = known else {
         // Takes as long as for a user with a password.
-        std::hint::black_box(Hash::Sha256.stretch(password, &[0; SALT_BYTES], ITERATIONS));
+        std::hint::black_box(Hash::Sha512.stretch(password, &[0; SALT_BYTES], ITERATIONS));
         return false;
     };
     let salted = hash.stretch(password, &kept.salt, kept.iterations);
@@ -207,6 +207,11 @@ impl Scram {
         let server_first = format!("r={nonce},s={salt},i={iterations}");
         let answer = server_first.clone();
         Ok((Self { hash, user, first: first.to_owned(), server_first, nonce, kept }, answer))
+    }
+
+    /// The credential on which the challenge is based.
+    pub(crate) fn credential(&self) -> Option<&ScramImage> {
+        self.kept.as_ref()
     }
 
     /// Whether the credential on which the challenge is based is still that of `user`.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_proto::internal::ScramImage;
 use highwater_proto::v1::AuthState;
 use tokio::sync::Semaphore;
 
@@ -99,7 +100,7 @@ impl Service {
         let is_current = access.users.get(&scram.user).is_some_and(|it| scram.is_current(it));
         match scram.finish(message) {
             Ok(signature) if is_current => {
-                Ok((signature, password_principal(&access, &scram.user)))
+                Ok((signature, principal_of(&scram.user, scram.credential())))
             }
             _ => {
                 self.fail_attempt(attempt).await;
@@ -156,7 +157,11 @@ impl Service {
 
 /// The principal of a user who has proven the password that is stored in `access`.
 fn password_principal(access: &Access, user: &str) -> Principal {
-    let stored = access.users.get(user).and_then(|it| it.scram.first());
+    principal_of(user, access.users.get(user).and_then(|it| it.scram.last()))
+}
+
+/// A session lasts as long as the credential that it was checked against.
+fn principal_of(user: &str, stored: Option<&ScramImage>) -> Principal {
     let stored_key = stored.map(|it| it.stored_key.clone()).unwrap_or_default();
     Principal::proved(user, Proof::Password(stored_key))
 }

@@ -31,6 +31,7 @@ mod quiesce;
 mod repair;
 mod replaced;
 mod restored;
+mod revocation;
 mod secured;
 mod services;
 mod tls;

@@ -1,6 +1,7 @@
 //! The door for clients of Kafka, asked by a client whose messages another project encodes and decodes.
 
 mod answers;
+pub(crate) mod credentials;
 mod damaged;
 pub(crate) mod fetching;
 mod idempotence;

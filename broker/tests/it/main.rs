@@ -16,4 +16,5 @@ mod lessons;
 mod produce;
 mod tls;
 mod topics;
+mod user_changes;
 mod web;

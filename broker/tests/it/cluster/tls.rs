@@ -31,11 +31,11 @@ impl Office {
     }
 
     /// The certificate of a node.
-    fn node(&self, id: u64) -> Issued {
+    pub(super) fn node(&self, id: u64) -> Issued {
         self.authority.issue(self.dir.path(), &format!("node-{id}"), &certs::node(id))
     }
 
-    fn configure(&self, config: &mut Config, issued: &Issued) {
+    pub(super) fn configure(&self, config: &mut Config, issued: &Issued) {
         config.internal_tls.cert_file = Some(issued.certificate.clone());
         config.internal_tls.key_file = Some(issued.key.clone());
         config.internal_tls.ca_file = Some(self.authority.file.clone());

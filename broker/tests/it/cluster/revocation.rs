@@ -1,0 +1,184 @@
+//! Access changes on a cluster: nodes that miss them, and changes that race.
+
+mod model;
+mod rig;
+
+use futures::StreamExt;
+use futures::future::join_all;
+use highwater_client::{Auth, NewTopic};
+use highwater_proto::{quota_mask, v1};
+use tokio::io::AsyncReadExt;
+use tonic::Code;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use self::rig::*;
+use crate::harness::*;
+
+/// Creates "orders" with one replica, and returns the index of its node.
+async fn create_unreplicated(rig: &mut Rig) -> usize {
+    let topic = NewTopic::new("orders").partitions(1).replication_factor(1);
+    rig.socket(0).await.create_topic(topic).await.unwrap();
+    let index = rig.nodes.leader(rig.nodes.groups("orders")[0]).await;
+    until("the topic", || async {
+        rig.nodes.clients(index).fetch("orders", 0, start()).await.is_ok()
+    })
+    .await;
+    index
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_cut_off_stops_serving_until_it_rejoins() {
+    let mut rig = Rig::start(|_| {}).await;
+    let index = create_unreplicated(&mut rig).await;
+    let ada = rig.enforce("ada").await;
+    rig.until(index, &ada, Outcome::Accepted).await;
+    let broker = rig.nodes.broker(index);
+    let (http, kafka) = (broker.http_addr(), broker.kafka_addr().unwrap());
+    let health = HealthCheckRequest::default();
+    let mut probes = HealthClient::new(rig.nodes.clients(index).channel());
+    let mut connection = kafka_login(kafka, &ada).await.unwrap();
+    let mut publisher = rig.nodes.clients(index).producer();
+    let init = v1::produce_stream_request::Message::Init(v1::ProduceInit::default());
+    let requests = futures::stream::iter([v1::ProduceStreamRequest { message: Some(init) }]);
+    let requests = ada.sign(requests.chain(futures::stream::pending()));
+    let stream = publisher.produce_stream(requests).await.unwrap().into_inner();
+
+    rig.set_reachable(index, false);
+    rig.until(index, &ada, Outcome::Unavailable).await;
+    let unknown = Credential { user: "bob".into(), secret: "created meanwhile".into() };
+    for protocol in PROTOCOLS {
+        assert_eq!(rig.probe(index, protocol, &unknown).await, Outcome::Unavailable);
+    }
+    assert_eq!(soon("the connection's end", connection.read(&mut [0])).await.unwrap_or(0), 0);
+    let mut errors = std::pin::pin!(stream.filter_map(async |message| message.err()));
+    assert_eq!(soon("the stream's end", errors.next()).await.unwrap().code(), Code::Unavailable);
+    assert!(rig.nodes.checks(index).contains("waiting permissions"));
+    assert!(http_get(http, "/metrics").await.1.contains("highwater_access_unconfirmed 1"));
+    let problems = rig.nodes.broker(index).node().nodes_problems().await;
+    assert!(problems.iter().any(|(_, it)| it.contains("auth.metadata_age_ms_max")), "{problems:?}");
+    probes.check(health).await.expect("a probe gets its response");
+    assert_eq!(rig.socket(index).await.users().await.unwrap().len(), 1);
+
+    rig.set_reachable(index, true);
+    rig.until(index, &ada, Outcome::Accepted).await;
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_missed_auth_on_does_not_stay_open() {
+    let mut rig = Rig::start(|_| {}).await;
+    let anonymous = async |rig: &Rig| {
+        rig.access(2).get_auth(v1::GetAuthRequest {}).await.map(drop).map_err(|it| it.code())
+    };
+    // It is down before the first user exists.
+    rig.nodes.stop(2).await;
+    rig.set_reachable(2, false);
+    rig.enforce("ada").await;
+    rig.nodes.run(2).await;
+    assert_eq!(anonymous(&rig).await, Err(Code::Unavailable));
+    rig.set_reachable(2, true);
+    until("the denial", || async { anonymous(&rig).await == Err(Code::Unauthenticated) }).await;
+
+    // It is cut off while the cluster is open and has an administrator.
+    let admin = rig.socket(0).await;
+    admin.set_auth(Auth::Open).await.unwrap();
+    until("the open cluster", || async { anonymous(&rig).await.is_ok() }).await;
+    rig.set_reachable(2, false);
+    admin.set_auth(Auth::On).await.unwrap();
+    tokio::time::sleep(DELAY).await;
+    assert_eq!(anonymous(&rig).await, Err(Code::Unavailable));
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_without_users_serves_without_a_metadata_majority() {
+    let mut rig = Rig::start(|_| {}).await;
+    let index = create_unreplicated(&mut rig).await;
+    for other in (0..3).filter(|other| *other != index) {
+        rig.nodes.stop(other).await;
+    }
+    tokio::time::sleep(DELAY).await;
+    rig.nodes.produce(index, "orders", v1::Acks::QuorumFsync, "served", 0).await.unwrap();
+    assert_eq!(values(&rig.nodes.fetch_all(index, "orders").await), ["served"]);
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_changes_through_all_nodes_keep_every_limit() {
+    let mut rig = Rig::start(|config| {
+        config.limits.topics = 4;
+        config.auth_metadata_age_ms_max = 60_000;
+    })
+    .await;
+    let admin = rig.socket(0).await;
+    let create = |number: usize| {
+        let request =
+            v1::TopicServiceCreateRequest { name: format!("t{number}"), ..Default::default() };
+        let mut client = rig.nodes.clients(number % 3).topics();
+        async move { client.create(request).await.is_ok() }
+    };
+    assert_eq!(join_all((0..12).map(create)).await.into_iter().filter(|it| *it).count(), 4);
+
+    admin.add_user("shop", None, &[]).await.unwrap();
+    let add_key = |number: usize| {
+        let request = v1::CreateKeyRequest { user: "shop".into(), lifetime_ms: 0 };
+        let mut client = rig.access(number % 3);
+        async move { client.create_key(request).await.is_ok() }
+    };
+    assert_eq!(join_all((0..15).map(add_key)).await.into_iter().filter(|it| *it).count(), 8);
+
+    let set_limit = |(index, name): (usize, &str)| {
+        let quota = v1::Quota {
+            user: "shop".into(),
+            publish_bytes_per_s: 1 + index as u64,
+            consume_bytes_per_s: 1 + index as u64,
+            requests_per_s: 1 + index as u64,
+            connections: 9,
+        };
+        let mut request = tonic::Request::new(v1::SetQuotaRequest { quota: Some(quota) });
+        request.metadata_mut().insert(quota_mask::HEADER, name.parse().unwrap());
+        let mut client = rig.access(index);
+        async move { client.set_quota(request).await.unwrap() }
+    };
+    let names = ["publish_bytes_per_s", "consume_bytes_per_s", "requests_per_s"];
+    join_all(names.into_iter().enumerate().map(set_limit)).await;
+
+    let names = ["ada", "bob", "eve"];
+    for name in names {
+        admin.add_user(name, None, &[ADMIN.parse().unwrap()]).await.unwrap();
+    }
+    let quota = admin.quotas().await.unwrap().remove(0);
+    let limits = [quota.publish_bytes_per_s, quota.consume_bytes_per_s, quota.requests_per_s];
+    assert_eq!((limits, quota.connections), ([Some(1), Some(2), Some(3)], None));
+
+    admin.set_auth(Auth::On).await.unwrap();
+    let sockets = [admin, rig.socket(1).await, rig.socket(2).await];
+    let removed = join_all(sockets.iter().zip(names).map(|(it, name)| it.remove_user(name))).await;
+    assert_eq!(removed.iter().filter(|it| it.is_ok()).count(), 2, "{removed:?}");
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_are_managed_during_a_rolling_upgrade() {
+    let mut rig = Rig::prepare(|_| {}).await;
+    rig.nodes.set_level(2, 5);
+    rig.nodes.run_all().await;
+    let ada = rig.enforce("ada").await;
+    let admin = rig.socket(1).await;
+    assert_eq!(rig.nodes.broker(1).node().feature_level(), 5);
+    let keys = join_all((0..3).map(|_| admin.create_key("ada", None))).await;
+    let keys: Vec<_> = keys.into_iter().map(Result::unwrap).collect();
+    for revoked in join_all(keys.iter().map(|key| admin.revoke_key("ada", &key.id))).await {
+        revoked.unwrap();
+    }
+    admin.remove_user("ada").await.expect_err("it is the last administrator");
+    for index in 0..3 {
+        rig.until(index, &ada, Outcome::Accepted).await;
+        for key in &keys {
+            let revoked = Credential { user: "ada".into(), secret: key.key.clone() };
+            rig.until(index, &revoked, Outcome::Denied).await;
+        }
+    }
+    rig.nodes.stop_all().await;
+}

@@ -6,7 +6,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_proto::{quota_mask, v1};
+use tonic::metadata::AsciiMetadataValue;
 
 use crate::admin::{Admin, Repeat};
 use crate::connections::access_service;
@@ -253,7 +254,8 @@ impl Admin {
         self.change_right(user, right, false).await
     }
 
-    /// Takes a right away. What rests on it ends within seconds.
+    /// Withdraws a permission; streams that need it end within seconds. Fails if the user has no
+    /// such rule, or keeps the permission through a wider one.
     pub async fn withdraw(&self, user: &str, right: &Right) -> Result<(), AdminError> {
         self.change_right(user, right, true).await
     }
@@ -267,7 +269,8 @@ impl Admin {
         let right = Some(right.0.clone());
         let request = v1::ChangeRightRequest { user: user.to_owned(), right, is_withdrawn };
         let call = async |channel, request| access_service(channel).change_right(request).await;
-        self.call(Repeat::Freely, request, call).await.map(drop)
+        // A repeated grant could undo a withdrawal, and a repeated withdrawal finds no rule.
+        self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
     }
 
     /// Makes an API key for a user; with `lifetime` it ends by itself.
@@ -294,6 +297,22 @@ impl Admin {
 
     /// Says how much a user may move in a second.
     pub async fn set_quota(&self, quota: &Quota) -> Result<(), AdminError> {
+        self.put_quota(quota, None).await
+    }
+
+    /// Sets only the limits of `quota` whose fields `names` lists, such as `"connections"`, so that
+    /// concurrent changes of the others are kept. Older brokers replace the whole quota.
+    pub async fn set_quota_limits(&self, quota: &Quota, names: &[&str]) -> Result<(), AdminError> {
+        // The broker rejects an empty mask, and its error lists the valid names.
+        let mask = names.join(",").parse().unwrap_or(AsciiMetadataValue::from_static(""));
+        self.put_quota(quota, Some(mask)).await
+    }
+
+    async fn put_quota(
+        &self,
+        quota: &Quota,
+        mask: Option<AsciiMetadataValue>,
+    ) -> Result<(), AdminError> {
         let quota = Some(v1::Quota {
             user: quota.user.clone(),
             publish_bytes_per_s: quota.publish_bytes_per_s.unwrap_or_default(),
@@ -302,7 +321,12 @@ impl Admin {
             connections: quota.connections.unwrap_or_default(),
         });
         let request = v1::SetQuotaRequest { quota };
-        let call = async |channel, request| access_service(channel).set_quota(request).await;
+        let call = async move |channel, mut request: tonic::Request<_>| {
+            if let Some(mask) = &mask {
+                request.metadata_mut().insert(quota_mask::HEADER, mask.clone());
+            }
+            access_service(channel).set_quota(request).await
+        };
         self.call(Repeat::Freely, request, call).await.map(drop)
     }
 

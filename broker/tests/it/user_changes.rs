@@ -1,4 +1,6 @@
-//! Changes of users that must fail instead of silently doing something else.
+//! Changes of users and quotas that must do exactly what they say, or fail.
+
+use highwater_client::Quota;
 
 use crate::access::{Guarded, PASSWORD};
 
@@ -30,4 +32,19 @@ async fn setting_a_password_does_not_create_a_user() {
     assert!(error.to_string().contains("there is no user 'shop'"), "{error}");
     admin.grant("shop", &"see cluster".parse().unwrap()).await.unwrap();
     admin.set_password("shop", PASSWORD).await.unwrap();
+}
+
+#[tokio::test]
+async fn setting_some_limits_of_a_quota_keeps_the_others() {
+    let guarded = Guarded::start().await;
+    let admin = guarded.local.admin();
+    let (mut first, mut second) = (Quota::new("shop"), Quota::new("shop"));
+    (first.connections, second.requests_per_s) = (Some(5), Some(7));
+    admin.set_quota(&first).await.unwrap();
+    admin.set_quota_limits(&second, &["requests_per_s"]).await.unwrap();
+    for invalid in [&["calls"][..], &["\n"], &[]] {
+        admin.set_quota_limits(&Quota::new("shop"), invalid).await.unwrap_err();
+    }
+    second.connections = Some(5);
+    assert_eq!(admin.quotas().await.unwrap(), [second]);
 }

@@ -116,10 +116,11 @@ pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Fail
         Quota::Set { user, limits } => {
             let known = listed.into_iter().find(|quota| quota.user == user);
             let mut quota = known.unwrap_or_else(|| client::Quota::new(user));
-            for (limit, value) in limits {
-                set_limit(&mut quota, &limit, &value)?;
+            for (limit, value) in &limits {
+                set_limit(&mut quota, limit, value)?;
             }
-            session.within("setting a quota", admin.set_quota(&quota)).await
+            let names: Vec<&str> = limits.iter().map(|(limit, _)| limit.as_str()).collect();
+            session.within("setting a quota", admin.set_quota_limits(&quota, &names)).await
         }
         Quota::Unset { user } => {
             if !listed.iter().any(|quota| quota.user == user) {

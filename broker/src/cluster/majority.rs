@@ -180,12 +180,21 @@ impl Node {
 
     /// What would stand still, or hang on too few replicas, without a node; none if the cluster can do without it.
     pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
+        self.needs_of_naming(node, str::to_owned).await
+    }
+
+    /// [`Node::needs_of`], with each topic's name replaced by the result of `name`.
+    pub(crate) async fn needs_of_naming(
+        &self,
+        node: NodeId,
+        name: impl Fn(&str) -> String,
+    ) -> Vec<String> {
         let metadata = self.metadata();
         let mut names = [(METADATA_GROUP, "the metadata group".to_owned())].into_map();
         for topic in metadata.topics.values() {
             for (number, place) in topic.partitions.iter().enumerate() {
                 if place.assigned_to(node).is_some() {
-                    names.insert(place.group, format!("{}/{number}", topic.name));
+                    names.insert(place.group, format!("{}/{number}", name(&topic.name)));
                 }
             }
         }

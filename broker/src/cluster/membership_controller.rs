@@ -179,6 +179,11 @@ impl Node {
 
     /// What is on its way, for people.
     pub fn in_progress(&self) -> Vec<String> {
+        self.in_progress_naming(str::to_owned)
+    }
+
+    /// [`Node::in_progress`], with each topic's name replaced by the result of `name`.
+    pub(crate) fn in_progress_naming(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let metadata = self.metadata();
         let mut lines = Vec::new();
         for node in leaving_nodes(&metadata) {
@@ -191,7 +196,7 @@ impl Node {
         for topic in metadata.topics.values() {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 if !partition.target.is_empty() {
-                    lines.push(moving_line(&topic.name, number, partition));
+                    lines.push(moving_line(&name(&topic.name), number, partition));
                 }
             }
         }

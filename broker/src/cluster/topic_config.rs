@@ -306,6 +306,11 @@ pub fn check_names(names: &[String]) -> Result<(), BrokerError> {
     ours.into_iter().try_for_each(|name| known(name).map(|_| ()))
 }
 
+/// Every key that a topic can set, including those that only Kafka has.
+pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
+    TOPIC_KEYS.iter().map(|key| key.name).chain(kafka::all().map(|(name, ..)| name))
+}
+
 /// Every key with its value, defaults included.
 pub fn complete(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let defaults = TOPIC_KEYS.iter().map(|key| (key.name.to_owned(), key.default_value.to_owned()));

@@ -2,32 +2,49 @@
 //!
 //! Owns: the fields. Never: elections, or directories.
 
-use highwater_proto::v1;
-
+use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
-use crate::error::BrokerError;
-use crate::service::CallError;
+use crate::service::{CallError, Election};
 
-/// "Nobody has asked who may do what."
-const OPERATIONS_UNASKED: i32 = i32::MIN;
+/// Endpoint types of DescribeCluster (KIP-919).
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
 impl Kafka {
-    pub(super) fn describe_cluster(&self, version: i16, out: &mut Writer) {
-        let view = self.service.node.shared_view();
+    pub(super) fn describe_cluster(
+        &self,
+        version: i16,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), Malformed> {
+        let include_operations = body.boolean()?;
+        let endpoint_type = if version >= 1 { body.i8()? } else { BROKERS };
+        let code = match endpoint_type {
+            BROKERS => errors::NONE,
+            CONTROLLERS => errors::MISMATCHED_ENDPOINT_TYPE,
+            _ => errors::UNSUPPORTED_ENDPOINT_TYPE,
+        };
         out.i32(0);
-        out.i16(errors::NONE);
-        out.nullable_string(None);
+        out.i16(code);
+        out.nullable_string((code != errors::NONE).then_some("only brokers can be described"));
         if version >= 1 {
-            // These are brokers.
-            out.i8(1);
+            out.i8(BROKERS);
         }
-        out.string(&view.cluster_id);
-        out.i32(wire_id(self.service.node.id()).unwrap_or(-1));
-        self.write_brokers(&view, true, out);
-        out.i32(OPERATIONS_UNASKED);
+        if code != errors::NONE {
+            let (cluster_id, controller_id, brokers) = ("", -1, [(); 0]);
+            out.string(cluster_id);
+            out.i32(controller_id);
+            out.list(brokers, |_, ()| {});
+            out.i32(OPERATIONS_OMITTED);
+            return Ok(());
+        }
+        let cluster = self.service.visible_cluster(&self.caller);
+        out.string(cluster.id());
+        out.i32(wire_id(self.service.node_id()).unwrap_or(-1));
+        self.write_brokers(&cluster, true, out);
+        out.i32(self.cluster_operations(include_operations));
+        Ok(())
     }
 
     pub(super) fn describe_log_dirs(
@@ -46,21 +63,19 @@ impl Kafka {
             };
             wanted.as_ref().is_none_or(|wanted| wanted.iter().any(named))
         };
-        let code = self.code_unless(Operation::DESCRIBE, Right::See, Resource::Cluster);
-        let sizes = if code == errors::NONE { self.service.sizes_here() } else { Vec::new() };
-        let sizes = sizes.into_iter().map(|(topic, partitions)| {
-            let rows = partitions.into_iter().filter(|(index, _)| is_wanted(&topic, *index));
-            let rows: Vec<(i32, i64)> = rows.collect();
-            (topic, rows)
-        });
-        let sizes: Vec<_> = sizes.filter(|(_, rows)| !rows.is_empty()).collect();
+        let dir = self.service.log_dir(&self.caller);
         out.i32(0);
         if version >= 3 {
-            out.i16(code);
+            out.i16(dir.as_ref().err().map_or(errors::NONE, errors::of_cluster));
         }
-        out.list([self.service.config.node.data_dir.display().to_string()], |out, dir| {
+        out.list(dir.ok(), |out, dir| {
+            let mut sizes = dir.sizes;
+            sizes.retain_mut(|(topic, rows)| {
+                rows.retain(|(index, _)| is_wanted(topic, *index));
+                !rows.is_empty()
+            });
             out.i16(errors::NONE);
-            out.string(&dir);
+            out.string(&dir.path.display().to_string());
             out.list(&sizes, |out, (topic, rows)| {
                 out.string(topic);
                 out.list(rows, |out, (index, size)| {
@@ -94,25 +109,28 @@ impl Kafka {
             body.tags().map(|()| topic)
         })?;
         let _timeout = body.i32()?;
-        let wanted = wanted.unwrap_or_else(|| {
-            let view = self.service.node.shared_view();
-            let all = view.topics.values().map(|topic| {
-                let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-                (topic.name.clone(), (0..count).collect())
-            });
-            all.collect()
-        });
-        let mut rows = Vec::with_capacity(wanted.len());
-        for (topic, partitions) in wanted {
-            let mut outcomes = Vec::with_capacity(partitions.len());
-            for index in partitions {
-                outcomes.push((index, self.elect(&topic, index, is_unclean).await));
+        let elected = self.service.elect_leaders(&self.caller, wanted.as_deref(), is_unclean).await;
+        let (code, rows): (i16, Vec<(String, Vec<_>)>) = match elected {
+            Ok(elections) => {
+                let rows = elections.into_iter().map(|(topic, outcomes)| {
+                    let outcomes = outcomes.into_iter().map(|(index, it)| (index, result_of(it)));
+                    (topic, outcomes.collect())
+                });
+                (errors::NONE, rows.collect())
             }
-            rows.push((topic, outcomes));
-        }
+            // The response repeats only what the request named, so it reveals no topic.
+            Err(error) => {
+                let code = errors::of_cluster(&error);
+                let rows = wanted.into_iter().flatten().map(|(topic, partitions)| {
+                    let failed = |index| (index, (code, Some(error.to_string())));
+                    (topic, partitions.into_iter().map(failed).collect())
+                });
+                (code, rows.collect())
+            }
+        };
         out.i32(0);
         if version >= 1 {
-            out.i16(errors::NONE);
+            out.i16(code);
         }
         out.list(rows, |out, (topic, outcomes)| {
             out.string(&topic);
@@ -126,40 +144,14 @@ impl Kafka {
         });
         Ok(())
     }
+}
 
-    /// Hands a partition back to the first of its replicas. An unclean election is for those without a leader, and there is none here: a replica
-    /// that lacks acknowledged records never leads.
-    async fn elect(&self, topic: &str, index: i32, is_unclean: bool) -> (i16, Option<String>) {
-        let refused = |error: &CallError| (errors::of_call(error), Some(error.to_string()));
-        let partition = u32::try_from(index).unwrap_or(u32::MAX);
-        let allowed = self.may(Operation::ALTER, Right::Admin, Resource::Cluster);
-        let found = match allowed.and_then(|()| self.service.known_topic(topic)) {
-            Ok(found) => found,
-            Err(error) => return refused(&error.into()),
-        };
-        let place = found.partitions.get(partition as usize);
-        let Some((preferred, place)) = place.and_then(|it| Some((it.replicas.first()?.1, it)))
-        else {
-            let partitions = u32::try_from(found.partitions.len()).unwrap_or(u32::MAX);
-            let topic = topic.to_owned();
-            return refused(&BrokerError::UnknownPartition { topic, partition, partitions }.into());
-        };
-        let view = self.service.node.shared_view();
-        let leader = view.leaders.get(&place.group).map(|(leader, _)| *leader);
-        if leader == Some(preferred) || (is_unclean && leader.is_some()) {
-            return (errors::ELECTION_NOT_NEEDED, None);
-        }
-        if is_unclean {
-            return (errors::ELIGIBLE_LEADERS_NOT_AVAILABLE, None);
-        }
-        let transfer = v1::TransferLeadershipRequest {
-            topic: topic.to_owned(),
-            partition,
-            to_node_id: preferred,
-        };
-        match self.service.transfer(&transfer).await {
-            Ok(_) => (errors::NONE, None),
-            Err(error) => refused(&error),
-        }
+/// The error code and message for one partition.
+fn result_of(outcome: Result<Election, CallError>) -> (i16, Option<String>) {
+    match outcome {
+        Ok(Election::Elected) => (errors::NONE, None),
+        Ok(Election::NotNeeded) => (errors::ELECTION_NOT_NEEDED, None),
+        Ok(Election::NoEligibleLeader) => (errors::ELIGIBLE_LEADERS_NOT_AVAILABLE, None),
+        Err(error) => (errors::of_call(&error), Some(error.to_string())),
     }
 }

@@ -344,7 +344,7 @@ async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Answer 
         49 => kafka.alter_client_quotas(body, out_ref).await?,
         50 => kafka.describe_scram(body, out_ref)?,
         51 => kafka.alter_scram(body, out_ref).await?,
-        60 => kafka.describe_cluster(version, out_ref),
+        60 => kafka.describe_cluster(version, body, out_ref)?,
         _ => return Err(Malformed("it asks for an API that is not served here")),
     }
     out.tags();

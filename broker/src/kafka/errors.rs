@@ -66,6 +66,8 @@ pub(super) const UNKNOWN_TOPIC_ID: i16 = 100;
 pub(super) const FENCED_MEMBER_EPOCH: i16 = 110;
 pub(super) const UNSUPPORTED_ASSIGNOR: i16 = 112;
 pub(super) const STALE_MEMBER_EPOCH: i16 = 113;
+pub(super) const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
+pub(super) const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
 pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
 /// The attribute of batches that only brokers write.
@@ -92,6 +94,14 @@ pub(super) fn of_call(error: &CallError) -> i16 {
     match error {
         CallError::Local(error) => of(error),
         CallError::Remote { reason, .. } => of_reason(reason),
+    }
+}
+
+/// The code for a request that needs a permission on the cluster.
+pub(super) fn of_cluster(error: &BrokerError) -> i16 {
+    match of(error) {
+        TOPIC_AUTHORIZATION_FAILED => CLUSTER_AUTHORIZATION_FAILED,
+        code => code,
     }
 }
 

@@ -10,21 +10,48 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
-use super::{Kafka, errors, wire_id};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
-use crate::error::BrokerError;
-use crate::service::{NodeId, PartitionView, SharedView, TopicView, is_internal};
+use super::{Kafka, errors, names, wire_id};
+use crate::service::{NodeId, PartitionView, TopicView, VisibleCluster, is_internal};
 
-/// "Nobody has asked who may do what."
-const OPERATIONS_UNASKED: i32 = i32::MIN;
+/// The value of an authorized-operations field that the client did not ask for.
+pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// How long a node that has just started is given to catch up with the cluster before its client is sent to another one.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
-/// A topic as it was asked for, and what there is, or the code for why there is nothing.
-type Asked = (Option<String>, Uuid, Result<Arc<TopicView>, i16>);
+struct MetadataRequest {
+    /// Each by name, or else by ID. `None` asks for all topics.
+    topics: Option<Vec<(Option<String>, Uuid)>>,
+    allow_auto_topic_creation: bool,
+    include_cluster_operations: bool,
+    include_topic_operations: bool,
+}
+
+impl MetadataRequest {
+    fn read(version: i16, body: &mut Reader) -> Result<Self, Malformed> {
+        let topics = body.nullable_list(|body| {
+            let id = if version >= 10 { body.uuid()? } else { Uuid::nil() };
+            let name = body.nullable_string()?;
+            body.tags().map(|()| (name, id))
+        })?;
+        Ok(Self {
+            // In version 0 an empty list means all topics.
+            topics: topics.filter(|topics| version >= 1 || !topics.is_empty()),
+            allow_auto_topic_creation: version < 4 || body.boolean()?,
+            include_cluster_operations: (8..=10).contains(&version) && body.boolean()?,
+            include_topic_operations: version >= 8 && body.boolean()?,
+        })
+    }
+}
+
+/// A topic in the response.
+struct TopicResult {
+    name: Option<String>,
+    /// The ID in the request.
+    id: Uuid,
+    topic: Result<Arc<TopicView>, i16>,
+}
 
 impl Kafka {
     pub(super) async fn metadata(
@@ -33,43 +60,34 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let names = body.nullable_list(|body| {
-            // By the one or by the other.
-            let id = if version >= 10 { body.uuid()? } else { Uuid::nil() };
-            let name = body.nullable_string()?;
-            body.tags().map(|()| (name, id))
-        })?;
-        // In the first version an empty list means all of them.
-        let names = names.filter(|names| version >= 1 || !names.is_empty());
-        let may_create = if version >= 4 { body.boolean()? } else { true };
-        let view = self.known_view().await?;
-        let asked: Vec<Asked> = match names {
-            None => {
-                let all = view.topics.values();
-                let seen =
-                    all.filter(|it| self.service.may_see(&self.caller, Resource::Topic(&it.name)));
-                seen.map(|it| (Some(it.name.clone()), Uuid::nil(), Ok(Arc::clone(it)))).collect()
-            }
-            Some(names) => {
-                let mut asked = Vec::with_capacity(names.len());
-                for (name, id) in names {
-                    let name =
-                        name.map_or_else(|| self.service.topic_name_by_id(&self.caller, id), Ok);
-                    let topic = match &name {
-                        Ok(name) => self.asked_for(name, may_create).await,
-                        Err(error) => Err(super::names::code_of(*error)),
-                    };
-                    asked.push((name.ok(), id, topic));
+        let request = MetadataRequest::read(version, body)?;
+        let cluster = self.caught_up_cluster().await?;
+        let mut results = Vec::new();
+        match request.topics {
+            None => results.extend(cluster.topics().map(|topic| TopicResult {
+                name: Some(topic.name.clone()),
+                id: Uuid::nil(),
+                topic: Ok(Arc::clone(topic)),
+            })),
+            Some(topics) => {
+                let may_create = request.allow_auto_topic_creation
+                    && self.service.config.kafka.auto_create_topics;
+                for (name, id) in topics {
+                    results.push(match name {
+                        Some(name) => self.topic_by_name(name, id, may_create).await,
+                        None => self.topic_by_id(id).await,
+                    });
                 }
-                asked
             }
-        };
-        // What was created just now has leaders that the view from before does not know.
-        let view = self.service.node.shared_view();
-        self.write_nodes(version, &view, out);
-        let served = self.served_nodes(&view);
-        out.list(asked, |out, (name, id, topic)| {
-            out.i16(topic.as_ref().err().copied().unwrap_or(errors::NONE));
+        }
+        // A topic that was just created has leaders that the earlier snapshot lacks.
+        let cluster = self.service.visible_cluster(&self.caller);
+        self.write_nodes(version, &cluster, out);
+        let served = self.served_nodes(&cluster);
+        out.list(results, |out, TopicResult { name, id, topic }| {
+            let code = topic.as_ref().err().copied().unwrap_or(errors::NONE);
+            let authorized = name.as_deref().filter(|_| code != errors::TOPIC_AUTHORIZATION_FAILED);
+            out.i16(code);
             match version {
                 12.. => out.nullable_string(name.as_deref()),
                 _ => out.string(name.as_deref().unwrap_or_default()),
@@ -79,17 +97,19 @@ impl Kafka {
                 out.uuid(found.unwrap_or(id));
             }
             if version >= 1 {
-                out.boolean(name.as_deref().is_some_and(is_internal));
+                out.boolean(authorized.is_some_and(is_internal));
             }
             let partitions = topic.as_ref().map_or(&[][..], |topic| &topic.partitions[..]);
-            self.write_partitions(version, &view, &served, partitions, out);
+            Self::write_partitions(version, &cluster, &served, partitions, out);
             if version >= 8 {
-                out.i32(OPERATIONS_UNASKED);
+                let name = authorized.filter(|_| request.include_topic_operations);
+                let operations = |name| self.service.topic_operations(&self.caller, name);
+                out.i32(name.map_or(OPERATIONS_OMITTED, operations));
             }
             out.tags();
         });
         if (8..=10).contains(&version) {
-            out.i32(OPERATIONS_UNASKED);
+            out.i32(self.cluster_operations(request.include_cluster_operations));
         }
         if version >= 13 {
             out.i16(errors::NONE);
@@ -97,12 +117,16 @@ impl Kafka {
         Ok(())
     }
 
-    /// The cluster, once this node knows what there was when it started: what it does not know yet would look deleted.
-    async fn known_view(&self) -> Result<Arc<SharedView>, Malformed> {
+    pub(super) fn cluster_operations(&self, is_included: bool) -> i32 {
+        if is_included { self.service.cluster_operations(&self.caller) } else { OPERATIONS_OMITTED }
+    }
+
+    /// Waits until this node has caught up. Until then, newer topics would appear deleted.
+    async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, Malformed> {
         let give_up_at = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
-            match self.service.node.shared_member_view() {
-                Ok(view) => return Ok(view),
+            match self.service.current_cluster(&self.caller) {
+                Ok(cluster) => return Ok(cluster),
                 Err(_) if self.service.clock.monotonic() < give_up_at => {
                     tokio::time::sleep(CATCH_UP_PAUSE).await;
                 }
@@ -113,32 +137,39 @@ impl Kafka {
         }
     }
 
-    async fn asked_for(&self, name: &str, may_create: bool) -> Result<Arc<TopicView>, i16> {
-        let resource = Resource::Topic(name);
-        let mut found = self.service.topic_for(&self.caller, name);
-        let is_missing = matches!(found, Err(BrokerError::UnknownTopic { .. }));
-        let may_create = may_create && self.service.config.kafka.auto_create_topics;
-        // Who may only look at it does not make it, and is not taken for somebody who tried while it is there.
-        if is_missing && may_create && self.may(Operation::CREATE, Right::Admin, resource).is_ok() {
-            found = self.service.topic_or_new(name).await;
-        }
-        found.map_err(|error| match errors::of(&error) {
+    async fn topic_by_name(&self, name: String, id: Uuid, may_create: bool) -> TopicResult {
+        let found = match may_create {
+            true => self.service.topic_or_create(&self.caller, &name).await,
+            false => self.service.topic_for(&self.caller, &name),
+        };
+        let topic = found.map_err(|error| match errors::of(&error) {
             errors::NOT_LEADER_OR_FOLLOWER => errors::LEADER_NOT_AVAILABLE,
             code => code,
-        })
+        });
+        TopicResult { name: Some(name), id, topic }
+    }
+
+    async fn topic_by_id(&self, id: Uuid) -> TopicResult {
+        match self.service.topic_name_by_id(&self.caller, id) {
+            Ok(name) => {
+                let TopicResult { name, id, topic } = self.topic_by_name(name, id, false).await;
+                // READ or WRITE resolves an ID even where DESCRIBE is denied.
+                TopicResult { name: name.filter(|_| topic.is_ok()), id, topic }
+            }
+            Err(error) => TopicResult { name: None, id, topic: Err(names::code_of(error)) },
+        }
     }
 
     /// Every partition, also one without a leader: clients count them.
     fn write_partitions(
-        &self,
         version: i16,
-        view: &SharedView,
+        cluster: &VisibleCluster<'_>,
         served: &BTreeSet<NodeId>,
         partitions: &[PartitionView],
         out: &mut Writer,
     ) {
         out.list(partitions.iter().zip(0_i32..).collect::<Vec<_>>(), |out, (place, index)| {
-            let leader = view.leaders.get(&place.group).copied();
+            let leader = cluster.leader(place);
             let (leader, epoch) = match leader.filter(|(node, _)| served.contains(node)) {
                 Some((node, epoch)) => (wire_id(node), i32::try_from(epoch).ok()),
                 None => (None, None),
@@ -154,7 +185,7 @@ impl Kafka {
                 let nodes = place.replicas.iter().map(|(_, node)| *node);
                 nodes.filter(|node| is_wanted(*node)).filter_map(wire_id).collect()
             };
-            let is_alive = |node| self.service.node.is_alive(node);
+            let is_alive = |node| cluster.is_alive(node);
             out.list(on(&|_| true), Writer::i32);
             // Only leaders know who is in sync, and this is asked all the time.
             out.list(on(&is_alive), Writer::i32);
@@ -166,27 +197,32 @@ impl Kafka {
     }
 
     /// The nodes that clients of this listener can reach now.
-    fn served_nodes(&self, view: &SharedView) -> BTreeSet<NodeId> {
-        let alive = view.nodes.values().filter(|node| self.service.node.is_alive(node.id));
+    fn served_nodes(&self, cluster: &VisibleCluster<'_>) -> BTreeSet<NodeId> {
+        let alive = cluster.nodes().filter(|node| cluster.is_alive(node.id));
         alive.filter(|node| self.address_of(node).is_some()).map(|node| node.id).collect()
     }
 
     /// The nodes that clients of this listener can reach, and what goes with them. Any of them takes what Kafka's controller takes.
-    fn write_nodes(&self, version: i16, view: &SharedView, out: &mut Writer) {
+    fn write_nodes(&self, version: i16, cluster: &VisibleCluster<'_>, out: &mut Writer) {
         if version >= 3 {
             out.i32(0);
         }
-        self.write_brokers(view, version >= 1, out);
+        self.write_brokers(cluster, version >= 1, out);
         if version >= 2 {
-            out.nullable_string(Some(&view.cluster_id));
+            out.nullable_string(Some(cluster.id()));
         }
         if version >= 1 {
-            out.i32(wire_id(self.service.node.id()).unwrap_or(-1));
+            out.i32(wire_id(self.service.node_id()).unwrap_or(-1));
         }
     }
 
-    pub(super) fn write_brokers(&self, view: &SharedView, with_racks: bool, out: &mut Writer) {
-        let alive = view.nodes.values().filter(|node| self.service.node.is_alive(node.id));
+    pub(super) fn write_brokers(
+        &self,
+        cluster: &VisibleCluster<'_>,
+        with_racks: bool,
+        out: &mut Writer,
+    ) {
+        let alive = cluster.nodes().filter(|node| cluster.is_alive(node.id));
         let nodes: Vec<_> = alive
             .filter_map(|node| Some((wire_id(node.id)?, self.address_of(node)?, &node.rack)))
             .collect();

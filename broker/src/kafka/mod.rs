@@ -99,7 +99,7 @@ pub(crate) async fn serve(
 }
 
 /// What callers do here, as the record of who did what calls it.
-const CALL: &str = "Kafka";
+const CALL: &str = crate::service::KAFKA_CALL;
 
 /// A node's id as the protocol has it; none if that has no room for it.
 fn wire_id(node: NodeId) -> Option<i32> {

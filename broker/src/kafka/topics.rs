@@ -8,15 +8,16 @@ use highwater_proto::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 
-use super::names::Named;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::access::rights::Operation;
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
-use crate::service::{CallError, TopicView, topic_config, wire_offset};
+use crate::service::{NewTopic, summary, topic_config, wire_offset};
 use crate::sorting::sort_by_key;
+
+const REPEATED: &str = "the topic appears more than once in the request";
+/// The tagged field `TopicConfigErrorCode` of CreateTopics.
+const CONFIG_ERROR_TAG: u32 = 0;
 
 /// A topic that is asked for.
 struct Wanted {
@@ -28,19 +29,24 @@ struct Wanted {
     config: BTreeMap<String, String>,
 }
 
-/// What was made, or would be.
-struct Made {
-    id: Option<String>,
-    partitions: usize,
-    replicas: usize,
-    config: BTreeMap<String, String>,
+/// A topic that was created, or would be.
+struct Created {
+    topic: v1::TopicSummary,
+    may_describe_configs: bool,
+}
+
+/// A topic in a DeleteTopics request or response.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct TopicRef {
+    name: Option<String>,
+    id: Uuid,
 }
 
 /// What became of something, by name, with words for people where it is wrong.
 type Outcome<T = ()> = (String, Result<T, (i16, String)>);
 
-fn refused(error: &CallError) -> (i16, String) {
-    (errors::of_call(error), error.to_string())
+fn refused(error: &BrokerError) -> (i16, String) {
+    (errors::of(error), error.to_string())
 }
 
 /// Takes out what is asked for more than once: nobody can tell what is meant.
@@ -50,7 +56,7 @@ fn once<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome
         *counts.entry(name(it).to_owned()).or_default() += 1;
     }
     let rest = wanted.into_iter().filter(|it| counts.get(name(it)) == Some(&1)).collect();
-    let why = || (errors::INVALID_REQUEST, "it is named more than once in the request".to_owned());
+    let why = || (errors::INVALID_REQUEST, REPEATED.to_owned());
     let repeated = counts.into_iter().filter(|(_, count)| *count > 1);
     (rest, repeated.map(|(name, _)| (name, Err(why()))).collect())
 }
@@ -88,7 +94,7 @@ impl Kafka {
         &self,
         placed: impl IntoIterator<Item = &'a Vec<i32>>,
     ) -> Result<u32, (i16, String)> {
-        let view = self.service.node.shared_view();
+        let cluster = self.service.visible_cluster(&self.caller);
         let refused = |why: &str| Err((errors::INVALID_REPLICA_ASSIGNMENT, why.to_owned()));
         let mut replicas = None;
         for nodes in placed {
@@ -97,7 +103,7 @@ impl Kafka {
             if distinct.len() != nodes.len() || distinct.is_empty() {
                 return refused("each partition needs replicas on different nodes");
             }
-            if !distinct.iter().all(|node| view.nodes.contains_key(node)) {
+            if !distinct.iter().all(|node| cluster.has_node(*node)) {
                 return refused("a replica is placed on a node that is not in the cluster");
             }
             if *replicas.get_or_insert(nodes.len()) != nodes.len() {
@@ -107,11 +113,11 @@ impl Kafka {
         Ok(replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0))
     }
 
-    async fn create(&self, wanted: Wanted, is_dry: bool) -> Result<Made, (i16, String)> {
+    async fn create(&self, wanted: Wanted, is_dry: bool) -> Result<Created, (i16, String)> {
         let Wanted { name, partitions, replicas, mut placed, config } = wanted;
-        self.may(Operation::CREATE, Right::Admin, Resource::Topic(&name))
-            .map_err(|error| refused(&error.into()))?;
-        let mut request = v1::TopicServiceCreateRequest { name, config, ..Default::default() };
+        let creation = self.service.begin_topic_creation(&self.caller, &name).await;
+        let creation = creation.map_err(|error| refused(&error))?;
+        let mut request = NewTopic { config, ..NewTopic::default() };
         if placed.is_empty() {
             request.partitions = choice(partitions, errors::INVALID_PARTITIONS)?;
             request.replication_factor =
@@ -129,24 +135,12 @@ impl Kafka {
             request.partitions = u32::try_from(placed.len()).unwrap_or(u32::MAX);
             request.replication_factor = self.replicas_placed(placed.iter().map(|it| &it.1))?;
         }
-        if is_dry {
-            let would_be =
-                self.service.check_new_topic(request).map_err(|error| refused(&error))?;
-            return Ok(Made {
-                id: None,
-                partitions: would_be.partitions as usize,
-                replicas: would_be.replication_factor as usize,
-                config: would_be.config,
-            });
-        }
-        let made = self.service.create_topic(request).await.map_err(|error| refused(&error))?;
-        let config = self.service.known_topic(&made.name);
-        Ok(Made {
-            id: Some(made.id),
-            partitions: made.partitions.len(),
-            replicas: made.replication_factor as usize,
-            config: config.map(|topic| topic.config.clone()).unwrap_or_default(),
-        })
+        let topic = match is_dry {
+            true => creation.plan(request),
+            false => creation.create(request).await.map(|topic| summary(&topic)),
+        };
+        let topic = topic.map_err(|error| refused(&error))?;
+        Ok(Created { topic, may_describe_configs: creation.may_describe_configs() })
     }
 
     pub(super) async fn create_topics(
@@ -169,15 +163,14 @@ impl Kafka {
             };
             out.string(&name);
             if version >= 7 {
-                let id = outcome.as_ref().ok().and_then(|made| made.id.as_deref());
+                let id = outcome.as_ref().ok().map(|created| &created.topic.id);
                 out.uuid(id.and_then(|id| Uuid::parse_str(id).ok()).unwrap_or_default());
             }
             out.i16(code);
             out.nullable_string(why);
             if version >= 5 {
-                write_made(outcome.ok(), out);
+                write_created(outcome.ok(), out);
             }
-            out.tags();
         });
         Ok(())
     }
@@ -188,38 +181,33 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let wanted: Vec<Named> = match version {
-            ..6 => body.list(|body| body.string().map(|name| self.renamed(false, name)))?,
-            _ => body.list(|body| {
-                let (name, by_id) = (body.nullable_string()?, self.named(true, body)?);
-                body.tags()?;
-                Ok(name.map_or(by_id, |name| self.renamed(true, name)))
-            })?,
-        };
+        let topics = body.list(|body| match version {
+            ..6 => Ok(TopicRef { name: Some(body.string()?), id: Uuid::nil() }),
+            _ => {
+                let topic = TopicRef { name: body.nullable_string()?, id: body.uuid()? };
+                body.tags().map(|()| topic)
+            }
+        })?;
         let _timeout = body.i32()?;
-        let unknown = wanted.iter().filter(|it| it.name.is_empty()).cloned();
-        let unknown: Vec<Named> = unknown.filter(|it| it.id.is_some()).collect();
-        let names = wanted.iter().map(|it| it.name.clone()).filter(|name| !name.is_empty());
-        let (names, mut outcomes) = once(names.collect(), |name: &String| name);
-        for name in names {
-            let deleted = match self.may(Operation::DELETE, Right::Admin, Resource::Topic(&name)) {
-                Ok(()) => self.service.delete_topic(name.clone()).await.map(drop),
-                Err(error) => Err(error.into()),
-            };
-            outcomes.push((name, deleted.map_err(|error| refused(&error))));
+        let mut counts: BTreeMap<&TopicRef, usize> = BTreeMap::new();
+        topics.iter().for_each(|topic| *counts.entry(topic).or_default() += 1);
+        let mut outcomes = Vec::with_capacity(counts.len());
+        for topic in &topics {
+            let Some(count) = counts.remove(topic) else { continue };
+            let invalid = |why: &str| (topic.clone(), Err((errors::INVALID_REQUEST, why.into())));
+            outcomes.push(match (&topic.name, topic.id.is_nil()) {
+                _ if count > 1 => invalid(REPEATED),
+                (Some(name), true) => self.delete_by_name(name).await,
+                (None, false) => self.delete_by_id(topic.id).await,
+                _ => invalid("give either the topic's name or its ID"),
+            });
         }
-        let id_of = |name: &str| wanted.iter().find(|it| it.name == name).and_then(|it| it.id);
-        let outcomes =
-            outcomes.into_iter().map(|(name, outcome)| (id_of(&name), Some(name), outcome));
-        let why = || (errors::UNKNOWN_TOPIC_ID, "no topic has this id".to_owned());
-        let unknown = unknown.into_iter().map(|it| (it.id, None, Err(why())));
-        let outcomes: Vec<_> = outcomes.chain(unknown).collect();
         out.i32(0);
-        out.list(outcomes, |out, (id, name, outcome)| {
+        out.list(outcomes, |out, (TopicRef { name, id }, outcome)| {
             let (code, why) = outcome.err().map_or((errors::NONE, None), |(c, why)| (c, Some(why)));
             out.nullable_string(name.as_deref());
             if version >= 6 {
-                out.uuid(id.unwrap_or_default());
+                out.uuid(id);
             }
             out.i16(code);
             if version >= 5 {
@@ -228,6 +216,28 @@ impl Kafka {
             out.tags();
         });
         Ok(())
+    }
+
+    async fn delete_by_name(&self, name: &str) -> (TopicRef, Result<(), (i16, String)>) {
+        let deleted = self.service.delete_topic(&self.caller, name).await;
+        let id = deleted.as_ref().ok().and_then(|id| Uuid::parse_str(id).ok()).unwrap_or_default();
+        let is_missing = || self.service.visible_cluster(&self.caller).lacks_topic(name);
+        let outcome = deleted.map(drop).map_err(|error| match error {
+            // Kafka checks DESCRIBE, then existence, then DELETE.
+            BrokerError::NotAllowed { .. } if is_missing() => {
+                refused(&BrokerError::UnknownTopic { topic: name.to_owned() })
+            }
+            error => refused(&error),
+        });
+        (TopicRef { name: Some(name.to_owned()), id }, outcome)
+    }
+
+    async fn delete_by_id(&self, id: Uuid) -> (TopicRef, Result<(), (i16, String)>) {
+        let Some(deletion) = self.service.delete_topic_by_id(&self.caller, id).await else {
+            let unknown = (errors::UNKNOWN_TOPIC_ID, "no topic has this ID".to_owned());
+            return (TopicRef { name: None, id }, Err(unknown));
+        };
+        (TopicRef { name: deletion.name, id }, deletion.outcome.map_err(|error| refused(&error)))
     }
 
     pub(super) async fn create_partitions(
@@ -267,27 +277,26 @@ impl Kafka {
         placed: Option<Vec<Vec<i32>>>,
         is_dry: bool,
     ) -> Result<(), (i16, String)> {
-        let allowed = self.may(Operation::ALTER, Right::Admin, Resource::Topic(name));
-        let topic = allowed.and_then(|()| self.service.known_topic(name));
-        let topic = topic.map_err(|error| refused(&error.into()))?;
-        let partitions = more(&topic, count).map_err(|error| refused(&error.into()))?;
+        // Zero would leave the count unchanged. One is rejected below, like any count that is too low.
+        let partitions = count.max(1).unsigned_abs();
+        let name = name.to_owned();
+        let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
+        let update = self.service.begin_topic_update(&self.caller, request).await;
+        let update = update.map_err(|error| refused(&error))?;
+        let current = update.partitions().map_err(|error| refused(&error))?;
+        if partitions as usize <= current {
+            let why = format!("the topic has {current} partitions, and {count} is not more");
+            return Err((errors::INVALID_PARTITIONS, why));
+        }
         if let Some(placed) = placed {
             self.replicas_placed(&placed)?;
-            if placed.len() + topic.partitions.len() != partitions as usize {
+            if placed.len() + current != partitions as usize {
                 let why = "the new partitions, and only they, are to be placed".to_owned();
                 return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));
             }
         }
-        if is_dry {
-            return Ok(());
-        }
-        let request = v1::TopicServiceUpdateRequest {
-            name: name.to_owned(),
-            partitions,
-            ..Default::default()
-        };
-        let updated = self.service.update_topic(&self.caller, request).await;
-        updated.map(drop).map_err(|error| refused(&error))
+        let outcome = if is_dry { update.plan().await.map(drop) } else { update.apply().await };
+        outcome.map_err(|error| refused(&error))
     }
 
     pub(super) async fn delete_records(
@@ -306,33 +315,18 @@ impl Kafka {
         let _timeout = body.i32()?;
         let mut rows = Vec::with_capacity(topics.len());
         for (topic, partitions) in topics {
-            let mut trimmed = Vec::with_capacity(partitions.len());
-            for (index, offset) in partitions {
+            let positions = partitions.iter().map(|&(index, offset)| {
                 let at = if offset == -1 { At::End(End {}) } else { At::Offset(offset) };
-                let request = v1::TopicServiceTrimRequest {
-                    name: topic.clone(),
-                    partition: u32::try_from(index).unwrap_or(u32::MAX),
-                    to: Some(v1::Position { at: Some(at) }),
-                };
-                let done = match self.may(Operation::DELETE, Right::Admin, Resource::Topic(&topic))
-                {
-                    Ok(()) => self.service.trim_here(&request).await,
-                    Err(error) => Err(error),
-                };
-                let (start, code) = match done {
-                    Ok(trimmed) => (trimmed.log_start_offset, errors::NONE),
-                    // It is done already.
-                    Err(BrokerError::OffsetOutOfRange { log_start_offset, .. })
-                        if (0..wire_offset(log_start_offset)).contains(&offset) =>
-                    {
-                        (wire_offset(log_start_offset), errors::NONE)
-                    }
-                    // Compacted topics lose records by tombstones.
-                    Err(BrokerError::InvalidArgument { .. }) => (-1, errors::POLICY_VIOLATION),
-                    Err(error) => (-1, errors::of(&error)),
-                };
-                trimmed.push((index, start, code));
-            }
+                (u32::try_from(index).unwrap_or(u32::MAX), v1::Position { at: Some(at) })
+            });
+            let starts =
+                self.service.trim_led_partitions(&self.caller, &topic, positions.collect());
+            let trimmed: Vec<_> = match starts.await {
+                Ok(starts) => partitions.into_iter().zip(starts).map(trim_result).collect(),
+                Err(error) => {
+                    partitions.iter().map(|(index, _)| (*index, -1, errors::of(&error))).collect()
+                }
+            };
             rows.push((topic, trimmed));
         }
         out.i32(0);
@@ -350,26 +344,41 @@ impl Kafka {
     }
 }
 
-/// The number of partitions that a topic is to have, which must be more than there are.
-fn more(topic: &TopicView, count: i32) -> Result<u32, BrokerError> {
-    let wanted =
-        u32::try_from(count).ok().filter(|wanted| *wanted as usize > topic.partitions.len());
-    wanted.ok_or_else(|| BrokerError::InvalidArgument {
-        field: "partitions".to_owned(),
-        why: format!("the topic has {} already, and is to have {count}", topic.partitions.len()),
-    })
+/// The index, low watermark and error code of a partition in a DeleteRecords response.
+fn trim_result(
+    ((index, offset), start): ((i32, i64), Result<i64, BrokerError>),
+) -> (i32, i64, i16) {
+    match start {
+        Ok(start) => (index, start, errors::NONE),
+        // These records are already gone.
+        Err(BrokerError::OffsetOutOfRange { log_start_offset, .. })
+            if (0..wire_offset(log_start_offset)).contains(&offset) =>
+        {
+            (index, wire_offset(log_start_offset), errors::NONE)
+        }
+        // Compacted topics lose records by tombstones.
+        Err(BrokerError::InvalidArgument { .. }) => (index, -1, errors::POLICY_VIOLATION),
+        Err(error) => (index, -1, errors::of(&error)),
+    }
 }
 
-/// What was made: partitions, replicas, configuration.
-fn write_made(made: Option<Made>, out: &mut Writer) {
-    let Some(made) = made else {
-        out.i32(-1);
-        out.i16(-1);
-        return out.list([(); 0], |_, ()| {});
+/// The end of a topic's result from version 5 on: partitions, replicas, configuration and tags.
+fn write_created(created: Option<Created>, out: &mut Writer) {
+    let Some(Created { topic, may_describe_configs: true }) = &created else {
+        let (partitions, replication_factor, configs) = (-1, -1, [(); 0]);
+        out.i32(partitions);
+        out.i16(replication_factor);
+        out.list(configs, |_, ()| {});
+        return match created {
+            Some(_) => {
+                out.tagged(CONFIG_ERROR_TAG, |out| out.i16(errors::TOPIC_AUTHORIZATION_FAILED))
+            }
+            None => out.tags(),
+        };
     };
-    out.i32(i32::try_from(made.partitions).unwrap_or(i32::MAX));
-    out.i16(i16::try_from(made.replicas).unwrap_or(i16::MAX));
-    out.list(topic_config::settings(&made.config), |out, setting| {
+    out.i32(i32::try_from(topic.partitions).unwrap_or(i32::MAX));
+    out.i16(i16::try_from(topic.replication_factor).unwrap_or(i16::MAX));
+    out.list(topic_config::settings(&topic.config), |out, setting| {
         out.string(&setting.name);
         out.nullable_string(Some(&setting.value));
         out.boolean(false);
@@ -377,4 +386,5 @@ fn write_made(made: Option<Made>, out: &mut Writer) {
         out.boolean(false);
         out.tags();
     });
+    out.tags();
 }

@@ -1,4 +1,4 @@
-//! RegistryService. Owns: the rights that its calls need. Never: what may be announced, or when leases end.
+//! RegistryService of one listener. The rules and permissions are in [`crate::service`].
 
 use futures::StreamExt;
 use highwater_proto::v1;
@@ -7,7 +7,6 @@ use tonic::{Request, Response, Status};
 use super::caller_of;
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
-use crate::access::{Resource, Right};
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.RegistryService/Register", door, register);
@@ -23,8 +22,7 @@ async fn register(
 ) -> Result<Response<v1::RegistryServiceRegisterResponse>, Status> {
     let caller = caller_of(&request)?;
     let instance = request.into_inner().instance.unwrap_or_default();
-    door.allow(&caller, Right::Consume, Resource::Group(&instance.service))?;
-    let registered = door.node.register_instance(instance).await;
+    let registered = door.register_instance(&caller, instance).await;
     door.answer(
         registered.map(|instance| v1::RegistryServiceRegisterResponse { instance: Some(instance) }),
     )
@@ -34,10 +32,7 @@ async fn renew(
     door: ListenerContext,
     request: Request<v1::RegistryServiceRenewRequest>,
 ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
-    let service = &request.get_ref().service;
-    door.allow(&caller_of(&request)?, Right::Consume, Resource::Group(service))?;
-    let request = request.into_inner();
-    door.answer(door.retry_until_leader(|| door.renew_at_leader(&request)).await)
+    door.answer(door.renew_instance(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn deregister(
@@ -46,8 +41,7 @@ async fn deregister(
 ) -> Result<Response<v1::RegistryServiceDeregisterResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::RegistryServiceDeregisterRequest { service, id } = request.into_inner();
-    door.allow(&caller, Right::Consume, Resource::Group(&service))?;
-    let gone = door.node.deregister_instance(service, id).await;
+    let gone = door.deregister_instance(&caller, service, id).await;
     let gone = gone.map(|()| v1::RegistryServiceDeregisterResponse {});
     door.answer(gone)
 }
@@ -56,7 +50,7 @@ async fn list(
     door: ListenerContext,
     request: Request<v1::RegistryServiceListRequest>,
 ) -> Result<Response<v1::RegistryServiceListResponse>, Status> {
-    let listed = door.list_instances(&request.get_ref().service);
+    let listed = door.list_instances(&caller_of(&request)?, &request.get_ref().service);
     door.answer(listed)
 }
 
@@ -67,7 +61,8 @@ async fn watch(
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
     let service = request.into_inner().service;
-    let changes = door.watch_instances(service).map_err(|error| door.status(&error.into()))?;
+    let changes =
+        door.watch_instances(&caller, service).map_err(|error| door.status(&error.into()))?;
     let guard = door.metrics.stream_opened("registry");
     let ended = door.clone().watch_ended(caller, time_left);
     let changes = changes.map(move |message| {

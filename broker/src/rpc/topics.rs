@@ -2,16 +2,14 @@
 
 use highwater_proto::deletion::DELETION_KEY;
 use highwater_proto::v1;
-use highwater_proto::v1::topic_service_plan_request::Change;
 use tonic::{Request, Response, Status};
 
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::{caller_of, connection_of};
-use crate::access::{Resource, Right};
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::{CallError, DescribeFor, is_internal, summary, topic_config};
+use crate::service::topic_config;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.TopicService/Create", door, create);
@@ -29,9 +27,7 @@ async fn create(
     door: ListenerContext,
     request: Request<v1::TopicServiceCreateRequest>,
 ) -> Result<Response<v1::TopicServiceCreateResponse>, Status> {
-    let name = &request.get_ref().name;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Topic(name))?;
-    let created = door.create_topic(request.into_inner()).await;
+    let created = door.create_topic(&caller_of(&request)?, request.into_inner()).await;
     door.answer(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
 }
 
@@ -39,10 +35,7 @@ async fn update(
     door: ListenerContext,
     request: Request<v1::TopicServiceUpdateRequest>,
 ) -> Result<Response<v1::TopicServiceUpdateResponse>, Status> {
-    let name = &request.get_ref().name;
-    let caller = caller_of(&request)?;
-    door.allow(&caller, Right::Admin, Resource::Topic(name))?;
-    let updated = door.update_topic(&caller, request.into_inner()).await;
+    let updated = door.update_topic(&caller_of(&request)?, request.into_inner()).await;
     door.answer(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
 }
 
@@ -50,12 +43,7 @@ async fn get(
     door: ListenerContext,
     request: Request<v1::TopicServiceGetRequest>,
 ) -> Result<Response<v1::TopicServiceGetResponse>, Status> {
-    let name = &request.get_ref().name;
-    door.allow(&caller_of(&request)?, Right::See, Resource::Topic(name))?;
-    let topic = match door.topic(name, "", false).await {
-        Ok(topic) => Ok(door.describe_topic(&topic, DescribeFor::Ends).await),
-        Err(error) => Err(error),
-    };
+    let topic = door.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
     door.answer(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
 }
 
@@ -63,27 +51,15 @@ async fn list(
     door: ListenerContext,
     request: Request<v1::TopicServiceListRequest>,
 ) -> Result<Response<v1::TopicServiceListResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let with_internal = request.get_ref().include_internal;
-    // "No topics" would be a wrong answer from a node that does not know yet.
-    let view = door.node.shared_member_view().map_err(|error| door.status(&error.into()))?;
-    let topics = view
-        .topics
-        .values()
-        .filter(|topic| with_internal || !is_internal(&topic.name))
-        .filter(|topic| door.may_see(&caller, Resource::Topic(&topic.name)))
-        .map(|topic| summary(topic))
-        .collect();
-    Ok(Response::new(v1::TopicServiceListResponse { topics }))
+    let topics = door.list_topics(&caller_of(&request)?, request.get_ref().include_internal);
+    door.answer(topics.map(|topics| v1::TopicServiceListResponse { topics }))
 }
 
 async fn delete(
     door: ListenerContext,
     request: Request<v1::TopicServiceDeleteRequest>,
 ) -> Result<Response<v1::TopicServiceDeleteResponse>, Status> {
-    let name = &request.get_ref().name;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Topic(name))?;
-    let deleted = door.delete_topic(request.into_inner().name).await;
+    let deleted = door.delete_topic(&caller_of(&request)?, &request.get_ref().name).await;
     door.answer(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
 }
 
@@ -91,43 +67,31 @@ async fn trim(
     door: ListenerContext,
     request: Request<v1::TopicServiceTrimRequest>,
 ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-    let name = &request.get_ref().name;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Topic(name))?;
-    let request = request.into_inner();
-    door.answer(door.retry_until_leader(|| door.trim_at_leader(&request)).await)
+    door.answer(door.trim(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn restore(
     door: ListenerContext,
     request: Request<v1::TopicServiceRestoreRequest>,
 ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
-    let name = &request.get_ref().name;
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Topic(name))?;
     let Connection { in_flight, .. } = connection_of(&request)?;
-    let request = request.into_inner();
-    let restore = || door.restore_at_leader(&in_flight, &request);
-    door.answer(door.retry_until_leader(restore).await)
+    door.answer(door.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
 }
 
 async fn plan(
     door: ListenerContext,
     request: Request<v1::TopicServicePlanRequest>,
 ) -> Result<Response<v1::TopicServicePlanResponse>, Status> {
-    let name = match &request.get_ref().change {
-        Some(Change::Create(create)) => &create.name,
-        Some(Change::Update(update)) => &update.name,
-        None => "",
-    };
-    door.allow(&caller_of(&request)?, Right::Admin, Resource::Topic(name))?;
+    let caller = caller_of(&request)?;
     let change = request.into_inner().change.ok_or_else(|| BrokerError::InvalidArgument {
         field: "change".to_owned(),
-        why: "say what is to change".to_owned(),
+        why: "must be a creation or an update".to_owned(),
     });
     let planned = match change {
-        Ok(change) => door.plan_topic(change).await,
-        Err(error) => Err(CallError::from(error)),
+        Ok(change) => door.plan_topic(&caller, change).await,
+        Err(error) => Err(error),
     };
-    let (topic, deletion) = planned.map_err(|error| door.status(&error))?;
+    let (topic, deletion) = planned.map_err(|error| door.status(&error.into()))?;
     let mut response = Response::new(v1::TopicServicePlanResponse { topic: Some(topic) });
     let deletion = deletion.to_string().parse().expect("names and digits are valid metadata");
     response.metadata_mut().insert(DELETION_KEY, deletion);

@@ -84,7 +84,10 @@ impl Service {
                 self.config.topics.auto_create && self.may_create(principal, &produce.topic)
             }
             // By setting `topics.auto_create` the operator lets native publishers create topics.
-            Customs::Ours | Customs::Brokers => true,
+            Customs::Ours | Customs::Brokers => {
+                self.authorize_auto_creation(principal, &produce.topic)?;
+                true
+            }
         };
         self.enqueue(in_flight, produce, customs, may_create).await
     }

@@ -11,6 +11,7 @@ use highwater_proto::v1::AuthState;
 
 use super::Service;
 use super::deeds::Deed;
+use super::topic_permissions::audited_operation;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, Principal, Proof, Resource, Right};
 use crate::error::BrokerError;
@@ -88,15 +89,16 @@ impl Service {
         if access.state() == AuthState::Open {
             return Ok(());
         }
+        let audited = || audited_operation(access, principal, operation, resource);
         let Err(deny_rule) = decide(access, principal, operation, resource) else {
             if right == Right::Admin {
-                self.note(Deed::new(principal, operation, resource, None));
+                self.note(Deed::new(principal, audited(), resource, None));
             }
             return Ok(());
         };
         let error = denial(principal, right, resource, deny_rule);
         self.metrics.denied(right.word());
-        self.note(Deed::new(principal, operation, resource, Some(&error)));
+        self.note(Deed::new(principal, audited(), resource, Some(&error)));
         if access.state() == AuthState::On {
             return Err(error);
         }
@@ -146,7 +148,6 @@ impl Service {
     }
 
     /// The operations that `principal` may do on `resource`, as Kafka's bit field (KIP-430).
-    #[allow(dead_code)]
     pub(super) fn authorized_operations(
         &self,
         principal: &Principal,
@@ -169,7 +170,7 @@ impl Service {
 }
 
 /// The decision under `auth on`. The error holds the deny rule, if one matches.
-fn decide<'a>(
+pub(super) fn decide<'a>(
     access: &'a Access,
     principal: &Principal,
     operation: Operation,

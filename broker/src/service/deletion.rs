@@ -12,6 +12,7 @@ use highwater_proto::internal::{
 };
 
 use super::{NodeId, Service, TopicView};
+use crate::access::{Principal, Resource};
 use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
 use crate::together::join_all;
@@ -25,9 +26,11 @@ const PROOF_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// Reports what replacing a topic's configuration with `planned` would delete.
+    /// Reports what replacing a topic's configuration with `planned` would delete. For a principal
+    /// that may not see the topic, the records are not counted and every partition is unknown.
     pub(super) async fn preview_deletion(
         &self,
+        principal: &Principal,
         topic: &TopicView,
         planned: &BTreeMap<String, String>,
     ) -> Deletion {
@@ -50,6 +53,10 @@ impl Service {
         if !deletion.lowers_retention {
             return deletion;
         }
+        deletion.unknown_partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        if !self.may_see(principal, Resource::Topic(&topic.name)) {
+            return deletion;
+        }
 
         let view = self.node.shared_view();
         let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
@@ -63,7 +70,6 @@ impl Service {
             self.preview_retention_on(leader, request)
         });
         let responses = join_all(responses).await.into_iter().flatten();
-        deletion.unknown_partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         for preview in responses.flat_map(|response| response.partitions) {
             deletion.records += preview.records_deleted;
             deletion.records_total += preview.records;

@@ -11,8 +11,10 @@ use std::time::Duration;
 use highwater_proto::{internal, v1};
 
 use super::{Service, wire_offset};
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::complete;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
+use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, PartitionStatus};
 use crate::together::join_all;
 
@@ -40,8 +42,43 @@ struct GroupState {
 }
 
 impl Service {
+    /// A topic with the confirmed offsets of its partitions.
+    pub(crate) async fn get_topic(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<v1::Topic, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(name))?;
+        let topic = self.node.topic(name, "")?;
+        Ok(self.describe_permitted(principal, &topic, DescribeFor::Ends).await)
+    }
+
+    /// The partitions of those of `topics` that `principal` may see, each with its topic's name.
+    pub(crate) async fn partition_states(
+        &self,
+        principal: &Principal,
+        topics: &[Arc<TopicView>],
+    ) -> Vec<(String, v1::Partition)> {
+        let visible = topics.iter().filter(|it| self.may_see(principal, Resource::Topic(&it.name)));
+        self.partitions_of(&visible.cloned().collect::<Vec<_>>(), DescribeFor::Health).await
+    }
+
+    /// [`Self::describe_topic`], with an empty configuration if `principal` may not see it.
+    pub(super) async fn describe_permitted(
+        &self,
+        principal: &Principal,
+        topic: &TopicView,
+        what: DescribeFor,
+    ) -> v1::Topic {
+        let mut described = self.describe_topic(topic, what).await;
+        if !self.may_see_config(principal, &topic.name) {
+            described.config.clear();
+        }
+        described
+    }
+
     /// A topic with the state of its partitions.
-    pub(crate) async fn describe_topic(&self, topic: &TopicView, what: DescribeFor) -> v1::Topic {
+    pub(super) async fn describe_topic(&self, topic: &TopicView, what: DescribeFor) -> v1::Topic {
         let places: Vec<&PartitionView> = topic.partitions.iter().collect();
         let view = self.node.shared_view();
         let mut states = self.group_states(&view, &places, what).await;
@@ -64,14 +101,14 @@ impl Service {
     }
 
     /// Every partition of every topic, with its topic's name.
-    pub(crate) async fn all_partitions(&self) -> Vec<(String, v1::Partition)> {
+    pub(super) async fn all_partitions(&self) -> Vec<(String, v1::Partition)> {
         let topics: Vec<Arc<TopicView>> =
             self.node.shared_view().topics.values().cloned().collect();
         self.partitions_of(&topics, DescribeFor::Health).await
     }
 
     /// Every partition of these topics, with its topic's name.
-    pub(crate) async fn partitions_of(
+    pub(super) async fn partitions_of(
         &self,
         topics: &[Arc<TopicView>],
         what: DescribeFor,
@@ -132,7 +169,7 @@ impl Service {
             let answer = self.calls.get_partitions(&address, request);
             Some((node, tokio::time::timeout(ANSWER_MAX, answer).await.ok()?.ok()?))
         });
-        let own = self.own_states(wanted.iter().copied(), what);
+        let own = self.led_partitions_here(wanted.iter().copied(), what);
         let (own, answers) = futures::join!(own, join_all(asked));
         for (group, led) in own {
             states.entry(group).or_default().led = Some(led);
@@ -153,7 +190,7 @@ impl Service {
     }
 
     /// What the nodes that are alive say of damaged replicas of the metadata group that they hold.
-    pub(crate) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
+    pub(super) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
         let asked = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
@@ -170,7 +207,7 @@ impl Service {
     }
 
     /// State of those of these groups that this node leads; where their ends are wanted, of those for which it can prove that.
-    pub(crate) async fn own_states(
+    pub(crate) async fn led_partitions_here(
         &self,
         groups: impl Iterator<Item = GroupId>,
         what: DescribeFor,

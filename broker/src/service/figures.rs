@@ -63,7 +63,7 @@ impl Service {
         let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
         let in_service: LiteMap<GroupId, PartitionHandle> =
             metadata.into_iter().chain(self.node.replicas()).into_lite_map();
-        let led = self.own_states(in_service.keys().copied(), DescribeFor::Health).await;
+        let led = self.led_partitions_here(in_service.keys().copied(), DescribeFor::Health).await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
         // A group without a topic is about to be deleted.

@@ -5,6 +5,7 @@
 use highwater_proto::v1;
 
 use super::Service;
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, SharedView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
@@ -73,17 +74,19 @@ fn is_open(view: &SharedView) -> bool {
 }
 
 impl Service {
-    /// The cluster as a whole.
-    pub(crate) async fn health(&self) -> Health {
-        let first = self.look().await;
+    /// The health of the whole cluster. Topics that `principal` may not see count like all others,
+    /// but are not named.
+    pub(crate) async fn health(&self, principal: &Principal) -> Result<Health, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
+        let first = self.look(principal).await;
         if first.problems.is_empty() {
-            return first;
+            return Ok(first);
         }
         tokio::time::sleep(SECOND_LOOK_PAUSE).await;
-        self.look().await
+        Ok(self.look(principal).await)
     }
 
-    async fn look(&self) -> Health {
+    async fn look(&self, principal: &Principal) -> Health {
         let mut health = Health::default();
         if self.node.shared_view().cluster_id.is_empty() {
             health.problem("the node that answers belongs to no cluster yet");
@@ -93,8 +96,10 @@ impl Service {
         let metadata_group = self.node.catch_up_with_metadata().await;
         let view = self.node.shared_view();
         let mut replicas = Health::default();
-        let (nodes, ()) =
-            futures::join!(self.node.node_reports(), self.look_at_replicas(&view, &mut replicas));
+        let (nodes, ()) = futures::join!(
+            self.node.node_reports(),
+            self.look_at_replicas(principal, &view, &mut replicas)
+        );
         for node in nodes.unreachable.iter().filter_map(|node| view.nodes.get(node)) {
             health.dead_nodes.push(node.id);
             health.problem(format!("node {} ({}) is unreachable", node.id, node.internal_address));
@@ -119,23 +124,33 @@ impl Service {
         let groups = self.groups.problems().into_iter().map(|why| (self.node.id(), why));
         let own = nodes.problems.into_iter().chain(groups);
         own.for_each(|(node, why)| health.problem(format!("node {node}: {why}")));
-        health.in_progress = self.node.in_progress();
+        health.in_progress =
+            self.node.in_progress_naming(|topic| self.reported_name(principal, topic));
         health
     }
 
     /// What is wrong with partitions, and with damaged replicas of the metadata group.
-    async fn look_at_replicas(&self, view: &SharedView, health: &mut Health) {
+    async fn look_at_replicas(
+        &self,
+        principal: &Principal,
+        view: &SharedView,
+        health: &mut Health,
+    ) {
         let (damaged, partitions) = futures::join!(self.damaged_metadata(), self.all_partitions());
         for replica in damaged {
             health.problem(quarantine_line("the metadata group", &replica));
         }
         for (topic, partition) in partitions {
-            let name = format!("{topic}/{}", partition.partition);
+            if partition.state() == v1::PartitionState::Healthy {
+                continue;
+            }
+            let shown = self.reported_name(principal, &topic);
+            let name = format!("{shown}/{}", partition.partition);
             match partition.state() {
-                v1::PartitionState::Healthy => continue,
+                v1::PartitionState::Healthy => {}
                 v1::PartitionState::Leaderless => {
                     health.leaderless += 1;
-                    match self.lost_for_good(view, &topic, partition.partition) {
+                    match self.lost_for_good(view, &topic, &shown, partition.partition) {
                         Some(lost) => health.stuck(format!("{name} {lost}")),
                         None => {
                             health.problem(format!("{name} {}", self.why_leaderless(&partition)));
@@ -159,7 +174,12 @@ impl Service {
     }
 
     /// Whether the cluster can do without a node for now: it goes on serving, and nothing rests on that node alone.
-    pub(crate) async fn health_without(&self, node: NodeId) -> Result<Health, BrokerError> {
+    pub(crate) async fn health_without(
+        &self,
+        principal: &Principal,
+        node: NodeId,
+    ) -> Result<Health, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
         let view = self.node.shared_member_view()?;
         if !view.nodes.contains_key(&node) {
             let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
@@ -173,20 +193,28 @@ impl Service {
             health.problem(format!("the metadata group has no leader that answers ({why})"));
             return Ok(health);
         }
-        for why in self.node.needs_of(node).await {
+        for why in
+            self.node.needs_of_naming(node, |topic| self.reported_name(principal, topic)).await
+        {
             health.problem(why);
         }
         Ok(health)
     }
 
     /// Why a partition has no leader and gets none by itself, if that is so: most of its replicas have lost their data.
-    fn lost_for_good(&self, view: &SharedView, topic: &str, partition: u32) -> Option<String> {
+    fn lost_for_good(
+        &self,
+        view: &SharedView,
+        topic: &str,
+        shown: &str,
+        partition: u32,
+    ) -> Option<String> {
         let at = usize::try_from(partition).ok()?;
         let place = view.topics.get(topic)?.partitions.get(at)?;
         let lost = self.node.given_up_on(place);
         (place.replicas.len() - lost.len() <= place.replicas.len() / 2).then(|| {
             format!(
-                "has lost {} of {} replicas for good, and with them its majority: 'broker-cli cluster recover {topic} -p {partition}' \
+                "has lost {} of {} replicas for good, and with them its majority: 'broker-cli cluster recover {shown} -p {partition}' \
                  shows what is left and brings it back",
                 lost.len(),
                 place.replicas.len()

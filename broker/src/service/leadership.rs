@@ -4,25 +4,85 @@ use highwater_proto::{internal, v1};
 
 use super::Service;
 use super::error::{CallError, from_peer};
-use crate::cluster::NodeId;
+use crate::access::Principal;
+use crate::cluster::{NodeId, PartitionView, TopicView};
 use crate::error::BrokerError;
 
+/// The outcome of an election for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Election {
+    Elected,
+    NotNeeded,
+    /// An unclean election was requested, but a replica that lacks acknowledged records never leads.
+    NoEligibleLeader,
+}
+
+/// Outcomes by topic and partition.
+type Elections = Vec<(String, Vec<(i32, Result<Election, CallError>)>)>;
+
 impl Service {
-    /// Hands a leadership over, wherever it is.
-    pub(crate) async fn transfer(
+    /// Transfers the leadership of a partition, and returns the new leader.
+    pub(crate) async fn transfer_leadership(
         &self,
+        principal: &Principal,
         request: &v1::TransferLeadershipRequest,
     ) -> Result<NodeId, CallError> {
-        let topic = self.topic(&request.topic, "", false).await?;
-        let place = usize::try_from(request.partition).ok();
-        let Some(place) = place.and_then(|number| topic.partitions.get(number)) else {
-            return Err(BrokerError::UnknownPartition {
-                topic: request.topic.clone(),
-                partition: request.partition,
-                partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-            }
-            .into());
+        self.authorize_on_cluster(principal).await?;
+        self.retry_until_leader(|| self.transfer(request)).await
+    }
+
+    /// Hands the `wanted` partitions, or all, to their preferred leaders.
+    pub(crate) async fn elect_leaders(
+        &self,
+        principal: &Principal,
+        wanted: Option<&[(String, Vec<i32>)]>,
+        is_unclean: bool,
+    ) -> Result<Elections, BrokerError> {
+        self.authorize_on_cluster(principal).await?;
+        let all = || {
+            let view = self.node.shared_view();
+            let indexes = |count| (0..).take(count).collect();
+            view.topics.values().map(|it| (it.name.clone(), indexes(it.partitions.len()))).collect()
         };
+        let mut elections = Vec::new();
+        for (topic, partitions) in wanted.map_or_else(all, <[_]>::to_vec) {
+            let mut outcomes = Vec::with_capacity(partitions.len());
+            for index in partitions {
+                let partition = u32::try_from(index).unwrap_or(u32::MAX);
+                outcomes.push((index, self.elect(&topic, partition, is_unclean).await));
+            }
+            elections.push((topic, outcomes));
+        }
+        Ok(elections)
+    }
+
+    async fn elect(
+        &self,
+        name: &str,
+        partition: u32,
+        is_unclean: bool,
+    ) -> Result<Election, CallError> {
+        let topic = self.known_topic(name)?;
+        let found = find_partition(&topic, partition)?;
+        let Some(&(_, preferred)) = found.replicas.first() else {
+            return Ok(Election::NoEligibleLeader);
+        };
+        let leader = self.node.shared_view().leaders.get(&found.group).map(|(leader, _)| *leader);
+        if leader == Some(preferred) || (is_unclean && leader.is_some()) {
+            return Ok(Election::NotNeeded);
+        }
+        if is_unclean {
+            return Ok(Election::NoEligibleLeader);
+        }
+        let topic = name.to_owned();
+        let request = v1::TransferLeadershipRequest { topic, partition, to_node_id: preferred };
+        self.transfer(&request).await.map(|_| Election::Elected)
+    }
+
+    /// Hands a leadership over, wherever it is.
+    async fn transfer(&self, request: &v1::TransferLeadershipRequest) -> Result<NodeId, CallError> {
+        let topic = self.topic(&request.topic, "", false).await?;
+        let place = find_partition(&topic, request.partition)?;
         let to_node_id = request.to_node_id;
         if to_node_id != 0 && !place.replicas.iter().any(|&(_, node)| node == to_node_id) {
             let nodes: Vec<String> =
@@ -57,4 +117,12 @@ impl Service {
         let handle = self.node.replica(group).ok_or(BrokerError::NotLeader { leader: None })?;
         handle.transfer_leadership(to).await
     }
+}
+
+fn find_partition(topic: &TopicView, partition: u32) -> Result<&PartitionView, BrokerError> {
+    topic.partitions.get(partition as usize).ok_or_else(|| BrokerError::UnknownPartition {
+        topic: topic.name.clone(),
+        partition,
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+    })
 }

@@ -12,6 +12,8 @@ mod audit;
 mod authenticate;
 mod authorize;
 mod authorize_admin;
+mod cluster_admin;
+mod configs;
 mod coordinators;
 mod credit;
 mod cursor;
@@ -55,9 +57,13 @@ mod revocation;
 mod scan;
 pub(crate) mod subscription;
 mod tail;
+mod topic_creation;
+mod topic_deletion;
 mod topic_lookup;
+mod topic_permissions;
 mod topics;
 mod users;
+mod visible_cluster;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -72,6 +78,7 @@ pub(crate) use append::{Customs, Enqueued, TIMEOUT_MS_DEFAULT};
 pub(crate) use ask::Announced;
 pub(crate) use authenticate::READABLE;
 pub(crate) use authorize::Allowed;
+pub(crate) use configs::{ConfigChange, ConfigResource, ListChange};
 pub(crate) use cursor::{Cursor, LogPosition, Piece};
 pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offsets_of, replication_factor};
@@ -82,6 +89,7 @@ pub(crate) use group_session::GroupSession;
 pub(crate) use groups_everywhere::Gathered;
 pub(crate) use kafka_members::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
+pub(crate) use leadership::Election;
 pub(crate) use ordered::Ordered;
 use passwords::Passwords;
 pub(crate) use permissions::check_rule;
@@ -92,9 +100,12 @@ pub(crate) use quotas::in_words as quota_in_words;
 pub(crate) use responders::Line;
 pub(crate) use scan::{Page, PageBounds, Way};
 pub(crate) use tail::Tail;
+pub(crate) use topic_creation::NewTopic;
 pub(crate) use topic_lookup::TopicIdError;
-pub(crate) use topics::summary;
+pub(crate) use topic_permissions::KAFKA_CALL;
+pub(crate) use topics::{TopicUpdate, UpdatePlan, summary};
 pub(crate) use users::INVALID_CREDENTIAL;
+pub(crate) use visible_cluster::VisibleCluster;
 
 use self::accounts::Accounts;
 use self::askers::Askers;
@@ -103,10 +114,8 @@ use self::responders::Responders;
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{Node, check_topic_name};
-pub(crate) use crate::cluster::{
-    NodeId, NodeView, PartitionView, SharedView, TopicView, topic_config,
-};
+use crate::cluster::{Node, SharedView};
+pub(crate) use crate::cluster::{NodeId, NodeView, PartitionView, TopicView, topic_config};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
@@ -219,7 +228,7 @@ impl Service {
     }
 
     /// Where other nodes reach a node.
-    pub(crate) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
+    pub(super) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
         let view = self.node.shared_view();
         view.nodes.get(&node).map(|node| node.internal_address.clone()).ok_or_else(|| {
             BrokerError::NotReady { why: format!("node {node} is not known here yet") }
@@ -243,7 +252,7 @@ impl Service {
 
     /// The topic of this name; created if the cluster is configured so and `may_create` says that the caller writes. `id` is what the caller
     /// knows it by, or empty if it asks what there is.
-    pub(crate) async fn topic(
+    pub(super) async fn topic(
         &self,
         name: &str,
         id: &str,
@@ -254,34 +263,18 @@ impl Service {
         if !(is_missing && may_create && self.config.topics.auto_create) {
             return found;
         }
-        self.create_on_demand(name).await
-    }
-
-    /// Creates a topic that somebody uses, as the cluster's defaults have it.
-    async fn create_on_demand(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
-        reject_internal_topic(name)?;
-        check_topic_name(name)?;
-        let partitions = self.config.topics.default_partitions;
-        match self.node.create_topic(name, partitions, 0, Default::default()).await {
-            // Somebody else was faster.
-            Err(BrokerError::TopicExists { .. }) => {
-                let view = self.node.shared_view();
-                let unknown = || self.node.unknown_topic(name);
-                view.topics.get(name).cloned().ok_or_else(unknown)
-            }
-            created => created,
-        }
+        self.create_with_defaults(&self.node, name).await
     }
 
     /// A partition for records without a key: each call another one.
-    pub(crate) fn next_partition(&self, partitions: usize) -> u32 {
+    pub(super) fn next_partition(&self, partitions: usize) -> u32 {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
         self.next_partition.fetch_add(1, Ordering::Relaxed) % partitions
     }
 
     /// Does something with a partition's leader, wherever that is, and looks again for a while when it is not there.
     /// `attempt` must have changed nothing when it fails with NOT_LEADER.
-    pub(crate) async fn retry_until_leader<T, F>(
+    pub(super) async fn retry_until_leader<T, F>(
         &self,
         attempt: impl Fn() -> F,
     ) -> Result<T, CallError>

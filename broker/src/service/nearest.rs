@@ -26,7 +26,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 impl Service {
     /// Where a client in `rack` should read a partition that this node leads, if not here: another node in that rack whose replica is in
     /// sync. Where there are several, partitions are spread over them.
-    pub(crate) fn nearest_node(
+    pub(super) fn nearest_node(
         &self,
         handle: &PartitionHandle,
         partition: u32,
@@ -48,14 +48,14 @@ impl Service {
 
     /// The nearest node for a poll, if this node leads the partition. A doubtful position stays
     /// here, because only the leader can reject it.
-    pub(crate) fn nearest_to(&self, place: &Place, rack: &str) -> Option<NodeId> {
+    pub(super) fn nearest_to(&self, place: &Place, rack: &str) -> Option<NodeId> {
         let (_, handle) = self.node.route(&place.topic, "", place.partition).ok()?;
         let is_valid = !place.needs_validation(&handle);
         self.nearest_node(&handle, place.partition, rack).filter(|_| is_valid)
     }
 
     /// Those of these groups whose leaders say that this node's replica is in sync.
-    pub(crate) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+    pub(super) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let own = self.node.id();
         let view = self.node.shared_view();
         let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
@@ -66,7 +66,8 @@ impl Service {
         }
         let asked = by_leader.into_iter().map(|(leader, group_ids)| async move {
             if leader == own {
-                let led = self.own_states(group_ids.into_iter(), DescribeFor::Health).await;
+                let led =
+                    self.led_partitions_here(group_ids.into_iter(), DescribeFor::Health).await;
                 return led.into_iter().map(|(group, state)| (group, state.in_sync)).collect();
             }
             let Ok(address) = self.internal_address_of(leader) else { return Vec::new() };

@@ -17,7 +17,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 impl Service {
     /// Moves the progress that a member is told to where its partitions begin, if that is behind it. Answers what was moved, and to where.
-    pub(crate) async fn pass_retention(&self, assigned: &mut [Assigned]) -> Vec<(Owned, i64)> {
+    pub(super) async fn pass_retention(&self, assigned: &mut [Assigned]) -> Vec<(Owned, i64)> {
         let view = self.node.shared_view();
         let group_of = |it: &Assigned| {
             let topic = view.topics.get(&it.owned.topic).filter(|topic| topic.id == it.topic_id)?;

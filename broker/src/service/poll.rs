@@ -11,7 +11,6 @@ use highwater_proto::v1;
 use super::positions::{check_epoch, fence_recovered};
 use super::{FaultPoint, NodeId, Service};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::TopicView;
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
 use crate::together::join_all;
@@ -235,17 +234,6 @@ impl Service {
                 .filter_map(|it| highwater_proto::batch::BatchHeader::read(it).ok());
             let records: u64 = headers.map(|it| u64::from(it.record_count.unsigned_abs())).sum();
             self.metrics.fetched(records, bytes as u64);
-        }
-    }
-
-    /// The topic of this name, created if there is none, whatever the cluster is configured to.
-    pub(crate) async fn topic_or_new(
-        &self,
-        name: &str,
-    ) -> Result<std::sync::Arc<TopicView>, BrokerError> {
-        match self.node.topic(name, "") {
-            Err(BrokerError::UnknownTopic { .. }) => self.create_on_demand(name).await,
-            found => found,
         }
     }
 }

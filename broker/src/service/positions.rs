@@ -71,7 +71,7 @@ impl Service {
     }
 
     /// Bytes on this node's disk, by topic and partition.
-    pub(crate) fn sizes_here(&self) -> Vec<(String, Vec<(i32, i64)>)> {
+    pub(super) fn sizes_here(&self) -> Vec<(String, Vec<(i32, i64)>)> {
         let view = self.node.shared_view();
         let topics = view.topics.values().map(|topic| {
             let sizes = topic.partitions.iter().zip(0_i32..).filter_map(|(place, index)| {

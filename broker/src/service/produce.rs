@@ -47,6 +47,7 @@ impl PublishPermit<'_> {
     ) -> Result<Vec<(u32, i64)>, CallError> {
         let Self { service, principal, topic } = self;
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorize_auto_creation(principal, topic)?;
         let topic = topic.to_owned();
         let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
         service.publish_records(in_flight, request).await
@@ -62,6 +63,7 @@ impl Service {
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, CallError> {
         self.authorize(principal, Right::Publish, Resource::Topic(&request.topic))?;
+        self.authorize_auto_creation(principal, &request.topic)?;
         let Spread { batches, .. } = self.partitioned(&request).await?;
         self.produce_each(in_flight, &request, batches).await
     }

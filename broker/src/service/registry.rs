@@ -9,19 +9,51 @@ use highwater_proto::v1;
 
 use super::Service;
 use super::error::{CallError, from_peer};
+use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Lease, Registry, ServiceInstances, check_service_name};
 use crate::error::BrokerError;
 
 impl Service {
     /// The registry as this node knows it, once it knows what there was when it started: "nobody" would be a wrong answer before.
-    pub(crate) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
+    pub(super) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
         Ok(Arc::clone(&self.node.shared_member_view()?.registry))
+    }
+
+    /// Announces an instance. A service has the permissions of the consumer group of its name.
+    pub(crate) async fn register_instance(
+        &self,
+        principal: &Principal,
+        instance: v1::ServiceInstance,
+    ) -> Result<v1::ServiceInstance, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
+        self.node.register_instance(instance).await
+    }
+
+    pub(crate) async fn renew_instance(
+        &self,
+        principal: &Principal,
+        request: &v1::RegistryServiceRenewRequest,
+    ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&request.service))?;
+        self.retry_until_leader(|| self.renew_at_leader(request)).await
+    }
+
+    pub(crate) async fn deregister_instance(
+        &self,
+        principal: &Principal,
+        service: String,
+        id: String,
+    ) -> Result<(), BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&service))?;
+        self.node.deregister_instance(service, id).await
     }
 
     pub(crate) fn list_instances(
         &self,
+        principal: &Principal,
         service: &str,
     ) -> Result<v1::RegistryServiceListResponse, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
         let registry = self.registry()?;
         let instances = match service {
             "" => registry.leases().map(instance).collect(),
@@ -36,9 +68,11 @@ impl Service {
     /// The instances of a service: all of them first, then what changes.
     pub(crate) fn watch_instances(
         &self,
+        principal: &Principal,
         service: String,
     ) -> Result<impl Stream<Item = v1::RegistryServiceWatchResponse> + Send + use<>, BrokerError>
     {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
         check_service_name(&service)?;
         self.registry()?;
         // What was told last is all that is kept for a watcher, however slowly it reads: it is asked for the next message only
@@ -59,7 +93,7 @@ impl Service {
         Ok(changes)
     }
 
-    pub(crate) async fn renew_at_leader(
+    pub(super) async fn renew_at_leader(
         &self,
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {

@@ -9,6 +9,7 @@ use highwater_proto::v1;
 use super::append::ADOPTED_RECORD_BYTES_MAX;
 use super::error::{CallError, from_leader};
 use super::{Service, reject_internal_topic};
+use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::replica::{AppendTicket, PartitionHandle};
@@ -23,7 +24,17 @@ struct Restoring<'a> {
 
 impl Service {
     /// Restores a part of a partition, wherever its leader is.
-    pub(crate) async fn restore_at_leader(
+    pub(crate) async fn restore(
+        &self,
+        principal: &Principal,
+        in_flight: &InFlight,
+        request: &v1::TopicServiceRestoreRequest,
+    ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
+        self.authorize_restore(principal, &request.name).await?;
+        self.retry_until_leader(|| self.restore_at_leader(in_flight, request)).await
+    }
+
+    async fn restore_at_leader(
         &self,
         in_flight: &InFlight,
         request: &v1::TopicServiceRestoreRequest,
@@ -38,7 +49,7 @@ impl Service {
         self.calls.forward_restore(&address, request.clone()).await.map_err(from_leader)
     }
 
-    /// The same for a partition that this node leads; what other nodes pass on ends here.
+    /// Restores a part of a partition that this node leads; a forwarded request ends here.
     pub(crate) async fn restore_here(
         &self,
         in_flight: &InFlight,

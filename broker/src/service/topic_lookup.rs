@@ -87,7 +87,7 @@ impl Service {
     }
 
     /// Returns a topic without authorization. An invalid name is reported as such.
-    pub(crate) fn known_topic(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
+    pub(super) fn known_topic(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
         self.node.topic(name, "").map_err(|error| match error {
             BrokerError::UnknownTopic { .. } => check_topic_name(name).err().unwrap_or(error),
             error => error,

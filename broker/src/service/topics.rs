@@ -1,16 +1,18 @@
-//! What may become of a topic. Owns: the checks before anything is proposed. Never: placement, or the metadata group's rules.
+//! Lists topics, and changes their configuration and partition count.
 
 use std::sync::Arc;
 
 use highwater_proto::deletion::Deletion;
+use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use highwater_proto::{internal, v1};
 
-use super::error::{CallError, from_peer};
-use super::{DescribeFor, Service, reject_internal_topic, replication_factor, wire_offset};
+use super::describe::DescribeFor;
+use super::visible_cluster::count;
+use super::{Service, is_internal, reject_internal_topic, replication_factor, topic_creation};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
-use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{self, TopicView, topic_config};
+use crate::cluster::{self, Node, TopicView, topic_config};
 use crate::error::BrokerError;
 
 /// A topic as lists show it.
@@ -18,47 +20,130 @@ pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
     v1::TopicSummary {
         name: topic.name.clone(),
         id: topic.id.clone(),
-        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        partitions: count(topic.partitions.len()),
         replication_factor: replication_factor(topic),
         config: topic.config.clone(),
     }
 }
 
-impl Service {
-    pub(crate) async fn create_topic(
-        &self,
-        mut request: v1::TopicServiceCreateRequest,
-    ) -> Result<v1::Topic, CallError> {
-        reject_internal_topic(&request.name)?;
-        topic_config::check_and_settle(&mut request.config)?;
-        let partitions = match request.partitions {
-            0 => self.config.topics.default_partitions,
-            partitions => partitions,
-        };
-        let replicas = request.replication_factor;
-        let created =
-            self.node.create_topic(&request.name, partitions, replicas, request.config).await?;
-        Ok(self.describe_topic(&created, DescribeFor::Health).await)
+/// An authorized update of a topic that has not been applied yet.
+pub(crate) struct TopicUpdate<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    node: Node,
+    request: v1::TopicServiceUpdateRequest,
+}
+
+/// The effect that an update would have.
+pub(crate) struct UpdatePlan {
+    /// The topic now; `None` if the principal may not see its configuration.
+    pub(crate) current: Option<v1::TopicSummary>,
+    /// Without `current`, its configuration holds only the keys that the update sets.
+    pub(crate) planned: v1::TopicSummary,
+    pub(crate) deletion: Deletion,
+}
+
+impl TopicUpdate<'_> {
+    /// The topic's current number of partitions.
+    pub(crate) fn partitions(&self) -> Result<usize, BrokerError> {
+        Ok(self.service.known_topic(&self.request.name)?.partitions.len())
     }
 
-    /// Whether a topic could be created, as far as that can be known before; answers with what it would be.
-    pub(crate) fn check_new_topic(
-        &self,
-        mut request: v1::TopicServiceCreateRequest,
-    ) -> Result<v1::TopicServiceCreateRequest, CallError> {
-        reject_internal_topic(&request.name)?;
-        topic_config::check_and_settle(&mut request.config)?;
-        if request.partitions == 0 {
-            request.partitions = self.config.topics.default_partitions;
+    /// Validates the update without applying it.
+    pub(crate) async fn plan(&self) -> Result<UpdatePlan, BrokerError> {
+        let Self { service, principal, .. } = *self;
+        let mut request = self.request.clone();
+        let topic = service.check_update(&mut request)?;
+        let mut planned = summary(&topic);
+        planned.partitions = planned.partitions.max(request.partitions);
+        planned.config.retain(|key, _| !request.unset.contains(key));
+        planned.config.extend(request.set.clone());
+        let deletion = service.preview_deletion(principal, &topic, &planned.config).await;
+        let current = service.may_see_config(principal, &topic.name).then(|| summary(&topic));
+        if current.is_none() {
+            planned.config = request.set;
         }
-        let v1::TopicServiceCreateRequest { name, partitions, replication_factor, .. } = &request;
-        let replicas = self.node.check_new_topic(name, *partitions, *replication_factor)?;
-        request.replication_factor = u32::try_from(replicas).unwrap_or(u32::MAX);
-        Ok(request)
+        Ok(UpdatePlan { current, planned, deletion })
     }
 
-    /// Whether a topic could be changed like this; answers with the topic as it is. Values are written as they will be kept.
-    pub(crate) fn check_update(
+    pub(crate) async fn apply(self) -> Result<(), BrokerError> {
+        self.service.apply_update(self.principal, &self.node, self.request).await
+    }
+}
+
+impl Service {
+    /// The topics that `principal` may see, by name.
+    pub(crate) fn list_topics(
+        &self,
+        principal: &Principal,
+        include_internal: bool,
+    ) -> Result<Vec<v1::TopicSummary>, BrokerError> {
+        let cluster = self.current_cluster(principal)?;
+        let topics = cluster.topics().filter(|it| include_internal || !is_internal(&it.name));
+        let summaries = topics.map(|topic| {
+            let mut summary = summary(topic);
+            if !self.may_see_config(principal, &topic.name) {
+                summary.config.clear();
+            }
+            summary
+        });
+        Ok(summaries.collect())
+    }
+
+    /// Requires ALTER on the topic to add partitions, and ALTER_CONFIGS for anything else.
+    pub(crate) async fn begin_topic_update<'a>(
+        &'a self,
+        principal: &'a Principal,
+        request: v1::TopicServiceUpdateRequest,
+    ) -> Result<TopicUpdate<'a>, BrokerError> {
+        let changes_config = !request.set.is_empty() || !request.unset.is_empty();
+        let operations: &[Operation] = match (request.partitions > 0, changes_config) {
+            (true, true) => &[Operation::ALTER_CONFIGS, Operation::ALTER],
+            (true, false) => &[Operation::ALTER],
+            (false, _) => &[Operation::ALTER_CONFIGS],
+        };
+        let node = self.authorize_on_topic(principal, operations, &request.name).await?;
+        Ok(TopicUpdate { service: self, principal, node, request })
+    }
+
+    pub(crate) async fn update_topic(
+        &self,
+        principal: &Principal,
+        request: v1::TopicServiceUpdateRequest,
+    ) -> Result<v1::Topic, BrokerError> {
+        let name = request.name.clone();
+        self.begin_topic_update(principal, request).await?.apply().await?;
+        let topic = self.node.topic(&name, "")?;
+        let mut described = self.describe_permitted(principal, &topic, DescribeFor::Health).await;
+        // ALTER_CONFIGS does not imply DESCRIBE.
+        if !self.may_see(principal, Resource::Topic(&name)) {
+            described.partitions.clear();
+        }
+        Ok(described)
+    }
+
+    /// Validates a change, and returns the resulting topic and the records that it would delete.
+    /// Requires the same permission as the change.
+    pub(crate) async fn plan_topic(
+        &self,
+        principal: &Principal,
+        change: Change,
+    ) -> Result<(v1::TopicSummary, Deletion), BrokerError> {
+        match change {
+            Change::Create(request) => {
+                let (name, topic) = topic_creation::split(request);
+                let planned = self.begin_topic_creation(principal, &name).await?.plan(topic)?;
+                Ok((planned, Deletion::default()))
+            }
+            Change::Update(request) => {
+                let plan = self.begin_topic_update(principal, request).await?.plan().await?;
+                Ok((plan.planned, plan.deletion))
+            }
+        }
+    }
+
+    /// Validates an update and normalizes its values. Returns the topic as it is now.
+    pub(super) fn check_update(
         &self,
         request: &mut v1::TopicServiceUpdateRequest,
     ) -> Result<Arc<TopicView>, BrokerError> {
@@ -80,115 +165,34 @@ impl Service {
         Ok(topic)
     }
 
-    /// Validates a change, and returns the resulting topic and the records that it would delete.
-    pub(crate) async fn plan_topic(
+    /// Applies an update through the handle that its authorization returned.
+    pub(super) async fn apply_update(
         &self,
-        change: Change,
-    ) -> Result<(v1::TopicSummary, Deletion), CallError> {
-        match change {
-            Change::Create(request) => {
-                let new = self.check_new_topic(request)?;
-                let v1::TopicServiceCreateRequest { name, partitions, replication_factor, config } =
-                    new;
-                let id = String::new();
-                let planned = v1::TopicSummary { name, id, partitions, replication_factor, config };
-                Ok((planned, Deletion::default()))
-            }
-            Change::Update(mut request) => {
-                let topic = self.check_update(&mut request)?;
-                let mut planned = summary(&topic);
-                planned.partitions = planned.partitions.max(request.partitions);
-                planned.config.retain(|key, _| !request.unset.contains(key));
-                planned.config.extend(request.set);
-                let deletion = self.preview_deletion(&topic, &planned.config).await;
-                Ok((planned, deletion))
-            }
-        }
-    }
-
-    pub(crate) async fn update_topic(
-        &self,
-        caller: &Principal,
+        principal: &Principal,
+        node: &Node,
         mut request: v1::TopicServiceUpdateRequest,
-    ) -> Result<v1::Topic, CallError> {
-        // What cannot be is refused before anything is changed.
+    ) -> Result<(), BrokerError> {
+        // Validate both parts before either is applied.
         let before = self.check_update(&mut request)?;
-        let change = change_in_words(&before, &request);
+        let change = describe_change(&before, &request);
         let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
         let update =
             internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
-        self.propose(internal::metadata_command::Command::UpdateTopic(update)).await?;
+        node.propose_metadata(cluster::command(Command::UpdateTopic(update))).await?;
         if partitions > 0 {
-            self.node.add_partitions(&name, partitions).await?;
+            node.add_partitions(&name, partitions).await?;
         }
-        self.note_change(caller, Resource::Topic(&name).to_string(), change);
-        let topic = self.topic(&name, "", false).await?;
-        Ok(self.describe_topic(&topic, DescribeFor::Health).await)
-    }
-
-    /// Answers with the id the topic had.
-    pub(crate) async fn delete_topic(&self, name: String) -> Result<String, CallError> {
-        reject_internal_topic(&name)?;
-        let topic = self.topic(&name, "", false).await?;
-        let delete = internal::DeleteTopic { name, id: topic.id.clone() };
-        self.propose(internal::metadata_command::Command::DeleteTopic(delete)).await?;
-        Ok(topic.id.clone())
-    }
-
-    async fn propose(
-        &self,
-        command: internal::metadata_command::Command,
-    ) -> Result<internal::MetadataOutcome, BrokerError> {
-        self.node.propose_metadata(cluster::command(command)).await
-    }
-
-    pub(crate) async fn trim_at_leader(
-        &self,
-        request: &v1::TopicServiceTrimRequest,
-    ) -> Result<v1::TopicServiceTrimResponse, CallError> {
-        reject_internal_topic(&request.name)?;
-        let leader = match self.trim_here(request).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
-        };
-        let address = self.internal_address_of(leader)?;
-        self.calls.forward_trim(&address, request.clone()).await.map_err(from_peer)
-    }
-
-    /// Trims a partition that this node leads; what other nodes pass on ends here.
-    pub(crate) async fn trim_here(
-        &self,
-        request: &v1::TopicServiceTrimRequest,
-    ) -> Result<v1::TopicServiceTrimResponse, BrokerError> {
-        let position = request.to.as_ref().filter(|position| position.at.is_some());
-        let position = position.ok_or_else(|| BrokerError::InvalidArgument {
-            field: "to".to_owned(),
-            why: "say which record is the first to keep".to_owned(),
-        })?;
-        self.topic(&request.name, "", false).await?;
-        let (topic, handle) = self.node.route(&request.name, "", request.partition)?;
-        if !TopicConfig::read(&topic.config).delete {
-            return Err(BrokerError::InvalidArgument {
-                field: "name".to_owned(),
-                why: format!(
-                    "'{}' is compacted and keeps the last record of each key; publish tombstones (keys without a value) instead",
-                    request.name
-                ),
-            });
-        }
-        let to_offset = handle.resolve(position).await?;
-        let log_start_offset = wire_offset(handle.trim(to_offset).await?);
-        Ok(v1::TopicServiceTrimResponse { log_start_offset })
+        self.note_change(principal, Resource::Topic(&name).to_string(), change);
+        Ok(())
     }
 }
 
-/// What a change does to a topic: each value as it was and as it is.
-fn change_in_words(before: &TopicView, request: &v1::TopicServiceUpdateRequest) -> String {
+/// The old and the new value of everything that an update changes, for the audit log.
+fn describe_change(before: &TopicView, request: &v1::TopicServiceUpdateRequest) -> String {
     let was = |key: &String| before.config.get(key).map_or("default", String::as_str);
     let set = request.set.iter().map(|(key, value)| format!("{key} {} -> {value}", was(key)));
-    let unset = request.unset.iter().map(|key| format!("{key} {} -> default", was(key)));
+    let unset = request.unset.iter().filter(|key| before.config.contains_key(*key));
+    let unset = unset.map(|key| format!("{key} {} -> default", was(key)));
     let (count, asked) = (before.partitions.len(), request.partitions);
     let grown = (asked > 0).then(|| format!("partitions {count} -> {asked}"));
     set.chain(unset).chain(grown).collect::<Vec<_>>().join(", ")

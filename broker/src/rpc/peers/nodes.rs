@@ -171,7 +171,7 @@ impl Nodes {
         let internal::GetPartitionsRequest { group_ids, wants_ends } = request.into_inner();
         let wanted: HashSet<u64> = group_ids.into_iter().collect();
         let what = if wants_ends { DescribeFor::Ends } else { DescribeFor::Health };
-        let led = self.door.own_states(wanted.iter().copied(), what).await.into_iter();
+        let led = self.door.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
         let groups = led.map(|(group_id, partition)| {
             let partition = Some(partition);
             internal::GroupState { group_id, partition }

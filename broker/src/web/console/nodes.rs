@@ -9,19 +9,20 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::text::number;
 use super::{Shown, command, head, table};
-use crate::access::{Resource, Right};
 use crate::config::WEB_LISTENER;
-use crate::service::SharedView;
+use crate::error::BrokerError;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
-    caller.may(Right::See, Resource::Cluster)?;
+    let nodes = list(&web, &caller)?;
     let query = request.uri().query().unwrap_or_default();
     let without = Parameters::read(query.as_bytes(), &["without"])?.number("without")?;
     let check: Option<(u64, v1::CheckHealthResponse)> = match without {
-        Some(node) => Some((node, web.service.health_without(node).await?.into())),
+        Some(node) => {
+            Some((node, web.service.health_without(&caller.principal, node).await?.into()))
+        }
         None => None,
     };
     let main = html! {
@@ -35,13 +36,19 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
             }
             (command(&format!("broker-cli cluster health --without {node}")))
         }
-        (nodes(&web, &web.service.node.shared_view()))
+        (node_table(&web, &nodes))
     };
     Ok(web.page("/nodes", "Nodes", main))
 }
 
-/// All nodes in a table.
-pub(super) fn nodes(web: &Web, view: &SharedView) -> Markup {
+/// All nodes, each with the address of its console; that is empty if it has none.
+pub(super) fn list(web: &Web, caller: &Caller) -> Result<Vec<v1::Node>, BrokerError> {
+    web.service.list_nodes(&caller.principal, &|node| {
+        node.listeners.get(WEB_LISTENER).cloned().unwrap_or_default()
+    })
+}
+
+pub(super) fn node_table(web: &Web, nodes: &[v1::Node]) -> Markup {
     let scheme = if web.service.config.tls.cert_file.is_some() { "https" } else { "http" };
     let rows = html! {
         table {
@@ -50,26 +57,25 @@ pub(super) fn nodes(web: &Web, view: &SharedView) -> Markup {
                 Text("Rack"), Text("Address"), Text("Console"), Text("Maintenance"),
             ]))
             tbody {
-                @for node in view.nodes.values() {
-                    @let is_alive = web.service.node.is_alive(node.id);
+                @for node in nodes {
                     tr {
-                        th scope="row" { (node.id) @if node.id == web.service.node.id() { " (this one)" } }
-                        td .bad[!is_alive] {
-                            @match (is_alive, node.is_draining) {
+                        th scope="row" { (node.id) @if node.id == web.service.node_id() { " (this one)" } }
+                        td .bad[!node.alive] {
+                            @match (node.alive, node.state() == v1::NodeState::Draining) {
                                 (false, _) => "unreachable",
                                 (true, true) => "leaving",
                                 (true, false) => "alive",
                             }
                         }
-                        td.number { (number(view.led_by(node.id))) }
-                        td.number { (number(view.topics.share_of(node.id).replicas)) }
+                        td.number { (number(node.leaders)) }
+                        td.number { (number(node.replicas)) }
                         td { (node.version) }
                         td { @if node.rack.is_empty() { "-" } @else { (node.rack) } }
                         td { (node.internal_address) }
                         td {
-                            @if let Some(address) = node.listeners.get(WEB_LISTENER) {
-                                a href={ (scheme) "://" (address) "/" } { (address) }
-                            } @else { "-" }
+                            @if node.address.is_empty() { "-" } @else {
+                                a href={ (scheme) "://" (node.address) "/" } { (node.address) }
+                            }
                         }
                         td { a href={ "/nodes?without=" (node.id) } { "May it be stopped?" } }
                     }

@@ -10,28 +10,27 @@ use maud::{Markup, html};
 
 use super::text::number;
 use super::{Shown, nodes};
-use crate::access::{Resource, Right};
 use crate::service::is_internal;
 use crate::web::Web;
 use crate::web::caller::Caller;
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
-    caller.may(Right::See, Resource::Cluster)?;
-    let health = v1::GetHealthResponse::from(web.service.health().await);
-    let view = web.service.node.shared_view();
-    let alive = view.nodes.keys().filter(|node| web.service.node.is_alive(**node)).count();
-    let topics = || view.topics.values().filter(|topic| !is_internal(&topic.name));
+    let health = v1::GetHealthResponse::from(web.service.health(&caller.principal).await?);
+    let nodes = nodes::list(&web, &caller)?;
+    let alive = nodes.iter().filter(|node| node.alive).count();
+    let cluster = web.service.visible_cluster(&caller.principal);
+    let topics: Vec<_> = cluster.topics().filter(|topic| !is_internal(&topic.name)).collect();
     let main = html! {
         (verdict(&health))
         dl.facts {
-            div { dt { "Nodes alive" } dd { (alive) " of " (view.nodes.len()) } }
-            div { dt { "Topics" } dd { a href="/topics" { (number(topics().count())) } } }
-            div { dt { "Partitions" } dd { (number(topics().map(|it| it.partitions.len()).sum::<usize>())) } }
+            div { dt { "Nodes alive" } dd { (alive) " of " (nodes.len()) } }
+            div { dt { "Topics" } dd { a href="/topics" { (number(topics.len())) } } }
+            div { dt { "Partitions" } dd { (number(topics.iter().map(|it| it.partitions.len()).sum::<usize>())) } }
         }
         h2 { "Through this node in the last hour" }
         (web.rates.show())
         h2 { "Nodes" }
-        (nodes::nodes(&web, &view))
+        (nodes::node_table(&web, &nodes))
     };
     Ok(web.page("/", "Overview", main))
 }

@@ -7,14 +7,13 @@ use axum::extract::{Request, State};
 use axum::response::{Html, IntoResponse, Response};
 use highwater_proto::deletion::Deletion;
 use highwater_proto::v1;
-use highwater_proto::v1::topic_service_plan_request::Change;
 use maud::{Markup, html};
 
 use super::Column::Text;
 use super::text::{escaped, word};
 use super::{Shown, command, field, go_to, head, table};
-use crate::access::{Resource, Right};
 use crate::service::topic_config::{self, TopicConfig};
+use crate::service::{TopicUpdate, UpdatePlan};
 use crate::web::Web;
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -70,25 +69,35 @@ pub(super) fn form(topic: &str, config: &BTreeMap<String, String>) -> Markup {
 }
 
 /// A validated change and its effect.
-struct Plan {
-    request: v1::TopicServiceUpdateRequest,
+struct Plan<'a> {
+    update: TopicUpdate<'a>,
+    topic: &'a str,
+    /// The values as the user typed them.
+    set: BTreeMap<String, String>,
+    /// Empty if the user may not see the configuration.
     current: BTreeMap<String, String>,
     planned: BTreeMap<String, String>,
     deletion: Deletion,
 }
 
-impl Plan {
-    async fn new(web: &Web, topic: &str, fields: &Parameters) -> Result<Self, Refusal> {
+impl<'a> Plan<'a> {
+    async fn new(
+        web: &'a Web,
+        caller: &'a Caller,
+        topic: &'a str,
+        fields: &Parameters,
+    ) -> Result<Self, Refusal> {
         let set = settings(fields)?;
+        let name = topic.to_owned();
+        let request =
+            v1::TopicServiceUpdateRequest { name, set: set.clone(), ..Default::default() };
+        let update = web.service.begin_topic_update(&caller.principal, request).await?;
         if set.is_empty() {
             return Err(Refusal::invalid("retention", "enter a time or a size"));
         }
-        let request =
-            v1::TopicServiceUpdateRequest { name: topic.to_owned(), set, ..Default::default() };
-        let view = web.service.known_topic(topic)?;
-        let (planned, deletion) = web.service.plan_topic(Change::Update(request.clone())).await?;
-        let planned = planned.config;
-        Ok(Self { request, current: topic_config::complete(&view.config), planned, deletion })
+        let UpdatePlan { current, planned, deletion } = update.plan().await?;
+        let current = current.map(|it| topic_config::complete(&it.config)).unwrap_or_default();
+        Ok(Self { update, topic, set, current, planned: planned.config, deletion })
     }
 
     /// What the user agrees to. Not the count itself, which grows while a topic is written.
@@ -97,7 +106,7 @@ impl Plan {
     }
 
     fn page(&self, web: &Web) -> Html<String> {
-        let (topic, set) = (&self.request.name, &self.request.set);
+        let (topic, set) = (self.topic, &self.set);
         let path = format!("/topics/{}", escaped(topic));
         let is_destructive = self.deletion.is_destructive();
         let summary = self.deletion.summary().unwrap_or_else(|| "deletes no records".to_owned());
@@ -151,10 +160,9 @@ pub(super) async fn preview(
     caller: Caller,
     request: Request,
 ) -> Shown {
-    caller.may(Right::Admin, Resource::Topic(&topic))?;
     let query = request.uri().query().unwrap_or_default();
     let fields = Parameters::read(query.as_bytes(), &FIELDS.map(|(name, _)| name))?;
-    Ok(Plan::new(&web, &topic, &fields).await?.page(&web))
+    Ok(Plan::new(&web, &caller, &topic, &fields).await?.page(&web))
 }
 
 pub(super) async fn change(
@@ -164,14 +172,13 @@ pub(super) async fn change(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    caller.may(Right::Admin, Resource::Topic(&topic))?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["retention", "size", "policy", CONFIRMED])?;
-    let plan = Plan::new(&web, &topic, &fields).await?;
+    let plan = Plan::new(&web, &caller, &topic, &fields).await?;
     // The preview may have been skipped, or have been harmless when it was shown.
     if plan.deletion.is_destructive() && fields.said(CONFIRMED) != Some(plan.effect()) {
         return Ok(plan.page(&web).into_response());
     }
-    web.service.update_topic(&caller.principal, plan.request).await?;
+    plan.update.apply().await?;
     Ok(go_to(&format!("/topics/{}#configuration", escaped(&topic))))
 }

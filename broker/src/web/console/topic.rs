@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
@@ -16,10 +17,8 @@ use super::search::Search;
 use super::text::{UNKNOWN, count, duration, escaped, number, number_if_known, size};
 use super::topics::Sum;
 use super::{Shown, dead_letters, event, field, groups, head, retention, table};
-use crate::access::{Resource, Right};
 use crate::service::{
-    Cursor, DescribeFor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of,
-    topic_config,
+    Cursor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of, topic_config,
 };
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
@@ -136,20 +135,23 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> Shown {
-    caller.may(Right::See, Resource::Topic(&topic))?;
+    let view = web.service.topic_for(&caller.principal, &topic)?;
     let asked = Asked::read(request.uri().query().unwrap_or_default())?;
-    let view = web.service.topic(&topic, "", false).await?;
-    let described = web.service.describe_topic(&view, DescribeFor::Ends).await;
+    let described = web.service.get_topic(&caller.principal, &topic).await?;
     let (readers, events) = futures::join!(readers(&web, &caller, &topic), async {
-        // Who may see a topic need not see what is in it.
-        match caller.may(Right::Consume, Resource::Topic(&topic)) {
+        if asked.needs_unavailable(&described.partitions) {
             // Reading would fail the whole page, which is where the user finds out why.
-            Ok(()) if asked.needs_unavailable(&described.partitions) => Ok(html! {
+            return Ok(html! {
                 (filter(&topic, &asked, described.partitions.len()))
                 p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }
-            }),
-            Ok(()) => events(&web, &caller, &topic, &asked, described.partitions.len()).await,
-            Err(error) => Ok(html! { p.notice { (error) } }),
+            });
+        }
+        match events(&web, &caller, &topic, &asked, described.partitions.len()).await {
+            // Permission to see a topic does not include its events.
+            Err(denial) if denial.status() == StatusCode::FORBIDDEN => {
+                Ok(html! { p.notice { (denial.detail) } })
+            }
+            events => events,
         }
     });
     let main = html! {
@@ -172,8 +174,12 @@ pub(super) async fn show(
         section id="partitions" { h2 { "Partitions" } (table("Partitions", partitions(&described.partitions))) }
         section id="configuration" {
             h2 { "Configuration" }
-            (table("Configuration", configuration(&view.config, &described.config)))
-            @if !web.is_read_only() && !is_internal(&topic) { (retention::form(&topic, &view.config)) }
+            @if described.config.is_empty() {
+                p.notice { "A deny rule for DESCRIBE_CONFIGS hides this topic's configuration from you." }
+            } @else {
+                (table("Configuration", configuration(&view.config, &described.config)))
+                @if !web.is_read_only() && !is_internal(&topic) { (retention::form(&topic, &view.config)) }
+            }
         }
     };
     Ok(web.page("/topics", &topic, main))

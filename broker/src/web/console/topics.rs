@@ -12,8 +12,7 @@ use maud::{Markup, html};
 
 use super::text::{escaped, number, partial_sum, size};
 use super::{Shown, command, field, go_to, pages, retention, table};
-use crate::access::{Resource, Right};
-use crate::service::{DescribeFor, TopicView, is_internal, offsets_of, replication_factor};
+use crate::service::{NewTopic, TopicView, is_internal, offsets_of, replication_factor};
 use crate::sorting::sort_by_key;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -61,13 +60,11 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let wanted = parameters.said("q").unwrap_or_default().to_lowercase();
     let with_internal = parameters.said("internal").is_some();
     let sort = parameters.said("sort").unwrap_or("name");
-    let view = web.service.node.shared_member_view()?;
-    let may_see = |topic: &TopicView| caller.may(Right::See, Resource::Topic(&topic.name)).is_ok();
-    let mut topics: Vec<Arc<TopicView>> = view
-        .topics
-        .values()
+    let cluster = web.service.current_cluster(&caller.principal)?;
+    let mut topics: Vec<Arc<TopicView>> = cluster
+        .topics()
         .filter(|topic| with_internal || !is_internal(&topic.name))
-        .filter(|topic| topic.name.to_lowercase().contains(&wanted) && may_see(topic))
+        .filter(|topic| topic.name.to_lowercase().contains(&wanted))
         .cloned()
         .collect();
     let count = topics.len();
@@ -77,7 +74,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let sums = match sort {
         // Only these need to know of all topics what their leaders say.
         "events" | "size" => {
-            let sums = sums(&web, &topics).await;
+            let sums = sums(&web, &caller, &topics).await;
             let of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
             sort_by_key(&mut topics, |topic| match sort {
                 "events" => std::cmp::Reverse(u64::try_from(of(topic).events).unwrap_or(0)),
@@ -91,7 +88,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
                 sort_by_key(&mut topics, |topic| std::cmp::Reverse(topic.partitions.len()));
             }
             topics = topics.into_iter().skip(first).take(TOPICS_A_PAGE).collect();
-            sums(&web, &topics).await
+            sums(&web, &caller, &topics).await
         }
     };
     let link = |sort: &str, page: usize| {
@@ -113,9 +110,9 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     Ok(web.page("/topics", "Topics", main))
 }
 
-async fn sums(web: &Web, topics: &[Arc<TopicView>]) -> HashMap<String, Sum> {
+async fn sums(web: &Web, caller: &Caller, topics: &[Arc<TopicView>]) -> HashMap<String, Sum> {
     let mut sums: HashMap<String, Sum> = HashMap::new();
-    for (topic, partition) in web.service.partitions_of(topics, DescribeFor::Health).await {
+    for (topic, partition) in web.service.partition_states(&caller.principal, topics).await {
         sums.entry(topic).or_default().add(&partition);
     }
     sums
@@ -196,16 +193,11 @@ pub(super) async fn create(
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["name", "partitions", "policy", "retention"])?;
     let name = fields.said("name").unwrap_or_default().to_owned();
-    caller.may(Right::Admin, Resource::Topic(&name))?;
+    let creation = web.service.begin_topic_creation(&caller.principal, &name).await?;
     let mut config = retention::settings(&fields)?;
     // The form always sends a policy; the default is not stored.
     config.retain(|_, value| value != "delete");
-    let request = v1::TopicServiceCreateRequest {
-        name: name.clone(),
-        partitions: fields.number("partitions")?.unwrap_or(0),
-        config,
-        ..Default::default()
-    };
-    web.service.create_topic(request).await?;
+    let partitions = fields.number("partitions")?.unwrap_or(0);
+    creation.create(NewTopic { partitions, config, ..NewTopic::default() }).await?;
     Ok(go_to(&format!("/topics/{}", escaped(&name))))
 }

@@ -1,0 +1,173 @@
+//! Configuration as Kafka's tools read and change it: by resource, with Kafka's own keys.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::v1;
+
+use super::topic_config::{self, Setting, ValueKind};
+use super::{Service, TopicView};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+
+/// The broker settings that tools ask for, with the values that apply here. All are read-only.
+const BROKER_CONFIG: &[(&str, &str, ValueKind)] = &[
+    ("compression.type", "producer", ValueKind::Text),
+    ("log.cleanup.policy", "delete", ValueKind::List),
+    ("log.message.timestamp.type", "CreateTime", ValueKind::Text),
+    ("message.max.bytes", "1048588", ValueKind::Int),
+    ("min.insync.replicas", "1", ValueKind::Int),
+    ("unclean.leader.election.enable", "false", ValueKind::Boolean),
+];
+
+/// Something that has a configuration in Kafka.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConfigResource<'a> {
+    Topic(&'a str),
+    /// A node by its ID, or the defaults of all nodes if empty.
+    Broker(&'a str),
+    Group(&'a str),
+    /// Loggers and client metrics, which belong to the cluster.
+    Other,
+}
+
+impl<'a> ConfigResource<'a> {
+    fn resource(self) -> Resource<'a> {
+        match self {
+            Self::Topic(name) => Resource::Topic(name),
+            Self::Group(name) => Resource::Group(name),
+            Self::Broker(_) | Self::Other => Resource::Cluster,
+        }
+    }
+}
+
+/// A change of a configuration.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigChange {
+    pub(crate) set: BTreeMap<String, String>,
+    pub(crate) unset: Vec<String>,
+    pub(crate) list_changes: Vec<ListChange>,
+}
+
+/// Items to add to the list that a key holds, or to remove from it.
+#[derive(Debug)]
+pub(crate) struct ListChange {
+    pub(crate) key: String,
+    pub(crate) is_append: bool,
+    /// Separated by commas.
+    pub(crate) items: String,
+}
+
+impl ConfigChange {
+    /// Sets these keys and resets all others. It does not depend on the current configuration, so
+    /// a key that is set concurrently cannot survive it.
+    pub(crate) fn replacing(set: BTreeMap<String, String>) -> Self {
+        let others = topic_config::key_names().filter(|key| !set.contains_key(*key));
+        Self { unset: others.map(str::to_owned).collect(), set, list_changes: Vec::new() }
+    }
+}
+
+impl Service {
+    pub(crate) fn describe_config(
+        &self,
+        principal: &Principal,
+        of: ConfigResource<'_>,
+    ) -> Result<Vec<Setting>, BrokerError> {
+        let (operation, resource) = (Operation::DESCRIBE_CONFIGS, of.resource());
+        self.authorize_operation(principal, operation, resource, Right::See)?;
+        match of {
+            ConfigResource::Topic(name) => {
+                Ok(topic_config::settings(&self.known_topic(name)?.config))
+            }
+            ConfigResource::Broker("") => Ok(Vec::new()),
+            ConfigResource::Broker(id) => {
+                if id.parse().ok().and_then(|node| self.node_view(node)).is_none() {
+                    return Err(invalid_resource(format!("there is no broker '{id}'")));
+                }
+                let setting = |&(name, value, kind): &(&str, &'static str, ValueKind)| Setting {
+                    name: name.to_owned(),
+                    value: value.to_owned(),
+                    default_value: value,
+                    is_set: false,
+                    kind,
+                    description: "",
+                };
+                Ok(BROKER_CONFIG.iter().map(setting).collect())
+            }
+            ConfigResource::Group(_) | ConfigResource::Other => {
+                Err(invalid_resource("only topics and brokers have a configuration".to_owned()))
+            }
+        }
+    }
+
+    pub(crate) async fn alter_config(
+        &self,
+        principal: &Principal,
+        of: ConfigResource<'_>,
+        change: ConfigChange,
+        validate_only: bool,
+    ) -> Result<(), BrokerError> {
+        let ConfigResource::Topic(name) = of else {
+            let operation = Operation::ALTER_CONFIGS;
+            self.authorize_operation(principal, operation, of.resource(), Right::Admin)?;
+            let why = "only topics can be configured by this request; brokers use files and flags";
+            return Err(invalid_resource(why.to_owned()));
+        };
+        let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
+        let topic = self.known_topic(name)?;
+        let ConfigChange { mut set, unset, list_changes } = change;
+        for change in list_changes {
+            let value = change.applied_to(&topic)?;
+            set.insert(change.key, value);
+        }
+        let name = name.to_owned();
+        let mut request = v1::TopicServiceUpdateRequest { name, set, unset, partitions: 0 };
+        match validate_only {
+            true => self.check_update(&mut request).map(drop),
+            false => self.apply_update(principal, &node, request).await,
+        }
+    }
+}
+
+impl ListChange {
+    /// The new value of the list.
+    fn applied_to(&self, topic: &TopicView) -> Result<String, BrokerError> {
+        let settings = topic_config::settings(&topic.config);
+        let list = settings.iter().find(|it| it.name == self.key && it.kind == ValueKind::List);
+        let list = list.ok_or_else(|| BrokerError::InvalidArgument {
+            field: format!("config '{}'", self.key),
+            why: "is not a list, so items cannot be appended or subtracted".to_owned(),
+        })?;
+        Ok(changed_list(&list.value, self.is_append, &self.items))
+    }
+}
+
+fn changed_list(list: &str, is_append: bool, items: &str) -> String {
+    let split = |text: &str| -> Vec<String> {
+        let items = text.split(',').map(|item| item.trim().to_owned());
+        items.filter(|item| !item.is_empty()).collect()
+    };
+    let (mut list, items) = (split(list), split(items));
+    list.retain(|item| !items.contains(item));
+    if is_append {
+        list.extend(items);
+    }
+    list.join(",")
+}
+
+fn invalid_resource(why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: "resource".to_owned(), why }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_gain_and_lose_items() {
+        assert_eq!(changed_list("compact", true, "delete"), "compact,delete");
+        assert_eq!(changed_list("compact, delete", true, "delete"), "compact,delete");
+        assert_eq!(changed_list("compact,delete", false, "delete,other"), "compact");
+        assert_eq!(changed_list("", true, "0:1,1:2"), "0:1,1:2");
+    }
+}

@@ -15,6 +15,7 @@ mod kafka;
 mod lessons;
 mod produce;
 mod tls;
+mod topic_acls;
 mod topics;
 mod user_changes;
 mod web;

@@ -50,3 +50,31 @@ async fn a_key_that_is_revoked_opens_no_node_any_more_and_ends_what_it_had_opene
     }
     nodes.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_counts_a_hidden_topic_without_naming_it() {
+    let office = Office::new();
+    let mut nodes = office.three().await;
+    let socket = nodes.config(0).node.data_dir.join("admin.sock");
+    let admin = Client::connect(&format!("unix:{}", socket.display())).await.unwrap().admin();
+    let right = |text: &str| text.parse::<Right>().unwrap();
+    admin.add_user("ada", None, &[right("admin cluster")]).await.unwrap();
+    let may = [right("see cluster"), right("see topic orders")];
+    admin.add_user("monitor", None, &may).await.unwrap();
+    for topic in ["orders", "salaries"] {
+        admin.create_topic(NewTopic::new(topic).replication_factor(3)).await.unwrap();
+    }
+    let key = admin.create_key("monitor", None).await.unwrap().key;
+    admin.set_auth(Auth::On).await.unwrap();
+    nodes.stop(2).await;
+
+    let report = || async {
+        let mut request = tonic::Request::new(highwater_proto::v1::GetHealthRequest {});
+        request.metadata_mut().insert("authorization", format!("Bearer {key}").parse().unwrap());
+        let report = format!("{:?}", nodes.clients(0).cluster().get_health(request).await);
+        assert!(!report.contains("salaries"), "{report}");
+        report.contains("orders/0") && report.contains("(hidden)/0")
+    };
+    until("a problem for each topic", report).await;
+    nodes.stop_all().await;
+}

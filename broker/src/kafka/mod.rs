@@ -32,10 +32,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::access::rights::Operation;
-use crate::access::{Principal, Resource, Right};
+use crate::access::Principal;
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
-use crate::error::BrokerError;
 use crate::net::{
     Certificates, ConnectionLimits, InFlight, Opening, Seat, from_clients, serve_each,
 };
@@ -107,33 +105,11 @@ fn wire_id(node: NodeId) -> Option<i32> {
 }
 
 impl Kafka {
-    /// Refuses what the caller may not do; `right` is the word that would allow it.
-    fn may(
-        &self,
-        operation: Operation,
-        right: Right,
-        resource: Resource<'_>,
-    ) -> Result<(), BrokerError> {
-        self.service.authorize_operation(&self.caller, operation, resource, right)
-    }
-
     /// Counts what the caller moves; answers with the milliseconds for which it is to wait, as its client is told.
     fn charge(&self, what: Charge, amount: impl FnOnce() -> u64) -> i32 {
         let pause = self.service.charge(&self.caller, what, amount).as_millis();
         self.pause_ms.fetch_max(u64::try_from(pause).unwrap_or(u64::MAX), Ordering::Relaxed);
         i32::try_from(pause).unwrap_or(i32::MAX)
-    }
-
-    /// The same where a code is all that there is room for.
-    fn code_unless(&self, operation: Operation, right: Right, resource: Resource<'_>) -> i16 {
-        match self.may(operation, right, resource) {
-            Ok(()) => errors::NONE,
-            Err(_) => match resource {
-                Resource::Topic(_) => errors::TOPIC_AUTHORIZATION_FAILED,
-                Resource::Group(_) => errors::GROUP_AUTHORIZATION_FAILED,
-                Resource::Cluster => errors::CLUSTER_AUTHORIZATION_FAILED,
-            },
-        }
     }
 
     /// Where clients of this listener reach a node: never at the address of another door.

@@ -1,6 +1,4 @@
-//! Who calls, found out before anything else happens, and the rights that do not depend on the message.
-//!
-//! Owns: what each request carries along for its method to ask about. Never: rights on what a message names; the methods ask for those.
+//! Authenticates every gRPC call before its method runs. Permissions are checked in the service.
 
 use std::sync::Arc;
 
@@ -11,7 +9,7 @@ use http::{Request, header};
 use super::calls::Served;
 use super::listener_context::ListenerContext;
 use super::methods::{self, Needs};
-use crate::access::{Principal, Resource};
+use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::Connection;
 use crate::service::Charge;
@@ -49,7 +47,6 @@ async fn admit(door: &ListenerContext, request: &Parts) -> Result<Principal, Bro
         Some(Needs::Nothing) => {}
         // What is in no row is not served, and whoever has shown nothing need not know that.
         Some(Needs::Proof | Needs::Inside) | None => door.check_proven(&caller)?,
-        Some(Needs::Cluster(right)) => door.authorize(&caller, right, Resource::Cluster)?,
     }
     Ok(caller)
 }

@@ -10,7 +10,7 @@ use http::HeaderMap;
 use tonic::{Response, Status};
 
 use super::status;
-use crate::access::{Principal, Resource, Right};
+use crate::access::Principal;
 use crate::config::DEFAULT_LISTENER;
 use crate::error::BrokerError;
 use crate::net::turned_on;
@@ -54,16 +54,6 @@ impl ListenerContext {
     /// The same by id, if the node is known.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
         self.node_view(node).map(|node| self.node_address(&node)).filter(|text| !text.is_empty())
-    }
-
-    /// Refuses what a caller may not do.
-    pub(super) fn allow(
-        &self,
-        caller: &Principal,
-        right: Right,
-        resource: Resource<'_>,
-    ) -> Result<(), Status> {
-        self.authorize(caller, right, resource).map_err(|error| self.status(&error.into()))
     }
 
     /// The status of a failed call.

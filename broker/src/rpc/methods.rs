@@ -1,19 +1,13 @@
-//! Every method that is served, with the right that it needs.
-//!
-//! Owns: the one table that counts, times and guards. A method without a row has no right to be called. Never: what a method does.
-
-use crate::access::Right;
+//! Every method that is served, with its name in metrics and whether it requires authentication.
 
 /// What a caller needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
     /// Nothing: load balancers ask it.
     Nothing,
-    /// To have shown who it is.
+    /// Authentication only.
     Proof,
-    /// A right on the cluster.
-    Cluster(Right),
-    /// A right on what the message names: the method asks, before it does anything.
+    /// Authentication, and a permission that the service checks.
     Inside,
 }
 
@@ -162,59 +156,29 @@ pub(super) const METHODS: &[Method] = &[
     method("/grpc.health.v1.Health/Check", "Health/Check", true, Needs::Nothing),
     method("/grpc.health.v1.Health/Watch", "Health/Watch", false, Needs::Nothing),
     method("/highwater.v1.AccessService/GetAuth", "AccessService/GetAuth", true, Needs::Proof),
-    method(
-        "/highwater.v1.AccessService/SetAuth",
-        "AccessService/SetAuth",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
-    method(
-        "/highwater.v1.AccessService/PutUser",
-        "AccessService/PutUser",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
+    method("/highwater.v1.AccessService/SetAuth", "AccessService/SetAuth", true, Needs::Inside),
+    method("/highwater.v1.AccessService/PutUser", "AccessService/PutUser", true, Needs::Inside),
     method(
         "/highwater.v1.AccessService/RemoveUser",
         "AccessService/RemoveUser",
         true,
-        Needs::Cluster(Right::Admin),
+        Needs::Inside,
     ),
-    method(
-        "/highwater.v1.AccessService/ListUsers",
-        "AccessService/ListUsers",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
+    method("/highwater.v1.AccessService/ListUsers", "AccessService/ListUsers", true, Needs::Inside),
     method(
         "/highwater.v1.AccessService/ChangeRight",
         "AccessService/ChangeRight",
         true,
-        Needs::Cluster(Right::Admin),
+        Needs::Inside,
     ),
-    method(
-        "/highwater.v1.AccessService/CreateKey",
-        "AccessService/CreateKey",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
-    method(
-        "/highwater.v1.AccessService/RevokeKey",
-        "AccessService/RevokeKey",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
-    method(
-        "/highwater.v1.AccessService/SetQuota",
-        "AccessService/SetQuota",
-        true,
-        Needs::Cluster(Right::Admin),
-    ),
+    method("/highwater.v1.AccessService/CreateKey", "AccessService/CreateKey", true, Needs::Inside),
+    method("/highwater.v1.AccessService/RevokeKey", "AccessService/RevokeKey", true, Needs::Inside),
+    method("/highwater.v1.AccessService/SetQuota", "AccessService/SetQuota", true, Needs::Inside),
     method(
         "/highwater.v1.AccessService/ListQuotas",
         "AccessService/ListQuotas",
         true,
-        Needs::Cluster(Right::Admin),
+        Needs::Inside,
     ),
     method("/highwater.v1.AccessService/Explain", "AccessService/Explain", true, Needs::Proof),
     method(

@@ -10,24 +10,16 @@ use axum::http::request::Parts;
 
 use super::Web;
 use super::refusal::Refusal;
-use crate::access::{Principal, Resource, Right};
+use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
 use crate::service::Charge;
 
 /// Who asks.
 pub(super) struct Caller {
-    web: Arc<Web>,
     pub(super) principal: Principal,
     /// Bounds what it publishes.
     pub(super) in_flight: Arc<InFlight>,
-}
-
-impl Caller {
-    /// Refuses what it may not do.
-    pub(super) fn may(&self, right: Right, resource: Resource<'_>) -> Result<(), BrokerError> {
-        self.web.service.authorize(&self.principal, right, resource)
-    }
 }
 
 impl FromRequestParts<Arc<Web>> for Caller {
@@ -45,7 +37,7 @@ impl FromRequestParts<Arc<Web>> for Caller {
         web.service.check_proven(&principal)?;
         web.service.rest(&principal, Charge::Requests, || 1).await;
         let in_flight = Arc::clone(&connection.in_flight);
-        Ok(Self { web: Arc::clone(web), principal, in_flight })
+        Ok(Self { principal, in_flight })
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_storage::{Disk, RealDisk};
+use highwater_transport::socket_path::SocketPath;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
@@ -96,9 +97,10 @@ fn bind_admin_socket(config: &Config) -> io::Result<UnixListener> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+    let path = SocketPath::new(&path)?;
     // Nobody may come in between its making and its mode.
     let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o177));
-    let socket = UnixListener::bind(&path);
+    let socket = UnixListener::bind(path.as_path());
     rustix::process::umask(before);
     socket
 }
@@ -235,7 +237,7 @@ impl Broker {
             Ok(socket) => {
                 serving.push(self.tasks.spawn(serve_administrators(self.servers.clone(), socket)))
             }
-            // A path may have 107 bytes, and some file systems hold no sockets.
+            // Some file systems hold no sockets, and only Linux can bind a long path.
             Err(error) => tracing::warn!(
                 %error,
                 "there is no administrators' socket (admin.sock); auth.socket names another place for it"

@@ -7,12 +7,14 @@
 //! only as fast as its disk takes them, and heartbeats must not wait behind them. And a connection that carries many streams gets no more of
 //! them: one more would wait for another to end.
 
+mod admin_socket;
 mod guarded;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::admin_socket::parse_node_address;
 use highwater_proto::v1;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
 use highwater_proto::v1::ask_service_client::AskServiceClient;
@@ -34,6 +36,7 @@ use crate::config::{ClientConfig, SOCKET};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
 use crate::proof::Shown;
+use admin_socket::AdminSocket;
 pub(crate) use guarded::{Guarded, Waits};
 
 /// Unread bytes of one stream that a broker may send ahead.
@@ -121,6 +124,8 @@ pub(crate) struct Connections {
     connect_timeout: Duration,
     tls: Option<ClientTlsConfig>,
     authorization: Option<Shown>,
+    /// If set, every connection goes through it.
+    socket: Option<AdminSocket>,
     env: Env,
     policy: BreakerPolicy,
     table: Mutex<Table>,
@@ -135,6 +140,7 @@ impl Connections {
             connect_timeout,
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
+            socket: AdminSocket::of(config),
             env,
             policy: config.breaker,
             table: Mutex::default(),
@@ -229,7 +235,8 @@ impl Connections {
     }
 
     fn connect(&self, address: &Arc<str>, breaker: &Arc<CircuitBreaker>) -> Result<Line, Refusal> {
-        let endpoint = self.endpoint(address).map_err(|error| {
+        let socket = self.socket.as_ref().map(AdminSocket::address).transpose()?;
+        let endpoint = self.endpoint(socket.as_deref().unwrap_or(address)).map_err(|error| {
             let text = format!("'{address}' is not an address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
@@ -238,7 +245,8 @@ impl Connections {
         let _here = runtime.enter();
         let channel = endpoint.connect_lazy();
         let channel = Guarded::new(address, channel, Arc::clone(breaker), self.env.clone());
-        let channel = channel.showing(self.authorization.clone());
+        let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
+        let channel = channel.showing(self.authorization.clone()).targeting(target);
         Ok(Line { channel, places: Arc::default() })
     }
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::config::ClientConfig;
+use crate::config::{ClientConfig, SOCKET};
 use crate::connections::{Connections, cluster_service};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
@@ -153,6 +153,10 @@ impl Metadata {
         };
         let known = state.nodes.len().max(1).min(addresses.len());
         addresses[..known].rotate_left(turn % known.max(1));
+        // The admin socket's own node is the one that the operator chose, and needs no forwarding.
+        if order == Order::Steady && state.bootstrap.iter().any(|it| it.starts_with(SOCKET)) {
+            addresses.sort_by_key(|address| !state.bootstrap.contains(address));
+        }
         state.failed.retain(|_, at| now.duration_since(*at) < PENALTY);
         addresses.sort_by_key(|address| state.failed.contains_key(address));
         addresses

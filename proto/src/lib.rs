@@ -3,6 +3,7 @@
 //! Owns: `protos/`, the generated code, the batch codec (Kafka's record batch, magic 2), the partitioner. Never: sockets, files, Raft, or
 //! anything of the broker's or the client's state.
 
+pub mod admin_socket;
 pub mod batch;
 pub mod bounded;
 mod convert;

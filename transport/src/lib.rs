@@ -4,4 +4,5 @@
 //! Owns: both, and the code that is unsafe because of them. Never: knows a message, or what a call means.
 
 pub mod grpc;
+pub mod socket_path;
 pub mod tasks;

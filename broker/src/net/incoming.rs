@@ -84,6 +84,14 @@ pub(crate) struct Connection {
     pub(crate) password: Arc<Mutex<Option<Fingerprint>>>,
 }
 
+impl Connection {
+    /// A connection to the admin socket of this or another node. It has every permission.
+    pub(crate) fn of_admin_socket(in_flight: Arc<InFlight>) -> Self {
+        let (seat, password, host) = (Arc::default(), Arc::default(), "local".into());
+        Self { in_flight, seat, host, user: None, is_socket: true, is_private: true, password }
+    }
+}
+
 /// Connections as they come in, each with what its requests find out about it. Boxed: all that serves them is compiled once for each type.
 pub(crate) type Accepted<I> = BoxStream<'static, (I, Socket)>;
 
@@ -192,15 +200,7 @@ pub(crate) fn from_administrators(
                     Arc::clone(&limits.node_bytes),
                     Arc::clone(&limits.metrics),
                 );
-                let info = Connection {
-                    in_flight: Arc::new(in_flight),
-                    seat: Arc::default(),
-                    host: "local".into(),
-                    user: None,
-                    is_socket: true,
-                    password: Arc::default(),
-                    is_private: true,
-                };
+                let info = Connection::of_admin_socket(Arc::new(in_flight));
                 let wire = PlainOrTls::Unix(stream);
                 let socket = Socket { wire, greeting: None, _counted: None };
                 return Some(((info, socket), listener));

@@ -28,7 +28,7 @@ use super::unsent;
 /// What a method answers with that has several messages to send.
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-type Answered = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+pub(super) type Answered = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 type Call = dyn Fn(http::Request<Body>) -> Answered + Send + Sync;
 
 /// What answers every call on a port. It has one type everywhere: HTTP/2 is compiled once for each.

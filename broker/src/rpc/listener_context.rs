@@ -16,6 +16,9 @@ use crate::error::BrokerError;
 use crate::net::turned_on;
 use crate::service::{CallError, NodeId, NodeView, Service};
 
+/// The listener of admin socket clients that name the node for each call.
+pub(super) const FORWARDING_LISTENER: &str = "unix:";
+
 /// One listener's view of [`Service`]. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ListenerContext {
@@ -43,6 +46,9 @@ impl ListenerContext {
 
     /// Where clients of this listener reach a node: its listener of the same name, else its default one.
     pub(super) fn node_address(&self, node: &NodeView) -> String {
+        if &*self.listener == FORWARDING_LISTENER {
+            return highwater_proto::admin_socket::node_address(node.id);
+        }
         if self.listener.starts_with("unix:") {
             // Administrators have reached a node that passes on what is not its own.
             return self.listener.to_string();

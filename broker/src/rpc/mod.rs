@@ -30,7 +30,7 @@ mod unsent;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tonic::service::Routes;
 use tonic::{Request, Status};
@@ -43,11 +43,11 @@ pub(crate) use serve::serve_http2;
 use crate::access::Principal;
 use crate::env;
 use crate::net::{
-    Accepted, ByteBudget, Certificates, Connection, ConnectionLimits, Seldom, from_administrators,
-    from_clients, from_nodes, turned_on,
+    ByteBudget, Certificates, Connection, ConnectionLimits, Seldom, from_clients, from_nodes,
+    turned_on,
 };
 use crate::service::Service;
-use calls::Calls;
+use calls::{Calls, Served};
 use guard::guarded;
 use listener_context::ListenerContext;
 use observe::Observer;
@@ -179,24 +179,15 @@ impl Servers {
     ) -> Result<(), tonic_reflection::server::Error> {
         let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(listener));
         let sockets = from_clients(socket, self.limits(), tls, HTTP2);
-        self.serve_on(listener, sockets).await
+        let served = self.client_services(listener)?;
+        let limits = self.service.config.limits.streams_per_connection;
+        let limits = Http2Limits::new(limits, env::memory_bytes());
+        serve(sockets, served, limits, self.service.tasks.clone(), self.closing).await;
+        Ok(())
     }
 
-    /// The same for who comes through the administrators' socket.
-    pub(crate) async fn serve_administrators(
-        self,
-        socket: UnixListener,
-    ) -> Result<(), tonic_reflection::server::Error> {
-        let name = format!("unix:{}", self.service.config.admin_socket().display());
-        let sockets = from_administrators(socket, self.limits());
-        self.serve_on(&name, sockets).await
-    }
-
-    async fn serve_on(
-        self,
-        listener: &str,
-        sockets: Accepted<Connection>,
-    ) -> Result<(), tonic_reflection::server::Error> {
+    /// The client-facing services, for the listener of this name.
+    fn client_services(&self, listener: &str) -> Result<Served, tonic_reflection::server::Error> {
         let door = ListenerContext::new(Arc::clone(&self.service), listener);
         let health = HealthServer::new(HealthOf(self.is_serving.subscribe()));
         let observer = Observer {
@@ -213,8 +204,6 @@ impl Servers {
         access::add_to(&mut calls, &door);
         registry::add_to(&mut calls, &door);
         ask::add_to(&mut calls, &door);
-        let limits = self.service.config.limits.streams_per_connection;
-        let limits = Http2Limits::new(limits, env::memory_bytes());
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(highwater_proto::PUBLIC_DESCRIPTORS)
@@ -223,9 +212,7 @@ impl Servers {
         let others = Routes::new(health)
             .add_service(reflection().build_v1()?)
             .add_service(reflection().build_v1alpha()?);
-        let served = observer.observed(guarded(door, calls.served(others)));
-        serve(sockets, served, limits, self.service.tasks.clone(), self.closing).await;
-        Ok(())
+        Ok(observer.observed(guarded(door, calls.served(others))))
     }
 
     /// Serves other nodes, until closing.
@@ -236,9 +223,9 @@ impl Servers {
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
-        peers::Nodes { door, in_flight }.add_to(&mut calls);
+        peers::Nodes { door, in_flight: Arc::clone(&in_flight) }.add_to(&mut calls);
         peers::RaftTransport::new(&self.service, closing).add_to(&mut calls);
-        let served = calls.served(Routes::default());
+        let served = self.with_forwarded_admin_calls(calls.served(Routes::default()), in_flight);
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
         // There are few nodes, and what they send is never left unread for long.
         let limits = Http2Limits::new(self.service.config.limits.streams_per_connection, None);

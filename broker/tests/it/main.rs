@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot unwrap has failed")]
 
 mod access;
+mod admin_socket;
 mod bad_input;
 mod certs;
 mod cluster;

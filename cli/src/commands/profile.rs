@@ -25,7 +25,9 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
                 password_file: global.proof.password_file.map(in_full),
                 ..global.proof
             };
-            let profile = Profile::from(servers).with_tls(absolute(global.tls)).with_proof(proof);
+            let profile = Profile::from(absolute_socket(servers))
+                .with_tls(absolute(global.tls))
+                .with_proof(proof);
             profile.builder()?;
             profiles.profiles.insert(name.clone(), profile);
             profiles.current.get_or_insert_with(|| name.clone());
@@ -71,6 +73,12 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
         }
     }
     Ok(())
+}
+
+/// Makes the path of an admin socket absolute; network addresses stay as they are.
+fn absolute_socket(servers: String) -> String {
+    let Some(path) = servers.strip_prefix("unix:") else { return servers };
+    format!("unix:{}", in_full(path.strip_prefix("//").unwrap_or(path).into()).display())
 }
 
 fn absolute(tls: Tls) -> Tls {

@@ -2,7 +2,10 @@
 //!
 //! Owns: checks of the process. Never: checks of what the code behind it returns (unit tests have those).
 
+mod admin_socket;
 mod backup;
+#[path = "../../../broker/tests/it/certs.rs"]
+mod certs;
 mod cluster;
 mod deletion;
 mod files;
@@ -11,6 +14,7 @@ mod offline;
 mod online;
 mod positions;
 mod produce;
+mod secured;
 mod unavailable;
 
 use std::net::TcpListener;

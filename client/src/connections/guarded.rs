@@ -11,6 +11,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use highwater_proto::admin_socket::TARGET_NODE_KEY;
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
@@ -35,6 +36,8 @@ pub(crate) struct Guarded {
     env: Env,
     /// What each call shows.
     authorization: Option<Shown>,
+    /// On the admin socket, the node that is to serve each call.
+    target_node: Option<u64>,
     /// The task behind the channel has ended: no call will ever go through.
     has_ended: Arc<AtomicBool>,
 }
@@ -55,12 +58,17 @@ impl Guarded {
         env: Env,
     ) -> Self {
         let (address, has_ended) = (Arc::clone(address), Arc::default());
-        Self { address, channel, breaker, env, authorization: None, has_ended }
+        Self { address, channel, breaker, env, authorization: None, target_node: None, has_ended }
     }
 
     /// The same, with calls that show who makes them.
     pub(crate) fn showing(self, authorization: Option<Shown>) -> Self {
         Self { authorization, ..self }
+    }
+
+    /// Sets the node that the admin socket forwards calls to.
+    pub(crate) fn targeting(self, target_node: Option<u64>) -> Self {
+        Self { target_node, ..self }
     }
 
     pub(crate) fn state(&self) -> BreakerState {
@@ -170,6 +178,9 @@ impl Service<http::Request<Body>> for Guarded {
         let mut call = Call { pass: Some(pass), guarded: self.clone(), began, waits };
         if let Some(shown) = &self.authorization {
             request.headers_mut().insert(http::header::AUTHORIZATION, shown.header(began));
+        }
+        if let Some(node) = self.target_node {
+            request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
         let answer = self.channel.call(request);
         // If the task behind the channel ended since it was ready, the request may lie in a queue that nobody reads or empties: its

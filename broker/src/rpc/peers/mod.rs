@@ -3,6 +3,7 @@
 //! This is no door: what a node passes on was checked where the client came in, and it may name `cluster`. Owns: who a node's peers are taken to
 //! be. Never: clients.
 
+mod admin_socket;
 mod dial;
 pub(super) mod failures;
 mod node_methods;

@@ -31,7 +31,7 @@ pub(super) struct Sender<'a> {
     /// The cluster that it says it belongs to.
     cluster: Option<&'a str>,
     /// The node that it says it is.
-    node: Option<NodeId>,
+    pub(super) node: Option<NodeId>,
     /// The node that its certificate names; `None` in plain text.
     pub(super) certified: Option<NodeId>,
 }

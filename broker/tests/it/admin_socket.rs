@@ -1,0 +1,31 @@
+//! The metadata with which nodes forward admin socket calls gives other callers no permission.
+
+use std::net::SocketAddr;
+
+use highwater_proto::admin_socket::TARGET_NODE_KEY;
+use highwater_proto::v1;
+use highwater_proto::v1::access_service_client::AccessServiceClient;
+use tonic::{Code, Request};
+
+use crate::access::Guarded;
+use crate::harness::Clients;
+
+#[tokio::test]
+async fn only_another_node_may_forward_a_call() {
+    let guarded = Guarded::start().await;
+    let broker = &guarded.broker.broker;
+    let own = broker.node().id();
+    let list_users = async |address: SocketAddr, sender: Option<u64>| {
+        let mut request = Request::new(v1::ListUsersRequest {});
+        request.metadata_mut().insert(TARGET_NODE_KEY, own.into());
+        if let Some(sender) = sender {
+            request.metadata_mut().insert("highwater-node-id", sender.into());
+        }
+        let mut service = AccessServiceClient::new(Clients::of(address).channel());
+        service.list_users(request).await.unwrap_err().code()
+    };
+    assert_eq!(list_users(broker.client_addr(), Some(own + 1)).await, Code::Unauthenticated);
+    assert_eq!(list_users(broker.internal_addr(), None).await, Code::PermissionDenied);
+    assert_eq!(list_users(broker.internal_addr(), Some(own)).await, Code::PermissionDenied);
+    assert_eq!(list_users(broker.internal_addr(), Some(own + 1)).await, Code::Unavailable);
+}

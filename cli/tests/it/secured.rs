@@ -1,0 +1,75 @@
+//! Three nodes with TLS between them and long data paths, administered through their sockets.
+
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use highwater_client::Client;
+use highwater_testing::Cluster;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::certs::{self, Authority};
+use crate::{stderr, stdout};
+
+pub(crate) struct Secured {
+    pub(crate) cluster: Cluster,
+    pub(crate) folder: TempDir,
+}
+
+/// Longer than a socket address.
+fn data_dir(node: u64) -> PathBuf {
+    PathBuf::from("d".repeat(120)).join(node.to_string())
+}
+
+impl Secured {
+    /// Node IDs start at 1. The user `ada` is an administrator.
+    pub(crate) async fn start() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().to_owned();
+        let (authority, next) = (Authority::new(&root, "authority"), AtomicU64::new(1));
+        let cluster = Cluster::builder().configure(move |config| {
+            let node = next.fetch_add(1, Ordering::Relaxed);
+            let issued = authority.issue(&root, &format!("node-{node}"), &certs::node(node));
+            config.internal_tls.cert_file = Some(issued.certificate);
+            config.internal_tls.key_file = Some(issued.key);
+            config.internal_tls.ca_file = Some(authority.file.clone());
+            config.node.data_dir = root.join(data_dir(node));
+            config.groups.offsets_partitions = 3;
+        });
+        let secured = Self { cluster: cluster.start().await, folder };
+        secured.done(1, &["user", "add", "ada", "--may", "admin cluster"]);
+        secured
+    }
+
+    pub(crate) fn data_dir(&self, node: u64) -> PathBuf {
+        self.folder.path().join(data_dir(node))
+    }
+
+    pub(crate) fn socket(&self, node: u64) -> String {
+        format!("unix:{}", self.data_dir(node).join("admin.sock").display())
+    }
+
+    pub(crate) async fn client(&self, node: u64) -> Client {
+        Client::connect(&self.socket(node)).await.unwrap()
+    }
+
+    /// Runs `broker-cli` in the test's folder.
+    pub(crate) fn cli(&self, server: &str, arguments: &[&str]) -> Output {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_broker-cli"));
+        command.current_dir(self.folder.path()).env("HIGHWATER_CLI_CONFIG", "cli.toml");
+        command.args(["--server", server, "--timeout", "30s", "--yes"]).args(arguments);
+        tokio::task::block_in_place(|| command.output().unwrap())
+    }
+
+    /// Standard output of a command that succeeds through the socket of `node`.
+    pub(crate) fn done(&self, node: u64, arguments: &[&str]) -> String {
+        let output = self.cli(&self.socket(node), arguments);
+        assert!(output.status.success(), "node {node}, {arguments:?}: {}", stderr(&output));
+        stdout(&output)
+    }
+
+    pub(crate) fn json(&self, node: u64, arguments: &[&str]) -> Value {
+        serde_json::from_str(&self.done(node, &[arguments, &["-o", "json"]].concat())).unwrap()
+    }
+}

@@ -1,0 +1,42 @@
+//! The admin socket that a client was configured with.
+//!
+//! The client uses this path for every node. A path that a broker advertises may mean nothing
+//! here: the client can run in another directory or see the socket through a mount.
+
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use highwater_transport::socket_path::SocketPath;
+
+use crate::config::{ClientConfig, SOCKET};
+use crate::error::Refusal;
+
+/// The socket's configured path, and its usable form once that is known.
+#[derive(Debug)]
+pub(super) struct AdminSocket {
+    configured: PathBuf,
+    resolved: OnceLock<SocketPath>,
+}
+
+impl AdminSocket {
+    /// Returns `None` if the client connects over the network.
+    pub(super) fn of(config: &ClientConfig) -> Option<Self> {
+        let path = config.bootstrap.first()?.strip_prefix(SOCKET)?;
+        Some(Self { configured: path.into(), resolved: OnceLock::new() })
+    }
+
+    /// The address to connect to.
+    pub(super) fn address(&self) -> Result<String, Refusal> {
+        let resolved = match self.resolved.get() {
+            Some(resolved) => resolved,
+            None => {
+                let resolved = SocketPath::new(&self.configured).map_err(|error| {
+                    let path = self.configured.display();
+                    Refusal::connection(format!("cannot open {path}: {error}")).nothing_sent()
+                })?;
+                self.resolved.get_or_init(|| resolved)
+            }
+        };
+        Ok(format!("{SOCKET}{}", resolved.as_path().display()))
+    }
+}

@@ -66,6 +66,7 @@ impl Default for BrokerOptions {
 /// nothing over.
 pub struct Broker {
     node: Node,
+    service: Arc<Service>,
     addresses: BoundAddresses,
     http_address: SocketAddr,
     ready: watch::Receiver<bool>,
@@ -186,6 +187,7 @@ impl Broker {
         let (ready_sender, ready) = watch::channel(false);
         let broker = Self {
             node,
+            service: Arc::clone(&service),
             addresses,
             http_address,
             ready,
@@ -330,6 +332,7 @@ impl Broker {
 
     async fn close_here(&self) {
         self.servers.set_serving(false);
+        self.service.flush_audit_before_stopping().await;
         self.node.stop().await;
         self.closing.send_replace(true);
         let serving = std::mem::take(&mut *self.serving.lock());

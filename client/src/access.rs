@@ -27,7 +27,7 @@ pub enum Auth {
 
 /// What somebody may do: `publish topic orders`, `consume topic payments.*`, `consume group billing`, `admin cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Right(v1::Right);
+pub struct Right(pub(crate) v1::Right);
 
 /// A user; from [`Admin::users`].
 #[derive(Clone, Debug, PartialEq, Eq)]

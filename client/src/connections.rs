@@ -17,6 +17,7 @@ use std::time::Duration;
 use highwater_proto::admin_socket::parse_node_address;
 use highwater_proto::v1;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
+use highwater_proto::v1::acl_service_client::AclServiceClient;
 use highwater_proto::v1::ask_service_client::AskServiceClient;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -326,6 +327,11 @@ pub(crate) fn ask_service(channel: Guarded) -> AskServiceClient<Guarded> {
 /// The service of users and rights over a channel.
 pub(crate) fn access_service(channel: Guarded) -> AccessServiceClient<Guarded> {
     AccessServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+/// The ACL service over a channel.
+pub(crate) fn acl_service(channel: Guarded) -> AclServiceClient<Guarded> {
+    AclServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 /// The cluster service over a channel.

@@ -80,9 +80,11 @@
 //!   have been written all the same ([`SendError::may_have_been_written`]).
 
 mod access;
+mod acl;
 mod admin;
 mod alarm;
 pub mod ask;
+mod audit;
 mod breaker;
 mod client;
 mod config;
@@ -110,6 +112,7 @@ mod types;
 pub mod worker;
 
 pub use access::{ApiKey, Auth, Explanation, NewApiKey, Quota, Right, User};
+pub use acl::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
 pub use admin::Admin;
 pub use breaker::{BreakerPolicy, BreakerState};
 pub use client::Client;

@@ -181,6 +181,11 @@ pub(super) const METHODS: &[Method] = &[
         Needs::Inside,
     ),
     method("/highwater.v1.AccessService/Explain", "AccessService/Explain", true, Needs::Proof),
+    method("/highwater.v1.AclService/ListAcls", "AclService/ListAcls", true, Needs::Inside),
+    method("/highwater.v1.AclService/CreateAcls", "AclService/CreateAcls", true, Needs::Inside),
+    method("/highwater.v1.AclService/DeleteAcls", "AclService/DeleteAcls", true, Needs::Inside),
+    method("/highwater.v1.AclService/CheckAcls", "AclService/CheckAcls", true, Needs::Inside),
+    method("/highwater.v1.AuditService/FlushAudit", "AuditService/FlushAudit", true, Needs::Inside),
     method(
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
         "ServerReflection/ServerReflectionInfo",

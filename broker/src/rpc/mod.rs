@@ -4,6 +4,7 @@
 //! what a request does; that is [`crate::service`]'s.
 
 mod access;
+mod acls;
 mod any_message;
 mod ask;
 mod calls;
@@ -202,6 +203,7 @@ impl Servers {
         groups::add_to(&mut calls, &door);
         clusters::add_to(&mut calls, &door);
         access::add_to(&mut calls, &door);
+        acls::add_to(&mut calls, &door);
         registry::add_to(&mut calls, &door);
         ask::add_to(&mut calls, &door);
         let reflection = || {

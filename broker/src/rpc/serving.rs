@@ -6,8 +6,9 @@ use std::pin::Pin;
 
 use futures::{Stream, StreamExt, stream};
 use highwater_proto::v1::{
-    ask_service_server, cluster_service_server, consumer_service_server, epoch_service_server,
-    group_service_server, producer_service_server, registry_service_server, topic_service_server,
+    access_service_server, acl_service_server, ask_service_server, audit_service_server,
+    cluster_service_server, consumer_service_server, epoch_service_server, group_service_server,
+    producer_service_server, registry_service_server, topic_service_server,
 };
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -16,7 +17,7 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 /// The broker as a whole, and its services: all are in the same state.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 12] = [
     "",
     producer_service_server::SERVICE_NAME,
     consumer_service_server::SERVICE_NAME,
@@ -26,6 +27,9 @@ const SERVICES: [&str; 9] = [
     cluster_service_server::SERVICE_NAME,
     registry_service_server::SERVICE_NAME,
     ask_service_server::SERVICE_NAME,
+    access_service_server::SERVICE_NAME,
+    acl_service_server::SERVICE_NAME,
+    audit_service_server::SERVICE_NAME,
 ];
 
 /// Answers from whether the broker serves.

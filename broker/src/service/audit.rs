@@ -1,6 +1,4 @@
-//! Who administered what, and who was refused: kept in a topic of its own.
-//!
-//! Owns: the task that writes it. Never: decides anything.
+//! Writes audit events to the internal topic `__audit`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,25 +8,27 @@ use highwater_proto::v1;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::deeds::Deed;
+use super::deeds::{Count, Deed};
 use super::{CallError, Customs, Service};
 use crate::access::rights::Operation;
-use crate::access::{Principal, Resource};
+use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
-use crate::net::{ByteBudget, InFlight, Seldom, turned_on};
+use crate::net::{ByteBudget, Seldom, turned_on};
 
-/// The topic. Nobody writes to it through a door.
+/// The topic. Clients cannot write to it.
 pub(crate) const AUDIT_TOPIC: &str = "__audit";
 /// 90 days.
 const RETENTION_MS: &str = "7776000000";
 const REPLICAS_MAX: u32 = 3;
-/// How long the same is only counted after it was said.
+/// How long repeats of an event are counted before they are written.
 const SUM_INTERVAL: Duration = Duration::from_secs(60);
 /// What happens within this becomes one batch.
 const GATHER_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a batch that could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a stopping node tries to write its pending records.
+const STOP_FLUSH_MAX: Duration = Duration::from_secs(1);
 const IN_FLIGHT_BYTES: u64 = 4 << 20;
 
 /// A record of the topic.
@@ -42,14 +42,14 @@ struct Entry<'a> {
 }
 
 impl Service {
-    /// Remembers a deed for the topic.
+    /// Queues an event for the topic.
     pub(super) fn note(&self, deed: Deed) {
         if !self.audit.note(self.clock.wall_ms(), deed) {
             self.metrics.audit_lost(1);
         }
     }
 
-    /// Remembers what somebody has changed about who may do what: `on` is a user, or the cluster.
+    /// Records a change to users or permissions. `on` names a user or the cluster.
     pub(crate) fn note_change(&self, caller: &Principal, on: String, change: String) {
         if self.auth_state() != v1::AuthState::Open {
             let deed = Deed::new(caller, Operation::ALTER, Resource::Cluster, None);
@@ -57,48 +57,76 @@ impl Service {
         }
     }
 
-    /// Writes what is noted, until closing.
+    /// Writes events as they occur and repeat counts once per interval, until closing.
     pub(crate) async fn keep_audit(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
-        let in_flight = self.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
-        let unwritten = Seldom::new(Arc::clone(&self.clock));
-        let mut sum_at = self.clock.monotonic() + SUM_INTERVAL;
+        tokio::select! {
+            () = self.write_audit_forever() => {}
+            () = turned_on(&mut closing) => self.metrics.audit_lost(self.audit.len() as u64),
+        }
+    }
+
+    async fn write_audit_forever(&self) {
+        let failures = Seldom::new(Arc::clone(&self.clock));
+        let mut interval_end = self.clock.monotonic() + SUM_INTERVAL;
         loop {
-            tokio::select! {
-                () = self.audit.comes.notified() => tokio::time::sleep(GATHER_PAUSE).await,
-                () = tokio::time::sleep(SUM_INTERVAL) => {}
-                () = turned_on(&mut closing) => return,
-            }
-            if self.clock.monotonic() >= sum_at {
-                self.audit.sum_up(self.clock.wall_ms());
-                sum_at = self.clock.monotonic() + SUM_INTERVAL;
-            }
-            let mut deeds = self.audit.take();
-            while !deeds.is_empty() {
-                let Err(error) = self.write_deeds(&in_flight, &deeds).await else {
-                    deeds = self.audit.take();
-                    continue;
-                };
-                unwritten.say(|times| {
-                    tracing::warn!(%error, times, "who did what cannot be written to {AUDIT_TOPIC}");
+            while let Err(error) = self.write_audit_queue().await {
+                failures.say(|times| {
+                    tracing::warn!(%error, times, "cannot write audit records to {AUDIT_TOPIC}");
                 });
-                tokio::select! {
-                    () = tokio::time::sleep(RETRY_PAUSE) => {}
-                    () = turned_on(&mut closing) => {
-                        return self.metrics.audit_lost(deeds.len() as u64);
-                    }
-                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            let remaining = interval_end.saturating_sub(self.clock.monotonic());
+            if remaining.is_zero() {
+                self.audit.queue_counts(true);
+                interval_end = self.clock.monotonic() + SUM_INTERVAL;
+            } else if tokio::time::timeout(remaining, self.audit.queued.notified()).await.is_ok() {
+                tokio::time::sleep(GATHER_PAUSE).await;
             }
         }
     }
 
-    async fn write_deeds(
-        &self,
-        in_flight: &InFlight,
-        deeds: &[(i64, Deed, u64)],
-    ) -> Result<(), CallError> {
+    /// Writes everything that this node has recorded so far, including repeat counts.
+    pub(crate) async fn flush_audit(&self, principal: &Principal) -> Result<(), CallError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(AUDIT_TOPIC))?;
+        self.write_audit_queue_and_counts().await
+    }
+
+    /// Writes what is pending while the node can still reach the topic, within a time limit.
+    pub(crate) async fn flush_audit_before_stopping(&self) {
+        let flushed = tokio::time::timeout(STOP_FLUSH_MAX, self.write_audit_queue_and_counts());
+        if !matches!(flushed.await, Ok(Ok(()))) {
+            self.audit.queue_counts(true);
+            let records = self.audit.len();
+            tracing::warn!(records, "cannot write audit records to {AUDIT_TOPIC} before stopping");
+        }
+    }
+
+    async fn write_audit_queue_and_counts(&self) -> Result<(), CallError> {
+        self.write_audit_queue().await?;
+        self.audit.queue_counts(false);
+        // If this call is cancelled, the background task writes them.
+        self.audit.queued.notify_one();
+        self.write_audit_queue().await
+    }
+
+    /// Writes at least the records that are queued now.
+    async fn write_audit_queue(&self) -> Result<(), CallError> {
+        let _writer = self.audit.writer.lock().await;
+        let mut remaining = self.audit.len();
+        while remaining > 0 {
+            let records = self.audit.peek();
+            self.write_audit_batch(&records).await?;
+            self.audit.pop(records.len());
+            remaining = remaining.saturating_sub(records.len());
+        }
+        Ok(())
+    }
+
+    async fn write_audit_batch(&self, records: &[(Deed, Count)]) -> Result<(), CallError> {
         self.create_audit_topic().await?;
+        let in_flight = &self.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
         let mut builder = BatchBuilder::new(Compression::None);
-        for (time_ms, deed, times) in deeds {
+        for (deed, Count { times, last_ms: time_ms }) in records {
             let entry = Entry { time_ms: *time_ms, node: self.node.id(), deed, times: *times };
             let text = serde_json::to_vec(&entry);
             let text = text.map_err(|error| BrokerError::Internal(error.to_string()))?;

@@ -1,6 +1,7 @@
-//! What is said of who administered what, and of who was refused, until it is written.
+//! Audit events, and the bounded queue in which they wait to be written.
 //!
-//! Owns: the words, and the bounded queue. Never: a secret.
+//! The first occurrence of an event is queued at once. Repeats are counted and queued as one record
+//! per interval. Events beyond the limit are counted too, so the log shows where it is incomplete.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -12,46 +13,91 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Proof, Resource};
 use crate::error::BrokerError;
 
-/// Deeds that wait to be written, and those whose repetitions are counted.
-const WAITING_MAX: usize = 4_096;
-/// Names are shorter; what is said instead of one may be of any length, and is cut.
+/// Distinct events of one [`Category`] in an interval, and queued records of one.
+const EVENTS_MAX: usize = 4_096;
+/// Text from clients is cut to this length. Valid names are shorter.
 const TEXT_BYTES_MAX: usize = 512;
-/// Deeds in one batch: with what is said of each they stay far below the largest batch.
+/// Records in one batch, which keeps it far below the batch size limit.
 const BATCH_MAX: usize = 500;
 
-/// What somebody did, or tried.
+/// Events that share a limit. A flood in one category cannot displace the events of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Category {
+    Administration,
+    Denial,
+    Unauthenticated,
+    Filtered,
+}
+
+impl Category {
+    const ALL: [Self; 4] =
+        [Self::Administration, Self::Denial, Self::Unauthenticated, Self::Filtered];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Administration => "administration",
+            Self::Denial => "denials",
+            Self::Unauthenticated => "unauthenticated calls",
+            Self::Filtered => "filtered resources",
+        }
+    }
+}
+
+/// An administrative or denied request. It never holds a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct Deed {
+    #[serde(skip)]
+    category: Category,
     user: String,
-    /// How it had shown who it is.
+    /// The kind of credential.
     proof: &'static str,
-    /// The address that it called from.
+    /// The client's address.
     from: String,
-    /// The method, as the metrics call it, or the door.
+    /// The method as the metrics name it, or the protocol.
     call: &'static str,
     operation: &'static str,
     on: String,
     allowed: bool,
+    /// The request would succeed, but its response would leave the resource out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    filtered: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     why: String,
-    /// What is different since, where the call and what it was about do not say it.
+    /// What changed, unless the call and the resource imply it.
     #[serde(skip_serializing_if = "String::is_empty")]
     change: String,
 }
 
-/// Deeds on their way to the topic.
+/// Occurrences of an event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Count {
+    pub(super) times: u64,
+    pub(super) last_ms: i64,
+}
+
+/// The queue of one node.
 #[derive(Debug, Default)]
 pub(super) struct Audit {
-    book: Mutex<Book>,
-    pub(super) comes: Notify,
+    state: Mutex<State>,
+    /// Notified when a record is queued.
+    pub(super) queued: Notify,
+    /// Held from [`Audit::peek`] until [`Audit::pop`].
+    pub(super) writer: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
-    /// When, what, and how often.
-    waiting: VecDeque<(i64, Deed, u64)>,
-    /// How often it has happened since it was said.
-    said: HashMap<Deed, u64>,
+struct State {
+    queue: VecDeque<(Deed, Count)>,
+    by_category: [Tally; Category::ALL.len()],
+}
+
+/// The events of one category.
+#[derive(Debug, Default)]
+struct Tally {
+    /// The events of this interval, with their repeats that are not queued yet.
+    repeats: HashMap<Deed, Count>,
+    queued: usize,
+    dropped: Count,
 }
 
 impl Deed {
@@ -62,6 +108,11 @@ impl Deed {
         refusal: Option<&BrokerError>,
     ) -> Self {
         Self {
+            category: match (refusal, principal.proof()) {
+                (None, _) => Category::Administration,
+                (Some(_), Proof::Nothing) => Category::Unauthenticated,
+                (Some(_), _) => Category::Denial,
+            },
             user: principal.name().to_owned(),
             proof: match principal.proof() {
                 Proof::Nothing => "none",
@@ -76,22 +127,60 @@ impl Deed {
             operation: operation.name(),
             on: cut(resource.to_string()),
             allowed: refusal.is_none(),
+            filtered: false,
             why: cut(refusal.map(ToString::to_string).unwrap_or_default()),
             change: String::new(),
         }
     }
 
-    /// The same, with what is different since.
+    /// A resource that a response would omit if authorization were on.
+    pub(super) fn filtered(
+        principal: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Self {
+        let event = Self::new(principal, operation, resource, None);
+        Self { category: Category::Filtered, allowed: false, filtered: true, ..event }
+    }
+
+    /// Adds what an administrative request changed.
     pub(super) fn changing(self, on: String, change: String) -> Self {
         Self { on: cut(on), change: cut(change), ..self }
     }
 
-    /// Somebody who could not show that it is who it says.
+    /// A failed login.
     pub(super) fn unproven(user: &str, host: &str, call: &'static str, why: String) -> Self {
-        let (user, from, on) =
-            (cut(user.to_owned()), host.to_owned(), Resource::Cluster.to_string());
-        let (proof, operation, change) = ("wrong", "LOGIN", String::new());
-        Self { user, proof, from, call, operation, on, allowed: false, why, change }
+        Self {
+            category: Category::Unauthenticated,
+            user: cut(user.to_owned()),
+            proof: "wrong",
+            from: host.to_owned(),
+            call,
+            operation: "LOGIN",
+            on: Resource::Cluster.to_string(),
+            allowed: false,
+            filtered: false,
+            why: cut(why),
+            change: String::new(),
+        }
+    }
+
+    /// A request without credentials.
+    pub(super) fn without_credentials(caller: &Principal) -> Self {
+        let why = "no credentials".to_owned();
+        Self { proof: "none", ..Self::unproven(caller.name(), caller.host(), caller.call(), why) }
+    }
+
+    /// Stands for the events of `category` that were dropped.
+    fn overflow(category: Category) -> Self {
+        let why = format!("dropped: more than {EVENTS_MAX} distinct events in a minute, or queued");
+        Self {
+            category,
+            proof: "",
+            operation: "OVERFLOW",
+            on: category.name().to_owned(),
+            ..Self::unproven("", "", "", why)
+        }
     }
 }
 
@@ -100,70 +189,115 @@ fn cut(mut text: String) -> String {
     text
 }
 
+impl Count {
+    fn add(&mut self, now_ms: i64) {
+        *self = Self { times: self.times + 1, last_ms: now_ms };
+    }
+}
+
 impl Audit {
-    /// Takes a deed in; false if there is no room.
-    pub(super) fn note(&self, now_ms: i64, deed: Deed) -> bool {
-        let mut book = self.book.lock();
-        if let Some(again) = book.said.get_mut(&deed) {
-            *again += 1;
+    /// Records an event. Returns false if it was dropped.
+    pub(super) fn note(&self, now_ms: i64, event: Deed) -> bool {
+        let mut guard = self.state.lock();
+        let State { queue, by_category } = &mut *guard;
+        let tally = &mut by_category[event.category as usize];
+        if let Some(repeats) = tally.repeats.get_mut(&event) {
+            repeats.add(now_ms);
             return true;
         }
-        if book.said.len().max(book.waiting.len()) >= WAITING_MAX {
+        if tally.repeats.len().max(tally.queued) >= EVENTS_MAX {
+            tally.dropped.add(now_ms);
             return false;
         }
-        book.said.insert(deed.clone(), 0);
-        book.waiting.push_back((now_ms, deed, 1));
-        drop(book);
-        self.comes.notify_one();
+        tally.repeats.insert(event.clone(), Count::default());
+        tally.queued += 1;
+        queue.push_back((event, Count { times: 1, last_ms: now_ms }));
+        drop(guard);
+        self.queued.notify_one();
         true
     }
 
-    /// Has said how often things have happened again; from now on they are new.
-    pub(super) fn sum_up(&self, now_ms: i64) {
-        let mut book = self.book.lock();
-        let said = std::mem::take(&mut book.said);
-        let again = said.into_iter().filter(|(_, times)| *times > 0);
-        book.waiting.extend(again.map(|(deed, times)| (now_ms, deed, times)));
+    /// Queues the counts of repeated and dropped events. Call it only after the queue has been
+    /// written, which bounds the queue. With `ends_interval`, every event counts as new afterwards.
+    pub(super) fn queue_counts(&self, ends_interval: bool) {
+        let State { queue, by_category } = &mut *self.state.lock();
+        for (category, tally) in Category::ALL.into_iter().zip(by_category) {
+            let overflow = Deed::overflow(category);
+            let counts = tally.repeats.iter_mut().chain([(&overflow, &mut tally.dropped)]);
+            for (event, count) in counts.filter(|(_, count)| count.times > 0) {
+                queue.push_back((event.clone(), std::mem::take(count)));
+                tally.queued += 1;
+            }
+            if ends_interval {
+                tally.repeats = HashMap::new();
+            }
+        }
     }
 
-    /// What goes into the next batch; empty when all is taken.
-    pub(super) fn take(&self) -> Vec<(i64, Deed, u64)> {
-        let waiting = &mut self.book.lock().waiting;
-        let count = waiting.len().min(BATCH_MAX);
-        waiting.drain(..count).collect()
+    /// The number of queued records.
+    pub(super) fn len(&self) -> usize {
+        self.state.lock().queue.len()
+    }
+
+    /// The next batch. It stays queued until [`Audit::pop`], so a cancelled write loses nothing.
+    pub(super) fn peek(&self) -> Vec<(Deed, Count)> {
+        self.state.lock().queue.iter().take(BATCH_MAX).cloned().collect()
+    }
+
+    /// Removes the first `records`, which have been written.
+    pub(super) fn pop(&self, records: usize) {
+        let State { queue, by_category } = &mut *self.state.lock();
+        for (event, _) in queue.drain(..records) {
+            by_category[event.category as usize].queued -= 1;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Right;
 
-    fn deed(topic: &str) -> Deed {
+    fn event(topic: &str) -> Deed {
         let ada = Principal::proved("ada", Proof::Certificate);
-        Deed::new(&ada, Right::Admin.needs(), Resource::Topic(topic), None)
+        Deed::new(&ada, Operation::ALTER, Resource::Topic(topic), None)
+    }
+
+    fn drain(audit: &Audit) -> Vec<(Deed, u64, i64)> {
+        let mut records = Vec::new();
+        while audit.len() > 0 {
+            let batch = audit.peek();
+            audit.pop(batch.len());
+            records.extend(batch.into_iter().map(|(event, it)| (event, it.times, it.last_ms)));
+        }
+        records
     }
 
     #[test]
-    fn what_happens_again_within_a_minute_is_counted() {
+    fn repeats_are_counted_with_the_time_of_the_last() {
         let audit = Audit::default();
-        assert!((0..5).all(|_| audit.note(7, deed("orders"))));
-        assert!(audit.note(8, deed("bills")));
-        assert_eq!(audit.take(), [(7, deed("orders"), 1), (8, deed("bills"), 1)]);
-        audit.sum_up(60_000);
-        assert_eq!(audit.take(), [(60_000, deed("orders"), 4)]);
-        assert!(audit.note(60_001, deed("orders")));
-        assert_eq!(audit.take().len(), 1, "and then it is new");
+        assert!((1..=5).all(|now_ms| audit.note(now_ms, event("orders"))));
+        assert!(audit.note(8, event("bills")));
+        assert_eq!(drain(&audit), [(event("orders"), 1, 1), (event("bills"), 1, 8)]);
+        audit.queue_counts(false);
+        assert!(audit.note(9, event("orders")));
+        assert_eq!(drain(&audit), [(event("orders"), 4, 5)]);
+        audit.queue_counts(true);
+        assert!(audit.note(60_001, event("orders")));
+        assert_eq!(drain(&audit), [(event("orders"), 1, 9), (event("orders"), 1, 60_001)]);
     }
 
     #[test]
-    fn whoever_tries_everything_fills_no_memory() {
+    fn a_flood_is_bounded_reported_and_displaces_no_other_category() {
         let audit = Audit::default();
-        let kept = (0..3 * WAITING_MAX).filter(|topic| audit.note(0, deed(&topic.to_string())));
-        assert_eq!(kept.count(), WAITING_MAX);
-        assert!(deed(&"x".repeat(1 << 20)).on.len() <= TEXT_BYTES_MAX);
-        while !audit.take().is_empty() {}
-        audit.sum_up(0);
-        assert!(audit.note(0, deed("one more")));
+        let login = |user: usize| Deed::unproven(&user.to_string(), "::1", "", String::new());
+        let kept = (0..3 * EVENTS_MAX).filter(|user| audit.note(7, login(*user)));
+        assert_eq!(kept.count(), EVENTS_MAX);
+        assert!(audit.note(7, event("orders")));
+        assert_eq!(drain(&audit).len(), EVENTS_MAX + 1);
+        audit.queue_counts(true);
+        let overflow = Deed::overflow(Category::Unauthenticated);
+        assert_eq!(drain(&audit), [(overflow, 2 * EVENTS_MAX as u64, 7)]);
+        assert!(audit.note(8, login(3 * EVENTS_MAX)));
+        assert!(event(&"x".repeat(1 << 20)).on.len() <= TEXT_BYTES_MAX);
     }
 }

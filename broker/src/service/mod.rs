@@ -5,6 +5,7 @@
 //! nodes. Never: a protocol's frames, statuses or sockets.
 
 mod accounts;
+mod acl_queries;
 mod admin_socket;
 mod append;
 mod ask;

@@ -8680,3 +8680,1073 @@ pub mod topic_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// One access control rule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acl {
+    /// `User:NAME`, or `User:*` for every user.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The client's IP address, or `*` for any.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// The operation.
+    #[prost(enumeration = "AclOperation", tag = "3")]
+    pub operation: i32,
+    /// The type of the resource.
+    #[prost(enumeration = "AclResourceType", tag = "4")]
+    pub resource_type: i32,
+    /// The name of the resource. Unless it is a prefix, `*` alone matches every name.
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether the rule applies to every name that starts with `name`.
+    #[prost(bool, tag = "6")]
+    pub is_prefix: bool,
+    /// Whether the rule denies the operation. A deny rule overrides every allow rule.
+    #[prost(bool, tag = "7")]
+    pub is_deny: bool,
+}
+/// Requests all rules.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAclsRequest {}
+/// All rules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAclsResponse {
+    /// In no particular order.
+    #[prost(message, repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<Acl>,
+}
+/// Adds rules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateAclsRequest {
+    /// A rule that already exists is not an error.
+    #[prost(message, repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<Acl>,
+}
+/// The rules were added.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateAclsResponse {}
+/// Removes rules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteAclsRequest {
+    /// Matched exactly. A rule that does not exist is not an error.
+    #[prost(message, repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<Acl>,
+}
+/// The rules were removed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteAclsResponse {}
+/// An operation to evaluate.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AclCheck {
+    /// `User:NAME`.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The client's IP address. If empty, only rules for any host apply.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// The operation.
+    #[prost(enumeration = "AclOperation", tag = "3")]
+    pub operation: i32,
+    /// A topic, a group or the cluster.
+    #[prost(enumeration = "AclResourceType", tag = "4")]
+    pub resource_type: i32,
+    /// The name of the topic or group.
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+}
+/// The rules that apply to a check. It passes if `allowed_by` is set and `denied_by` is empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AclDecision {
+    /// An allow rule that matches, even if a deny rule overrides it.
+    #[prost(message, optional, tag = "1")]
+    pub allowed_by: ::core::option::Option<Acl>,
+    /// Every deny rule that matches.
+    #[prost(message, repeated, tag = "2")]
+    pub denied_by: ::prost::alloc::vec::Vec<Acl>,
+}
+/// Evaluates operations.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckAclsRequest {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub checks: ::prost::alloc::vec::Vec<AclCheck>,
+}
+/// The results.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckAclsResponse {
+    /// One for each check, in the same order.
+    #[prost(message, repeated, tag = "1")]
+    pub decisions: ::prost::alloc::vec::Vec<AclDecision>,
+}
+/// Flushes the audit log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushAuditRequest {}
+/// Everything that the node recorded before the call is in `__audit`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushAuditResponse {}
+/// The type of resource that a rule applies to. The numbers are Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AclResourceType {
+    /// Not set.
+    Unspecified = 0,
+    /// A topic.
+    Topic = 2,
+    /// A consumer group, or a service in the registry.
+    Group = 3,
+    /// The cluster. Its name is `kafka-cluster`.
+    Cluster = 4,
+    /// A transactional ID.
+    TransactionalId = 5,
+    /// A delegation token.
+    DelegationToken = 6,
+    /// A user, as the owner of delegation tokens.
+    User = 7,
+}
+impl AclResourceType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ACL_RESOURCE_TYPE_UNSPECIFIED",
+            Self::Topic => "ACL_RESOURCE_TYPE_TOPIC",
+            Self::Group => "ACL_RESOURCE_TYPE_GROUP",
+            Self::Cluster => "ACL_RESOURCE_TYPE_CLUSTER",
+            Self::TransactionalId => "ACL_RESOURCE_TYPE_TRANSACTIONAL_ID",
+            Self::DelegationToken => "ACL_RESOURCE_TYPE_DELEGATION_TOKEN",
+            Self::User => "ACL_RESOURCE_TYPE_USER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACL_RESOURCE_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ACL_RESOURCE_TYPE_TOPIC" => Some(Self::Topic),
+            "ACL_RESOURCE_TYPE_GROUP" => Some(Self::Group),
+            "ACL_RESOURCE_TYPE_CLUSTER" => Some(Self::Cluster),
+            "ACL_RESOURCE_TYPE_TRANSACTIONAL_ID" => Some(Self::TransactionalId),
+            "ACL_RESOURCE_TYPE_DELEGATION_TOKEN" => Some(Self::DelegationToken),
+            "ACL_RESOURCE_TYPE_USER" => Some(Self::User),
+            _ => None,
+        }
+    }
+}
+/// The operation that a rule allows or denies. The numbers are Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AclOperation {
+    /// Not set.
+    Unspecified = 0,
+    /// Every operation.
+    All = 2,
+    /// Consume a topic, or join a group.
+    Read = 3,
+    /// Publish to a topic.
+    Write = 4,
+    /// Create the resource.
+    Create = 5,
+    /// Delete the resource or its records.
+    Delete = 6,
+    /// Change the resource.
+    Alter = 7,
+    /// See the resource and its state.
+    Describe = 8,
+    /// Kafka's requests between brokers.
+    ClusterAction = 9,
+    /// Read the configuration.
+    DescribeConfigs = 10,
+    /// Change the configuration.
+    AlterConfigs = 11,
+    /// Obtain a producer ID.
+    IdempotentWrite = 12,
+    /// Create delegation tokens.
+    CreateTokens = 13,
+    /// List delegation tokens.
+    DescribeTokens = 14,
+}
+impl AclOperation {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ACL_OPERATION_UNSPECIFIED",
+            Self::All => "ACL_OPERATION_ALL",
+            Self::Read => "ACL_OPERATION_READ",
+            Self::Write => "ACL_OPERATION_WRITE",
+            Self::Create => "ACL_OPERATION_CREATE",
+            Self::Delete => "ACL_OPERATION_DELETE",
+            Self::Alter => "ACL_OPERATION_ALTER",
+            Self::Describe => "ACL_OPERATION_DESCRIBE",
+            Self::ClusterAction => "ACL_OPERATION_CLUSTER_ACTION",
+            Self::DescribeConfigs => "ACL_OPERATION_DESCRIBE_CONFIGS",
+            Self::AlterConfigs => "ACL_OPERATION_ALTER_CONFIGS",
+            Self::IdempotentWrite => "ACL_OPERATION_IDEMPOTENT_WRITE",
+            Self::CreateTokens => "ACL_OPERATION_CREATE_TOKENS",
+            Self::DescribeTokens => "ACL_OPERATION_DESCRIBE_TOKENS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACL_OPERATION_UNSPECIFIED" => Some(Self::Unspecified),
+            "ACL_OPERATION_ALL" => Some(Self::All),
+            "ACL_OPERATION_READ" => Some(Self::Read),
+            "ACL_OPERATION_WRITE" => Some(Self::Write),
+            "ACL_OPERATION_CREATE" => Some(Self::Create),
+            "ACL_OPERATION_DELETE" => Some(Self::Delete),
+            "ACL_OPERATION_ALTER" => Some(Self::Alter),
+            "ACL_OPERATION_DESCRIBE" => Some(Self::Describe),
+            "ACL_OPERATION_CLUSTER_ACTION" => Some(Self::ClusterAction),
+            "ACL_OPERATION_DESCRIBE_CONFIGS" => Some(Self::DescribeConfigs),
+            "ACL_OPERATION_ALTER_CONFIGS" => Some(Self::AlterConfigs),
+            "ACL_OPERATION_IDEMPOTENT_WRITE" => Some(Self::IdempotentWrite),
+            "ACL_OPERATION_CREATE_TOKENS" => Some(Self::CreateTokens),
+            "ACL_OPERATION_DESCRIBE_TOKENS" => Some(Self::DescribeTokens),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod acl_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages individual rules. AccessService and Kafka's ACL requests work on the same rules.
+    #[derive(Debug, Clone)]
+    pub struct AclServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AclServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AclServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AclServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AclServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists every rule. Needs DESCRIBE on the cluster.
+        pub async fn list_acls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AclService/ListAcls",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AclService", "ListAcls"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds all of the given rules, or none. Needs ALTER on the cluster.
+        pub async fn create_acls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AclService/CreateAcls",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AclService", "CreateAcls"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes all of the given rules, or none. Needs ALTER on the cluster.
+        pub async fn delete_acls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AclService/DeleteAcls",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AclService", "DeleteAcls"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Evaluates the rules as if authorization were on. Needs DESCRIBE on the cluster.
+        pub async fn check_acls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AclService/CheckAcls",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AclService", "CheckAcls"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod acl_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AclServiceServer.
+    #[async_trait]
+    pub trait AclService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists every rule. Needs DESCRIBE on the cluster.
+        async fn list_acls(
+            &self,
+            request: tonic::Request<super::ListAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAclsResponse>,
+            tonic::Status,
+        >;
+        /// Adds all of the given rules, or none. Needs ALTER on the cluster.
+        async fn create_acls(
+            &self,
+            request: tonic::Request<super::CreateAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateAclsResponse>,
+            tonic::Status,
+        >;
+        /// Removes all of the given rules, or none. Needs ALTER on the cluster.
+        async fn delete_acls(
+            &self,
+            request: tonic::Request<super::DeleteAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteAclsResponse>,
+            tonic::Status,
+        >;
+        /// Evaluates the rules as if authorization were on. Needs DESCRIBE on the cluster.
+        async fn check_acls(
+            &self,
+            request: tonic::Request<super::CheckAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAclsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages individual rules. AccessService and Kafka's ACL requests work on the same rules.
+    #[derive(Debug)]
+    pub struct AclServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AclServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AclServiceServer<T>
+    where
+        T: AclService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.AclService/ListAcls" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAclsSvc<T: AclService>(pub Arc<T>);
+                    impl<
+                        T: AclService,
+                    > tonic::server::UnaryService<super::ListAclsRequest>
+                    for ListAclsSvc<T> {
+                        type Response = super::ListAclsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAclsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AclService>::list_acls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAclsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.AclService/CreateAcls" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateAclsSvc<T: AclService>(pub Arc<T>);
+                    impl<
+                        T: AclService,
+                    > tonic::server::UnaryService<super::CreateAclsRequest>
+                    for CreateAclsSvc<T> {
+                        type Response = super::CreateAclsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateAclsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AclService>::create_acls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateAclsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.AclService/DeleteAcls" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteAclsSvc<T: AclService>(pub Arc<T>);
+                    impl<
+                        T: AclService,
+                    > tonic::server::UnaryService<super::DeleteAclsRequest>
+                    for DeleteAclsSvc<T> {
+                        type Response = super::DeleteAclsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteAclsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AclService>::delete_acls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteAclsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.AclService/CheckAcls" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckAclsSvc<T: AclService>(pub Arc<T>);
+                    impl<
+                        T: AclService,
+                    > tonic::server::UnaryService<super::CheckAclsRequest>
+                    for CheckAclsSvc<T> {
+                        type Response = super::CheckAclsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckAclsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AclService>::check_acls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckAclsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AclServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.AclService";
+    impl<T> tonic::server::NamedService for AclServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod audit_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Controls the audit log of the node that receives the call.
+    #[derive(Debug, Clone)]
+    pub struct AuditServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AuditServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AuditServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AuditServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AuditServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Writes the node's pending records and repeat counts to `__audit`. Needs READ on that topic.
+        pub async fn flush_audit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FlushAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushAuditResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AuditService/FlushAudit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AuditService", "FlushAudit"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod audit_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AuditServiceServer.
+    #[async_trait]
+    pub trait AuditService: std::marker::Send + std::marker::Sync + 'static {
+        /// Writes the node's pending records and repeat counts to `__audit`. Needs READ on that topic.
+        async fn flush_audit(
+            &self,
+            request: tonic::Request<super::FlushAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushAuditResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Controls the audit log of the node that receives the call.
+    #[derive(Debug)]
+    pub struct AuditServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AuditServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AuditServiceServer<T>
+    where
+        T: AuditService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.AuditService/FlushAudit" => {
+                    #[allow(non_camel_case_types)]
+                    struct FlushAuditSvc<T: AuditService>(pub Arc<T>);
+                    impl<
+                        T: AuditService,
+                    > tonic::server::UnaryService<super::FlushAuditRequest>
+                    for FlushAuditSvc<T> {
+                        type Response = super::FlushAuditResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FlushAuditRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuditService>::flush_audit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FlushAuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AuditServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.AuditService";
+    impl<T> tonic::server::NamedService for AuditServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

@@ -1,0 +1,92 @@
+//! AclService and AuditService: converts their messages and calls [`crate::service`].
+
+use highwater_proto::internal::RightImage;
+use highwater_proto::v1;
+use tonic::{Request, Response, Status};
+
+use super::caller_of;
+use super::calls::Calls;
+use super::listener_context::ListenerContext;
+use crate::error::BrokerError;
+
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.AclService/ListAcls", context, list_acls);
+    calls.unary("/highwater.v1.AclService/CreateAcls", context, create_acls);
+    calls.unary("/highwater.v1.AclService/DeleteAcls", context, delete_acls);
+    calls.unary("/highwater.v1.AclService/CheckAcls", context, check_acls);
+    calls.unary("/highwater.v1.AuditService/FlushAudit", context, flush_audit);
+}
+
+async fn list_acls(
+    context: ListenerContext,
+    request: Request<v1::ListAclsRequest>,
+) -> Result<Response<v1::ListAclsResponse>, Status> {
+    let rules = context.list_acls(&caller_of(&request)?).await;
+    let acls = rules.map(|rules| rules.into_iter().map(to_acl).collect());
+    context.answer(acls.map(|acls| v1::ListAclsResponse { acls }))
+}
+
+async fn create_acls(
+    context: ListenerContext,
+    request: Request<v1::CreateAclsRequest>,
+) -> Result<Response<v1::CreateAclsResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let created = async { context.add_tuples(&caller, to_rules(request.into_inner().acls)?).await };
+    context.answer(created.await.map(|()| v1::CreateAclsResponse {}))
+}
+
+async fn delete_acls(
+    context: ListenerContext,
+    request: Request<v1::DeleteAclsRequest>,
+) -> Result<Response<v1::DeleteAclsResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let deleted =
+        async { context.remove_tuples(&caller, to_rules(request.into_inner().acls)?).await };
+    context.answer(deleted.await.map(|()| v1::DeleteAclsResponse {}))
+}
+
+async fn check_acls(
+    context: ListenerContext,
+    request: Request<v1::CheckAclsRequest>,
+) -> Result<Response<v1::CheckAclsResponse>, Status> {
+    let decisions = context.check_acls(&caller_of(&request)?, &request.get_ref().checks).await;
+    let response = decisions.map(|decisions| {
+        let decisions = decisions.into_iter().map(|decision| v1::AclDecision {
+            allowed_by: decision.allowed_by.map(to_acl),
+            denied_by: decision.denied_by.into_iter().map(to_acl).collect(),
+        });
+        v1::CheckAclsResponse { decisions: decisions.collect() }
+    });
+    context.answer(response)
+}
+
+async fn flush_audit(
+    context: ListenerContext,
+    request: Request<v1::FlushAuditRequest>,
+) -> Result<Response<v1::FlushAuditResponse>, Status> {
+    let flushed = context.flush_audit(&caller_of(&request)?).await;
+    context.answer(flushed.map(|()| v1::FlushAuditResponse {}))
+}
+
+/// Stored rules and the public enums both use Kafka's numbers.
+fn to_acl(rule: RightImage) -> v1::Acl {
+    let RightImage { principal, kind, name, is_prefix, operation, host, is_denied } = rule;
+    let (operation, resource_type) = (operation.cast_signed(), kind.cast_signed());
+    v1::Acl { principal, host, operation, resource_type, name, is_prefix, is_deny: is_denied }
+}
+
+fn to_rules(acls: Vec<v1::Acl>) -> Result<Vec<RightImage>, BrokerError> {
+    let number = |field: &str, value: i32| {
+        u32::try_from(value).ok().filter(|number| *number != 0).ok_or_else(|| {
+            let why = format!("{value} is not a valid value");
+            BrokerError::InvalidArgument { field: field.to_owned(), why }
+        })
+    };
+    let to_rule = |acl: v1::Acl| {
+        let v1::Acl { principal, host, operation, resource_type, name, is_prefix, is_deny } = acl;
+        let (operation, kind) =
+            (number("operation", operation)?, number("resource_type", resource_type)?);
+        Ok(RightImage { principal, kind, name, is_prefix, operation, host, is_denied: is_deny })
+    };
+    acls.into_iter().map(to_rule).collect()
+}

@@ -1,0 +1,404 @@
+//! Individual access control rules in Kafka's model, and the [`Admin`] calls that manage them.
+//!
+//! A [`Right`] is shorthand for one or more allow rules. Brokers that predate these calls fail them
+//! with [`Code::Unimplemented`](crate::Code::Unimplemented).
+
+use std::fmt;
+use std::str::FromStr;
+
+use highwater_proto::v1;
+use tonic::Code;
+
+use crate::access::Right;
+use crate::admin::{Admin, Repeat};
+use crate::connections::acl_service;
+use crate::error::{AdminError, Refusal};
+
+/// Matches every host, and as a literal name every resource.
+const WILDCARD: &str = "*";
+/// Checks in one request; the broker accepts no more.
+const CHECKS_MAX: usize = 1_000;
+
+/// Defines an enum with the conversions to and from its name and its protobuf counterpart.
+macro_rules! named_enum {
+    (
+        $(#[$doc:meta])* $name:ident($wire:ty, $noun:literal) {
+            $($(#[$variant_doc:meta])* $variant:ident = $text:literal,)*
+        }
+    ) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+        }
+
+        impl $name {
+            /// Every value.
+            pub const VALUES: &[Self] = &[$(Self::$variant),*];
+
+            /// The name that `Display` prints and `FromStr` parses.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)*
+                }
+            }
+
+            fn to_wire(self) -> i32 {
+                match self {
+                    $(Self::$variant => <$wire>::$variant.into(),)*
+                }
+            }
+
+            fn from_wire(number: i32) -> Option<Self> {
+                Self::VALUES.iter().copied().find(|value| value.to_wire() == number)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str(self.as_str())
+            }
+        }
+
+        /// Also accepts Kafka's spellings, such as `DESCRIBE_CONFIGS` and `DescribeConfigs`.
+        impl FromStr for $name {
+            type Err = String;
+
+            fn from_str(text: &str) -> Result<Self, String> {
+                let letters = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
+                let wanted = letters(text);
+                let found = Self::VALUES.iter().find(|value| letters(value.as_str()) == wanted);
+                found.copied().ok_or_else(|| {
+                    let names = [$($text),*].join(", ");
+                    format!("{text:?} is not a valid {}: use one of {names}", $noun)
+                })
+            }
+        }
+    };
+}
+
+named_enum! {
+    /// The operation that a rule allows or denies.
+    AclOperation(v1::AclOperation, "operation") {
+        /// Every operation.
+        All = "all",
+        /// Consume a topic, or join a group.
+        Read = "read",
+        /// Publish to a topic.
+        Write = "write",
+        /// Create the resource.
+        Create = "create",
+        /// Delete the resource or its records.
+        Delete = "delete",
+        /// Change the resource.
+        Alter = "alter",
+        /// See the resource and its state.
+        Describe = "describe",
+        /// Kafka's requests between brokers.
+        ClusterAction = "cluster-action",
+        /// Read the configuration.
+        DescribeConfigs = "describe-configs",
+        /// Change the configuration.
+        AlterConfigs = "alter-configs",
+        /// Obtain a producer ID.
+        IdempotentWrite = "idempotent-write",
+        /// Create delegation tokens.
+        CreateTokens = "create-tokens",
+        /// List delegation tokens.
+        DescribeTokens = "describe-tokens",
+    }
+}
+
+named_enum! {
+    /// The type of resource that a rule applies to.
+    AclResourceType(v1::AclResourceType, "resource type") {
+        /// A topic.
+        Topic = "topic",
+        /// A consumer group, or a service in the registry.
+        Group = "group",
+        /// The cluster, named [`Acl::CLUSTER_NAME`].
+        Cluster = "cluster",
+        /// A transactional ID.
+        TransactionalId = "transactional-id",
+        /// A delegation token.
+        DelegationToken = "delegation-token",
+        /// A user, as the owner of delegation tokens.
+        User = "user",
+    }
+}
+
+/// One access control rule.
+///
+/// ```
+/// use highwater_client::{Acl, AclOperation, AclResourceType};
+///
+/// let rule = Acl::deny("User:reports", AclOperation::Read, AclResourceType::Topic, "hr.")
+///     .prefixed(true)
+///     .host("10.0.0.7");
+/// assert!(rule.is_deny);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct Acl {
+    /// `User:NAME`, or `User:*` for every user.
+    pub principal: String,
+    /// The type of the resource.
+    pub resource_type: AclResourceType,
+    /// The name of the resource. Unless it is a prefix, `*` alone matches every name.
+    pub name: String,
+    /// Whether the rule applies to every name that starts with `name`.
+    pub is_prefix: bool,
+    /// The operation.
+    pub operation: AclOperation,
+    /// The client's IP address, or `*` for any.
+    pub host: String,
+    /// Whether the rule denies the operation. A deny rule overrides every allow rule.
+    pub is_deny: bool,
+}
+
+impl Acl {
+    /// The name of the cluster resource.
+    pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+    /// A rule that allows an operation on a literal name, from any host.
+    pub fn allow(
+        principal: impl Into<String>,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: impl Into<String>,
+    ) -> Self {
+        Self {
+            principal: principal.into(),
+            resource_type,
+            name: name.into(),
+            is_prefix: false,
+            operation,
+            host: WILDCARD.to_owned(),
+            is_deny: false,
+        }
+    }
+
+    /// A rule that denies an operation on a literal name, from any host.
+    pub fn deny(
+        principal: impl Into<String>,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: impl Into<String>,
+    ) -> Self {
+        Self { is_deny: true, ..Self::allow(principal, operation, resource_type, name) }
+    }
+
+    /// Sets whether the name is a prefix.
+    #[must_use]
+    pub fn prefixed(self, is_prefix: bool) -> Self {
+        Self { is_prefix, ..self }
+    }
+
+    /// Limits the rule to clients at one IP address.
+    #[must_use]
+    pub fn host(self, host: impl Into<String>) -> Self {
+        Self { host: host.into(), ..self }
+    }
+
+    fn to_wire(&self) -> v1::Acl {
+        v1::Acl {
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation: self.operation.to_wire(),
+            resource_type: self.resource_type.to_wire(),
+            name: self.name.clone(),
+            is_prefix: self.is_prefix,
+            is_deny: self.is_deny,
+        }
+    }
+
+    /// Fails on a rule of a later version, because skipping it could hide a denial.
+    fn from_wire(acl: v1::Acl) -> Result<Self, AdminError> {
+        let v1::Acl { principal, host, operation, resource_type, name, is_prefix, is_deny } = acl;
+        match (AclOperation::from_wire(operation), AclResourceType::from_wire(resource_type)) {
+            (Some(operation), Some(resource_type)) => {
+                Ok(Self { principal, resource_type, name, is_prefix, operation, host, is_deny })
+            }
+            _ => Err(invalid_response(format!(
+                "a rule has operation {operation} on resource type {resource_type}, which this \
+                 client does not support; upgrade the client"
+            ))),
+        }
+    }
+}
+
+/// An operation to evaluate with [`Admin::check_acls`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct AclCheck {
+    /// `User:NAME`.
+    pub principal: String,
+    /// A topic, a group or the cluster.
+    pub resource_type: AclResourceType,
+    /// The name of the resource.
+    pub name: String,
+    /// The operation.
+    pub operation: AclOperation,
+    /// The client's IP address. Without one, only rules for any host apply.
+    pub host: Option<String>,
+}
+
+impl AclCheck {
+    /// A check without a host.
+    pub fn new(
+        principal: impl Into<String>,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: impl Into<String>,
+    ) -> Self {
+        let (principal, name) = (principal.into(), name.into());
+        Self { principal, resource_type, name, operation, host: None }
+    }
+
+    /// Sets the client's IP address.
+    #[must_use]
+    pub fn host(self, host: impl Into<String>) -> Self {
+        Self { host: Some(host.into()), ..self }
+    }
+
+    fn to_wire(&self) -> v1::AclCheck {
+        v1::AclCheck {
+            principal: self.principal.clone(),
+            host: self.host.clone().unwrap_or_default(),
+            operation: self.operation.to_wire(),
+            resource_type: self.resource_type.to_wire(),
+            name: self.name.clone(),
+        }
+    }
+}
+
+/// The rules that apply to an [`AclCheck`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AclDecision {
+    /// An allow rule that matches, even if a deny rule overrides it.
+    pub allowed_by: Option<Acl>,
+    /// Every deny rule that matches.
+    pub denied_by: Vec<Acl>,
+}
+
+impl AclDecision {
+    /// Whether the operation is allowed when authorization is on.
+    pub fn is_allowed(&self) -> bool {
+        self.allowed_by.is_some() && self.denied_by.is_empty()
+    }
+
+    fn from_wire(decision: v1::AclDecision) -> Result<Self, AdminError> {
+        let denied_by = decision.denied_by.into_iter().map(Acl::from_wire);
+        Ok(Self {
+            allowed_by: decision.allowed_by.map(Acl::from_wire).transpose()?,
+            denied_by: denied_by.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl Right {
+    /// The rules that granting this permission to `user` creates. Empty if the brokers reject the
+    /// permission, as they do `publish group`.
+    pub fn acls(&self, user: &str) -> Vec<Acl> {
+        use AclOperation as Op;
+        use AclResourceType::{Cluster, Group, Topic, TransactionalId};
+        use v1::RightWord::{Admin, Consume, Publish, See};
+
+        let (resource_type, name) = match self.0.kind() {
+            v1::ResourceKind::Topic => (Topic, self.0.name.as_str()),
+            v1::ResourceKind::Group => (Group, self.0.name.as_str()),
+            v1::ResourceKind::Cluster => (Cluster, Acl::CLUSTER_NAME),
+            v1::ResourceKind::Unspecified => return Vec::new(),
+        };
+        let allow =
+            |op, resource_type, name| Acl::allow(format!("User:{user}"), op, resource_type, name);
+        let operations: &[Op] = match (self.0.word(), resource_type) {
+            (See, Topic) => &[Op::Describe, Op::DescribeConfigs],
+            (See, _) => &[Op::Describe],
+            (Publish, Topic) => &[Op::Write],
+            (Consume, Topic | Group) => &[Op::Read],
+            (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
+            (Admin, Group) => &[Op::Delete, Op::Alter],
+            (Admin, _) => {
+                let others = [Topic, Group, TransactionalId].map(|it| allow(Op::All, it, WILDCARD));
+                return [allow(Op::All, Cluster, name)].into_iter().chain(others).collect();
+            }
+            _ => &[],
+        };
+        let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+        let rule =
+            |op: &Op| allow(*op, resource_type, prefix.unwrap_or(name)).prefixed(prefix.is_some());
+        operations.iter().map(rule).collect()
+    }
+}
+
+impl Admin {
+    /// Lists every rule, sorted by principal and resource.
+    pub async fn acls(&self) -> Result<Vec<Acl>, AdminError> {
+        let call = async |channel, request| acl_service(channel).list_acls(request).await;
+        let response = self.call(Repeat::Freely, v1::ListAclsRequest {}, call).await?;
+        let acls = response.acls.into_iter().map(Acl::from_wire);
+        let mut acls = acls.collect::<Result<Vec<_>, _>>()?;
+        acls.sort();
+        Ok(acls)
+    }
+
+    /// Adds all of these rules, or none. A rule that already exists is not an error.
+    pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
+        let request = v1::CreateAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
+        let call = async |channel, request| acl_service(channel).create_acls(request).await;
+        self.call(Repeat::Freely, request, call).await.map(drop)
+    }
+
+    /// Removes all of these rules, or none. A rule that does not exist is not an error.
+    pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
+        let request = v1::DeleteAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
+        let call = async |channel, request| acl_service(channel).delete_acls(request).await;
+        self.call(Repeat::Freely, request, call).await.map(drop)
+    }
+
+    /// Evaluates the rules as if authorization were on. Returns one decision for each check.
+    pub async fn check_acls(&self, checks: &[AclCheck]) -> Result<Vec<AclDecision>, AdminError> {
+        let mut decisions = Vec::with_capacity(checks.len());
+        for chunk in checks.chunks(CHECKS_MAX) {
+            let checks = chunk.iter().map(AclCheck::to_wire).collect();
+            let call = async |channel, request| acl_service(channel).check_acls(request).await;
+            let response = self.call(Repeat::Freely, v1::CheckAclsRequest { checks }, call).await?;
+            let (expected, received) = (chunk.len(), response.decisions.len());
+            if received != expected {
+                return Err(invalid_response(format!("{received} results for {expected} checks")));
+            }
+            for decision in response.decisions {
+                decisions.push(AclDecision::from_wire(decision)?);
+            }
+        }
+        Ok(decisions)
+    }
+}
+
+fn invalid_response(message: String) -> AdminError {
+    AdminError::Refused(Refusal::from_status(&tonic::Status::new(Code::Internal, message)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operations_parse_in_kafkas_spellings() {
+        for text in ["describe-configs", "DESCRIBE_CONFIGS", "DescribeConfigs"] {
+            assert_eq!(text.parse(), Ok(AclOperation::DescribeConfigs));
+        }
+        assert!("any".parse::<AclOperation>().unwrap_err().contains("all, read, write"));
+    }
+
+    #[test]
+    fn a_rule_of_a_later_version_is_an_error() {
+        let known = Acl::deny("User:a", AclOperation::Read, AclResourceType::Topic, "t");
+        assert_eq!(Acl::from_wire(known.to_wire()).unwrap(), known);
+        let error = Acl::from_wire(v1::Acl { operation: 99, ..known.to_wire() }).unwrap_err();
+        assert!(error.to_string().contains("upgrade the client"), "{error}");
+    }
+}

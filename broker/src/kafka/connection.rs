@@ -99,7 +99,7 @@ impl Connection {
                 self.resting = Some(Box::pin(tokio::time::sleep(Duration::from_millis(pause_ms))));
             }
             let is_resting = self.resting.is_some();
-            let is_stranger = self.kafka.service.check_proven(&self.kafka.caller).is_err();
+            let is_stranger = self.kafka.service.must_authenticate(&self.kafka.caller);
             let bytes_max = if is_stranger { STRANGERS_BYTES_MAX } else { usize::MAX };
             let may_read = self.begun.is_none()
                 && !self.login.blocks_reading()

@@ -133,9 +133,19 @@ impl Service {
         access.state() != AuthState::On || decide(access, principal, operation, resource).is_ok()
     }
 
-    /// Whether a resource may appear in a response to `principal`.
+    /// Whether a resource may appear in a response to `principal`. Under `auth observe` it may, and
+    /// the audit log records what `auth on` would omit.
     pub(crate) fn may_see(&self, principal: &Principal, resource: Resource<'_>) -> bool {
-        self.is_allowed(principal, Operation::DESCRIBE, resource)
+        let access = &self.node.shared_view().access;
+        let (state, operation) = (access.state(), Operation::DESCRIBE);
+        if state == AuthState::Open || decide(access, principal, operation, resource).is_ok() {
+            return true;
+        }
+        // A caller without credentials would get no response at all, which is recorded already.
+        if state == AuthState::Observe && *principal.proof() != Proof::Nothing {
+            self.note(Deed::filtered(principal, operation, resource));
+        }
+        state != AuthState::On
     }
 
     /// Whether some topic name exists to which `principal` may publish. Records nothing.
@@ -159,10 +169,19 @@ impl Service {
             .fold(0, |bits, operation| bits | 1 << operation.0)
     }
 
-    /// Fails for a caller without credentials while authorization is enforced.
+    /// Whether authorization is enforced and the caller has no credentials. Records nothing.
+    pub(crate) fn must_authenticate(&self, principal: &Principal) -> bool {
+        *principal.proof() == Proof::Nothing && self.access().state() == AuthState::On
+    }
+
+    /// Audits a caller without credentials, and fails for it while authorization is enforced.
     pub(crate) fn check_proven(&self, principal: &Principal) -> Result<(), BrokerError> {
         self.check_confirmed(principal)?;
-        match self.access().state() == AuthState::On && *principal.proof() == Proof::Nothing {
+        if *principal.proof() != Proof::Nothing || self.access().state() == AuthState::Open {
+            return Ok(());
+        }
+        self.note(Deed::without_credentials(principal));
+        match self.must_authenticate(principal) {
             true => Err(BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() }),
             false => Ok(()),
         }

@@ -3,6 +3,7 @@
 //! Owns: names and help texts. Never: what a verb does.
 
 mod access;
+mod acl;
 mod backup;
 mod cluster;
 
@@ -18,6 +19,7 @@ use crate::output::{Format, parse_duration};
 use crate::position::Position;
 
 pub(crate) use access::{Auth, Key, Quota, RightArgs, User};
+pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
 
@@ -117,21 +119,24 @@ pub(crate) enum Command {
     /// Inspect and manage the cluster.
     #[command(subcommand)]
     Cluster(Cluster),
-    /// Whether rights count, and who may do what.
+    /// Turn authorization on or off, and check permissions.
     #[command(subcommand)]
     Auth(Auth),
     /// Users, their rights and API keys.
     #[command(subcommand)]
     User(User),
-    /// How much users may move in a second.
+    /// Manage individual allow and deny rules, as Kafka's tools do.
+    #[command(subcommand)]
+    Acl(Acl),
+    /// Manage per-user rate limits.
     #[command(subcommand)]
     Quota(Quota),
     /// List the instances of services.
     #[command(subcommand)]
     Service(Service),
-    /// Make the cluster hold the topics, users, rights and quotas that files say.
+    /// Create or update the topics, users, rules and quotas that files declare.
     Apply(Apply),
-    /// Print the topics, users, rights and quotas as a file for `apply`.
+    /// Print the topics, users, rules, quotas and authorization state as a file for `apply`.
     Export,
     /// Back up and restore topics and committed offsets.
     #[command(subcommand)]

@@ -3,12 +3,15 @@
 //! Owns: dispatch and what all verbs share ([`Session`]). Never: parsing of flags, JSON shapes.
 
 mod access;
+mod acl;
 mod apply;
 mod backup;
 pub(crate) mod cluster;
 mod consume;
+mod export;
 mod group;
 mod health;
+mod missing;
 mod nodes;
 mod obstacles;
 mod produce;
@@ -175,10 +178,11 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Group(verb) => group::run(&session, verb).await,
         Command::Auth(verb) => access::run_auth(&session, verb).await,
         Command::User(verb) => access::run_user(&session, verb).await,
+        Command::Acl(verb) => acl::run(&session, verb).await,
         Command::Quota(verb) => access::run_quota(&session, verb).await,
         Command::Service(verb) => service::run(&session, verb).await,
         Command::Apply(verb) => apply::run(&session, verb).await,
-        Command::Export => apply::export(&session).await,
+        Command::Export => export::run(&session).await,
         Command::Backup(verb) => backup::run(&session, verb).await,
         Command::Version { out } => version(session.format(out)),
         // Done before there is a session.

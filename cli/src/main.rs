@@ -3,6 +3,7 @@
 //! Owns: parsing the command line, the runtime, turning a failure into two lines and an exit code. Never: gRPC (the client
 //! crate has that), data on standard error or notices on standard output. `docs/cli.md` describes it for users.
 
+mod acl;
 mod args;
 mod backup;
 mod commands;
@@ -16,6 +17,7 @@ mod plan;
 mod position;
 mod profile;
 mod shapes;
+mod shell;
 mod template;
 
 use std::process::ExitCode;

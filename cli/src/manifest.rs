@@ -1,20 +1,21 @@
-//! Files that say what a cluster is to hold: topics, users and their rights.
+//! Files that say what a cluster is to hold: topics, users, rules and the authorization state.
 //!
 //! Owns: their form, and making one of several. Never: what the cluster holds ([`crate::plan`] compares).
 
 mod limits;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_client::Right;
-use highwater_client::bounded;
+use highwater_client::{Auth, Right, bounded};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;
 
+use crate::acl::AclEntry;
 use crate::failure::Failure;
 use crate::input;
 
@@ -34,6 +35,11 @@ pub(crate) struct Manifest {
     pub(crate) topics: BTreeMap<String, TopicEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) users: BTreeMap<String, UserEntry>,
+    /// Individual allow and deny rules.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) acls: Vec<AclEntry>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) auth: Option<AuthSetting>,
     /// What these files alone are responsible for: what they do not name there may go.
     #[serde(skip_serializing)]
     pub(crate) prune: Prune,
@@ -53,9 +59,9 @@ pub(crate) struct TopicEntry {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct UserEntry {
-    /// All that it may do.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) may: Vec<RightText>,
+    /// Its permissions. Beside a quota, even an empty list declares that the user exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) may: Option<Vec<RightText>>,
     /// Holds its first password. Never written: nobody can read a password back.
     #[serde(skip_serializing)]
     pub(crate) password_file: Option<PathBuf>,
@@ -67,7 +73,50 @@ pub(crate) struct UserEntry {
 impl UserEntry {
     /// Whether it says nothing but a quota: those are given to names that are no users too, as `*`.
     pub(crate) fn is_quota_only(&self) -> bool {
-        self.may.is_empty() && self.password_file.is_none() && !self.quota.is_empty()
+        self.may.is_none() && self.password_file.is_none() && !self.quota.is_empty()
+    }
+
+    pub(crate) fn rights(&self) -> impl Iterator<Item = &Right> {
+        self.may.iter().flatten().map(|right| &right.0)
+    }
+}
+
+/// The authorization state, ordered from the least to the most strict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum AuthSetting {
+    Open,
+    Observe,
+    On,
+}
+
+impl From<Auth> for AuthSetting {
+    fn from(auth: Auth) -> Self {
+        match auth {
+            Auth::Open => Self::Open,
+            Auth::Observe => Self::Observe,
+            _ => Self::On,
+        }
+    }
+}
+
+impl From<AuthSetting> for Auth {
+    fn from(setting: AuthSetting) -> Self {
+        match setting {
+            AuthSetting::Open => Self::Open,
+            AuthSetting::Observe => Self::Observe,
+            AuthSetting::On => Self::On,
+        }
+    }
+}
+
+impl fmt::Display for AuthSetting {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Open => "open",
+            Self::Observe => "observe",
+            Self::On => "on",
+        })
     }
 }
 
@@ -77,6 +126,8 @@ impl UserEntry {
 pub(crate) struct Prune {
     pub(crate) topics: Vec<String>,
     pub(crate) users: Vec<String>,
+    /// The users whose rules the files name completely, deny rules included.
+    pub(crate) acls: Vec<String>,
 }
 
 /// The value of a configuration key, however it is written; none puts the key back to its default.
@@ -163,6 +214,7 @@ impl Manifest {
             let text = input::text(raw).map_err(|error| wrong(error.to_string()))?;
             let read = Self::parse(&text).map_err(wrong)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
+            let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             for name in names.chain(read.users.keys().map(|name| format!("user '{name}'"))) {
                 if let Some(first) = said.insert(name.clone(), path.clone()) {
                     return Err(wrong(format!("{name} is in {} already", first.display())));
@@ -175,10 +227,19 @@ impl Manifest {
                 user.password_file = user.password_file.map(|file| folder.join(file));
                 whole.users.insert(name, user);
             }
+            whole.acls.extend(read.acls);
+            whole.auth = whole.auth.or(read.auth);
+            whole.prune.acls.extend(read.prune.acls);
             whole.prune.topics.extend(read.prune.topics);
             whole.prune.users.extend(read.prune.users);
         }
         Ok(whole)
+    }
+
+    /// Fails if [`Self::read`] would reject a file with this text for its size.
+    pub(crate) fn check_size(text: &str) -> Result<(), String> {
+        bounded::read(text.as_bytes(), FILE_MIB_MAX).map_err(|error| error.to_string())?;
+        limits::check(text)
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -234,7 +295,10 @@ mod tests {
         assert_eq!(value("segment.ms"), Some("60000"));
         assert_eq!(value("max.message.bytes"), None);
         assert!(read.topics["bare"].config.is_empty());
-        assert_eq!(read.users["billing"].may[0].0.to_string(), "publish topic bills");
+        assert_eq!(
+            read.users["billing"].rights().next().unwrap().to_string(),
+            "publish topic bills"
+        );
         assert!(Manifest::parse("").unwrap().topics.is_empty());
         assert!(Manifest::parse("topics:\n").unwrap().topics.is_empty());
     }

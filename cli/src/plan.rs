@@ -2,15 +2,19 @@
 //!
 //! Owns: the steps, and how they read. Never: asks or changes the cluster (`commands::apply` does).
 
+mod access;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use highwater_client::{Deletion, NewTopic, Quota, Right, TopicListing, User};
+use highwater_client::{Acl, Deletion, NewTopic, Quota, Right, TopicListing};
 use serde::Serialize;
 
+pub(crate) use self::access::AccessState;
 use crate::deletion::Loss;
-use crate::manifest::{Manifest, UserEntry, covers};
+use crate::manifest::AuthSetting;
 use crate::output::{human_bytes, human_setting, or_dash};
+use crate::shell::printable;
 
 /// What is done, as it is written at the beginning of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -39,14 +43,50 @@ pub(crate) struct Step {
 #[derive(Debug)]
 pub(crate) enum Act {
     CreateTopic(NewTopic),
-    AlterTopic { name: String, set: BTreeMap<String, String>, unset: Vec<String>, partitions: u32 },
+    AlterTopic {
+        name: String,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+        partitions: u32,
+    },
     DeleteTopic(String),
-    AddUser { name: String, password_file: Option<PathBuf>, may: Vec<Right> },
-    SetPassword { name: String, file: PathBuf },
-    RemoveUser(String),
+    AddUser {
+        name: String,
+        password_file: Option<PathBuf>,
+        may: Vec<Right>,
+    },
+    SetPassword {
+        name: String,
+        file: PathBuf,
+    },
+    /// Removes the user with all its rules, and adds the `kept` ones back.
+    RemoveUser {
+        name: String,
+        kept: Vec<Acl>,
+        drops_denials: bool,
+    },
     Grant(String, Right),
     Withdraw(String, Right),
+    CreateAcls(Vec<Acl>),
+    DeleteAcls(Vec<Acl>),
     SetQuota(Quota),
+    SetAuth {
+        from: AuthSetting,
+        to: AuthSetting,
+    },
+    /// Cannot be done safely on a broker without the ACL service.
+    Unsupported,
+}
+
+/// The order of steps. An interrupted run never leaves a grant without the denials that limit it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    AddDenials,
+    AddAndAlter,
+    Remove,
+    RemoveDenials,
+    /// Last, because the caller may have no credentials.
+    SetAuth,
 }
 
 impl Step {
@@ -131,61 +171,23 @@ impl Step {
         }
     }
 
-    /// What makes the cluster's users those of the manifest.
-    pub(crate) fn users(manifest: &Manifest, there: &[User]) -> Vec<Self> {
-        let mut steps = Vec::new();
-        for (name, entry) in &manifest.users {
-            match there.iter().find(|user| user.name == *name) {
-                Some(user) => {
-                    let may_lose = covers(&manifest.prune.users, name);
-                    steps.extend(Self::user(entry, user, may_lose));
-                }
-                None if entry.is_quota_only() => {}
-                None => steps.push(Self::add_user(name, entry)),
-            }
+    /// The rules that the step adds or removes through the ACL service.
+    pub(crate) fn acls(&self) -> &[Acl] {
+        match &self.act {
+            Act::CreateAcls(acls) | Act::DeleteAcls(acls) => acls,
+            _ => &[],
         }
-        let unnamed = there.iter().filter(|user| !manifest.users.contains_key(&user.name));
-        for user in unnamed.filter(|user| covers(&manifest.prune.users, &user.name)) {
-            let rights: Vec<String> = user.rights.iter().map(ToString::to_string).collect();
-            let how = format!("may {}", rights.join(", "));
-            let (what, act) = (format!("user {}", user.name), Act::RemoveUser(user.name.clone()));
-            steps.push(Self::new(Change::Remove, what, how, act));
-        }
-        steps
     }
 
-    fn add_user(name: &str, entry: &UserEntry) -> Self {
-        let may: Vec<Right> = entry.may.iter().map(|right| right.0.clone()).collect();
-        let rights: Vec<String> = may.iter().map(ToString::to_string).collect();
-        let how = match rights.is_empty() {
-            true => "may do nothing yet".to_owned(),
-            false => format!("may {}", rights.join(", ")),
-        };
-        let password_file = entry.password_file.clone();
-        let act = Act::AddUser { name: name.to_owned(), password_file, may };
-        Self::new(Change::Add, format!("user {name}"), how, act)
-    }
-
-    fn user(entry: &UserEntry, user: &User, may_lose: bool) -> Vec<Self> {
-        let (what, name) = (format!("user {}", user.name), &user.name);
-        let mut steps = Vec::new();
-        // Whether it is the same password cannot be known: one that is there stays.
-        if let Some(file) = entry.password_file.clone().filter(|_| !user.has_password) {
-            let act = Act::SetPassword { name: name.clone(), file };
-            steps.push(Self::new(Change::Alter, what.clone(), "gets a password".to_owned(), act));
+    pub(crate) fn phase(&self) -> Phase {
+        match &self.act {
+            Act::CreateAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::AddDenials,
+            Act::DeleteAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::RemoveDenials,
+            Act::RemoveUser { drops_denials: true, .. } => Phase::RemoveDenials,
+            Act::SetAuth { .. } => Phase::SetAuth,
+            _ if self.change == Change::Remove => Phase::Remove,
+            _ => Phase::AddAndAlter,
         }
-        for right in entry.may.iter().map(|right| &right.0) {
-            if !user.rights.contains(right) {
-                let act = Act::Grant(name.clone(), right.clone());
-                steps.push(Self::new(Change::Add, what.clone(), format!("may {right}"), act));
-            }
-        }
-        let is_unnamed = |right: &&Right| !entry.may.iter().any(|named| named.0 == **right);
-        for right in user.rights.iter().filter(is_unnamed).filter(|_| may_lose) {
-            let act = Act::Withdraw(name.clone(), right.clone());
-            steps.push(Self::new(Change::Remove, what.clone(), format!("may {right}"), act));
-        }
-        steps
     }
 
     /// What makes a user's quota the one that is wanted; nothing if it is.
@@ -203,7 +205,7 @@ impl Step {
             names.iter().zip(before.iter().zip(&after)).filter(|(_, (old, new))| old != new);
         let how: Vec<String> =
             changes.map(|(name, (old, new))| format!("{name}: {old} -> {new}")).collect();
-        let what = format!("user {}", wanted.user);
+        let what = format!("user {}", printable(&wanted.user));
         let is_same = now.unwrap_or(&none) == &wanted;
         (!is_same).then(|| Self::new(Change::Alter, what, how.join(", "), Act::SetQuota(wanted)))
     }

@@ -71,6 +71,17 @@ impl FromStr for Position {
     }
 }
 
+/// Reads a duration before now, or a time as in a position, into milliseconds since 1970.
+pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
+    let now_ms = env::wall_ms();
+    match parse_duration(text) {
+        Ok(_) => parse_time(&format!("-{text}"), now_ms),
+        // A bare number would be a time in 1970, where a duration was probably meant.
+        Err(error) if text.bytes().all(|byte| byte.is_ascii_digit()) => Err(error),
+        Err(_) => parse_time(text.strip_prefix('@').unwrap_or(text), now_ms),
+    }
+}
+
 /// Milliseconds since the Unix epoch of `-15m` (before now), a moment as a number, a date, or a date and time in UTC or with an offset.
 fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");

@@ -1,5 +1,6 @@
 //! The verbs about users and rights.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use highwater_client::Right;
 
 use super::{Out, parse_pair};
 use crate::output::parse_duration;
+use crate::position::parse_since;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
@@ -22,12 +24,27 @@ pub(crate) enum Auth {
     Observe,
     /// Refuse what is not allowed.
     On,
-    /// Say whether a user may do something, and why.
+    /// List the permissions that clients were denied and still lack, with commands to grant them.
+    ///
+    /// Reads the audit log, which all nodes write under 'auth observe' and 'auth on'.
+    Missing {
+        /// Only since then: a duration such as 1h, or a time such as 2026-01-31T12:00:00Z.
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        since: Option<i64>,
+        #[command(flatten)]
+        out: Out,
+    },
+    /// Check whether a user has a permission, and show the rule that decides.
+    ///
+    /// WORD may also be a single operation of 'acl add', such as describe-configs.
     Explain {
         /// The user, for example billing or User:billing.
         principal: String,
         #[command(flatten)]
         right: RightArgs,
+        /// The client's IP address. Without it, only rules for any host apply.
+        #[arg(long, value_name = "ADDRESS")]
+        host: Option<IpAddr>,
         #[command(flatten)]
         out: Out,
     },
@@ -145,12 +162,12 @@ pub(crate) enum Quota {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RightArgs {
     /// see, publish, consume or admin.
-    word: String,
+    pub(crate) word: String,
     /// topic, group or cluster.
-    kind: String,
+    pub(crate) kind: String,
     /// The topic or group; 'orders.*' is a prefix. The cluster has no name.
     #[arg(value_name = "NAME")]
-    what: Option<String>,
+    pub(crate) what: Option<String>,
 }
 
 impl RightArgs {

@@ -4,7 +4,8 @@
 
 use highwater_client as client;
 
-use super::Session;
+use super::{Session, acl, missing};
+use crate::acl::user_of;
 use crate::args::{Auth, Key, Quota, RightArgs, User};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, or_dash, table};
@@ -21,12 +22,20 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
                 format!("{}: {}\nyou are {}\n", it.state, it.meaning(), it.principal)
             });
         }
-        Auth::Explain { principal, right, out } => {
-            let right = read(&right)?;
-            let user = principal.trim_start_matches("User:");
-            let told =
-                session.within("asking about a right", admin.explain(Some(user), &right)).await?;
-            let shape = ExplanationShape::from(told);
+        Auth::Missing { since, out } => return missing::run(session, &admin, since, out).await,
+        Auth::Explain { principal, right, host, out } => {
+            let user = user_of(&principal);
+            let shape = match (right.read(), host) {
+                // Every broker version answers this form.
+                (Ok(right), None) => {
+                    let explained = admin.explain(Some(user), &right);
+                    ExplanationShape::from(session.within("asking about a right", explained).await?)
+                }
+                _ => {
+                    let host = host.map(|host| host.to_canonical().to_string());
+                    acl::explain(session, &admin, user, &right, host).await?
+                }
+            };
             return output::show(session.format(out), &shape, |it| {
                 format!("{}: {}\n", if it.is_allowed { "yes" } else { "no" }, it.why)
             });

@@ -1,20 +1,25 @@
-//! `apply` and `export`: what a cluster holds, as files that can be kept with the code.
+//! `apply`: makes a cluster match files that can be kept with the code.
 //!
 //! Owns: comparing files with the cluster, and the order of changes. Never: decides what a topic may be; the broker plans with us.
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Admin, NewTopic, Quota, TopicListing};
+use highwater_client::{Acl, Admin, NewTopic, Quota, TopicListing};
 
 use super::Session;
 use super::access::set_limit;
+use super::acl::list_if_supported;
+use crate::acl;
 use crate::args::Apply;
 use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
-use crate::manifest::{Manifest, RightText, Setting, TopicEntry, UserEntry, covers};
+use crate::manifest::{AuthSetting, Manifest, Setting, TopicEntry, covers};
 use crate::output::{self, Format, confirm, notice};
-use crate::plan::{Act, Change, Step};
+use crate::plan::{AccessState, Act, Change, Step};
 use crate::profile::secret;
+
+/// Consecutive steps on rules that are sent as one request.
+const RULE_STEPS_MAX: usize = 500;
 
 pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> {
     let Apply { plan: is_dry, prune, files, out } = apply;
@@ -42,24 +47,37 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     if !prune {
         steps.retain(|step| step.change != Change::Remove);
     }
+    if let Some(step) = steps.iter().find(|step| matches!(step.act, Act::Unsupported)) {
+        return Err(acl::unsupported().context(&format!("removing {}", step.what)));
+    }
     let width = width(&steps);
     confirm_losses(session.yes, &steps)?;
     if steps.is_empty() {
         notice("nothing to do");
     }
-    for (done, step) in steps.iter().enumerate() {
-        take(session, &admin, step).await.map_err(|failure| match done {
+    let batches = steps.chunk_by(can_share_request).flat_map(|it| it.chunks(RULE_STEPS_MAX));
+    for (done, batch) in batches.enumerate() {
+        take(session, &admin, batch).await.map_err(|failure| match done {
             0 => failure,
             _ => failure.and_mend("what is printed above is done; the same command does the rest"),
         })?;
         if format == Format::Table {
-            output::print(&(step.line(width) + "\n"))?;
+            output::print(&batch.iter().map(|step| step.line(width) + "\n").collect::<String>())?;
         }
     }
     match format {
         Format::Table => Ok(()),
         _ => output::show(format, &steps, |_| String::new()),
     }
+}
+
+fn can_share_request(first: &Step, second: &Step) -> bool {
+    let acts = (&first.act, &second.act);
+    first.phase() == second.phase()
+        && matches!(
+            acts,
+            (Act::CreateAcls(_), Act::CreateAcls(_)) | (Act::DeleteAcls(_), Act::DeleteAcls(_))
+        )
 }
 
 fn width(steps: &[Step]) -> usize {
@@ -75,7 +93,10 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
         Some(format!("{} in {}", loss.summary, step.what))
     });
     let mut losses: Vec<String> = deletions.collect();
-    if removals.is_empty() {
+    let weakening =
+        steps.iter().find(|it| matches!(it.act, Act::SetAuth { from, to } if to < from));
+    losses.extend(weakening.map(|step| format!("weakens authorization ({})", step.how)));
+    if removals.is_empty() && weakening.is_none() {
         return match losses.is_empty() {
             true => Ok(()),
             false => confirm_or_warn(yes, &losses.join(", and ")),
@@ -85,12 +106,15 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
         let width = width(steps);
         removals.iter().for_each(|step| notice(&step.line(width)));
     }
-    let what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
-    losses.push(format!("removes what is named for {}", what.join(", ")));
+    let mut what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
+    what.dedup();
+    if !what.is_empty() {
+        losses.push(format!("removes what is named for {}", what.join(", ")));
+    }
     confirm(yes, &losses.join(", and "))
 }
 
-/// Returns all steps, removals last. Topic removals need every partition and coordinator to be
+/// Returns all steps in order. Topic removals need every partition and coordinator to be
 /// available, so they are planned only on request.
 async fn plan(
     session: &Session,
@@ -105,9 +129,13 @@ async fn plan(
     for (name, entry) in &manifest.topics {
         steps.extend(plan_topic(session, admin, name, entry, there.get(name.as_str())).await?);
     }
-    if !manifest.users.is_empty() || !manifest.prune.users.is_empty() {
-        let users = session.within("listing users", admin.users()).await?;
-        steps.extend(Step::users(manifest, &users));
+    let names_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
+    if names_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
+        steps.extend(Step::access(manifest, &access_state(session, admin).await?)?);
+    }
+    if let Some(wanted) = manifest.auth {
+        let (now, _) = session.within("reading the authorization state", admin.auth()).await?;
+        steps.extend(Step::auth(now, wanted));
     }
     if manifest.users.values().any(|user| !user.quota.is_empty()) {
         let quotas = session.within("listing quotas", admin.quotas()).await?;
@@ -125,8 +153,14 @@ async fn plan(
             steps.push(plan_removal(session, admin, name).await?);
         }
     }
-    steps.sort_by_key(|step| step.change == Change::Remove);
+    steps.sort_by_key(Step::phase);
     Ok(steps)
+}
+
+/// Reads the cluster's users and rules.
+pub(super) async fn access_state(session: &Session, admin: &Admin) -> Result<AccessState, Failure> {
+    let acls = list_if_supported(session, admin).await?;
+    Ok(AccessState::new(session.within("listing users", admin.users()).await?, acls))
 }
 
 async fn plan_topic(
@@ -182,8 +216,14 @@ async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<St
     Ok(Step::delete_topic(name.to_owned(), records, &readers))
 }
 
-async fn take(session: &Session, admin: &Admin, step: &Step) -> Result<(), Failure> {
-    let doing = format!("{} ({})", step.what, step.how);
+/// Takes one step, or several for which [`can_share_request`] holds.
+async fn take(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Failure> {
+    let Some((step, others)) = batch.split_first() else { return Ok(()) };
+    let mut doing = format!("{} ({})", step.what, step.how);
+    if !others.is_empty() {
+        doing += &format!(" and {} more rules", others.len());
+    }
+    let acls: Vec<Acl> = batch.iter().flat_map(Step::acls).cloned().collect();
     match &step.act {
         Act::CreateTopic(new) => {
             let create = async |admin: Admin| admin.create_topic(new.clone()).await;
@@ -208,46 +248,36 @@ async fn take(session: &Session, admin: &Admin, step: &Step) -> Result<(), Failu
         Act::SetPassword { name, file } => {
             session.within(&doing, admin.set_password(name, &secret(file)?)).await
         }
-        Act::RemoveUser(name) => session.within(&doing, admin.remove_user(name)).await,
+        Act::RemoveUser { name, kept, .. } => {
+            let removed = session.within(&doing, admin.remove_user(name)).await;
+            // Even after an error, because the removal may have taken effect.
+            restore_rules(session, admin, kept).await.and(removed)
+        }
+        Act::CreateAcls(_) => session.within(&doing, admin.create_acls(&acls)).await,
+        Act::DeleteAcls(_) => session.within(&doing, admin.delete_acls(&acls)).await,
+        Act::SetAuth { to, .. } => {
+            session.within(&doing, admin.set_auth((*to).into())).await?;
+            if *to == AuthSetting::On {
+                notice("authorization is on; create any missing keys through the admin socket");
+            }
+            Ok(())
+        }
+        Act::Unsupported => Err(acl::unsupported().context(&doing)),
         Act::Grant(name, right) => session.within(&doing, admin.grant(name, right)).await,
         Act::SetQuota(quota) => session.within(&doing, admin.set_quota(quota)).await,
         Act::Withdraw(name, right) => session.within(&doing, admin.withdraw(name, right)).await,
     }
 }
 
-/// Prints a file that [`run`] takes.
-pub(crate) async fn export(session: &Session) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let mut manifest = Manifest::default();
-    for topic in session.within("listing topics", admin.list_topics(false)).await? {
-        let setting = |(key, value)| (key, Setting(Some(value)));
-        let entry = TopicEntry {
-            partitions: Some(topic.partitions),
-            replication_factor: Some(topic.replication_factor),
-            config: topic.config.into_iter().map(setting).collect(),
-        };
-        manifest.topics.insert(topic.name, entry);
+/// Adds back the rules that went with a removed user. A later run could not know of them, so a
+/// failure names the commands that do it.
+async fn restore_rules(session: &Session, admin: &Admin, acls: &[Acl]) -> Result<(), Failure> {
+    if acls.is_empty() {
+        return Ok(());
     }
-    for user in session.within("listing users", admin.users()).await? {
-        for right in &user.other_rights {
-            notice(&format!("left out, as only Kafka's tools can say it: {}: {right}", user.name));
-        }
-        let may = user.rights.into_iter().map(RightText).collect();
-        manifest.users.insert(user.name, UserEntry { may, ..UserEntry::default() });
-    }
-    for quota in session.within("listing quotas", admin.quotas()).await? {
-        let limits = [
-            ("publish_bytes_per_s", quota.publish_bytes_per_s),
-            ("consume_bytes_per_s", quota.consume_bytes_per_s),
-            ("requests_per_s", quota.requests_per_s),
-            ("connections", quota.connections),
-        ];
-        let limits = limits
-            .into_iter()
-            .filter_map(|(name, limit)| Some((name.to_owned(), Setting(Some(limit?.to_string())))));
-        manifest.users.entry(quota.user).or_default().quota = limits.collect();
-    }
-    let text = serde_yaml_ng::to_string(&manifest);
-    let text = text.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
-    output::print(&text)
+    let restored = session.within("restoring the rules of a removed user", admin.create_acls(acls));
+    restored.await.map_err(|failure| {
+        let commands: Vec<String> = acls.iter().map(|acl| acl::command("add", acl)).collect();
+        failure.mend(format!("first run: {}", commands.join(" && ")))
+    })
 }

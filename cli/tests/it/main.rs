@@ -2,6 +2,7 @@
 //!
 //! Owns: checks of the process. Never: checks of what the code behind it returns (unit tests have those).
 
+mod acls;
 mod admin_socket;
 mod backup;
 #[path = "../../../broker/tests/it/certs.rs"]
@@ -10,6 +11,7 @@ mod cluster;
 mod deletion;
 mod files;
 mod health;
+mod missing;
 mod offline;
 mod online;
 mod positions;

@@ -1,0 +1,125 @@
+//! `acl add`, `acl list` and `acl remove`, and `auth explain` for a single operation or host.
+
+use highwater_client::{self as client, AclCheck, AclOperation, AclResourceType, Admin};
+
+use super::Session;
+use crate::acl::{self, AclEntry};
+use crate::args::{Acl, Out, RightArgs};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, table};
+use crate::shapes::ExplanationShape;
+use crate::shell::printable;
+
+pub(crate) async fn run(session: &Session, verb: Acl) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    match verb {
+        Acl::Add { rules, out } => {
+            let acls = rules.to_acls();
+            let created = async { admin.create_acls(&acls).await.map_err(acl::failure) };
+            session.within("adding rules", created).await?;
+            show(session, out, acls)
+        }
+        Acl::List { principal, resource, out } => {
+            let (principal, resource) = (principal.as_deref().map(acl::principal), resource.get());
+            let mut acls = list(session, &admin).await?;
+            acls.retain(|acl| {
+                principal.as_ref().is_none_or(|principal| *principal == acl.principal)
+                    && resource.is_none_or(|resource| resource == (acl.resource_type, &acl.name))
+            });
+            show(session, out, acls)
+        }
+        Acl::Remove { rules, out } => {
+            let (acls, existing) = (rules.to_acls(), list(session, &admin).await?);
+            if let Some(absent) = acls.iter().find(|acl| existing.binary_search(acl).is_err()) {
+                let (principal, rule) = (printable(&absent.principal), acl::describe(absent));
+                let what = format!("{principal} has no rule \"{rule}\"; nothing was removed");
+                return Err(Failure::new(Exit::NotFound, what)
+                    .mend("'broker-cli acl list' shows the rules"));
+            }
+            let deleted = async { admin.delete_acls(&acls).await.map_err(acl::failure) };
+            session.within("removing rules", deleted).await?;
+            show(session, out, acls)
+        }
+    }
+}
+
+/// Every rule, sorted.
+pub(super) async fn list(session: &Session, admin: &Admin) -> Result<Vec<client::Acl>, Failure> {
+    list_if_supported(session, admin).await?.ok_or_else(acl::unsupported)
+}
+
+/// Every rule, or `None` if the broker predates the ACL service.
+pub(super) async fn list_if_supported(
+    session: &Session,
+    admin: &Admin,
+) -> Result<Option<Vec<client::Acl>>, Failure> {
+    let listed = async {
+        match admin.acls().await {
+            Err(error) if acl::is_unsupported(&error) => Ok(None),
+            listed => listed.map(Some),
+        }
+    };
+    session.within("listing rules", listed).await
+}
+
+fn show(session: &Session, out: Out, acls: Vec<client::Acl>) -> Result<(), Failure> {
+    let entries: Vec<AclEntry> = acls.into_iter().map(AclEntry).collect();
+    output::show(session.format(out), &entries, |entries| {
+        let row = |AclEntry(acl): &AclEntry| {
+            let pattern = if acl.is_prefix { "prefixed" } else { "literal" };
+            let (operation, resource) = (acl.operation.as_str(), acl.resource_type.as_str());
+            [
+                &acl.principal,
+                acl::permission(acl),
+                operation,
+                resource,
+                &acl.name,
+                pattern,
+                &acl.host,
+            ]
+            .map(|cell| printable(cell).into_owned())
+        };
+        let headings =
+            ["principal", "permission", "operation", "resource", "name", "pattern", "host"];
+        table(&headings, entries.iter().map(row))
+    })
+}
+
+/// Evaluates a permission or a single operation of `user`, optionally from `host`.
+pub(super) async fn explain(
+    session: &Session,
+    admin: &Admin,
+    user: &str,
+    right: &RightArgs,
+    host: Option<String>,
+) -> Result<ExplanationShape, Failure> {
+    let operation = match right.word.as_str() {
+        "see" => AclOperation::Describe,
+        "publish" => AclOperation::Write,
+        "consume" => AclOperation::Read,
+        "admin" => AclOperation::Alter,
+        word => word.parse().map_err(|why: String| {
+            Failure::usage(why).mend("see, publish, consume and admin are accepted too")
+        })?,
+    };
+    let (resource_type, name) = match (right.kind.as_str(), right.what.as_deref()) {
+        ("topic", Some(name)) => (AclResourceType::Topic, name),
+        ("group", Some(name)) => (AclResourceType::Group, name),
+        ("cluster", None) => (AclResourceType::Cluster, client::Acl::CLUSTER_NAME),
+        _ => return Err(Failure::usage("name the resource: topic NAME, group NAME or cluster")),
+    };
+    let mut check = AclCheck::new(acl::principal_of(user), operation, resource_type, name);
+    check.host = host;
+    let checks = [check];
+    let checked = async { admin.check_acls(&checks).await.map_err(acl::failure) };
+    let decision = session.within("evaluating the rules", checked).await?.remove(0);
+    let rule = |acl: &client::Acl| format!("{}: {}", printable(&acl.principal), acl::describe(acl));
+    let why = match (&decision.allowed_by, decision.denied_by.as_slice()) {
+        (Some(allowing), []) => rule(allowing),
+        (None, []) => {
+            format!("no rule allows {operation} on {}", acl::resource(resource_type, name))
+        }
+        (_, denying) => denying.iter().map(rule).collect::<Vec<_>>().join("; "),
+    };
+    Ok(ExplanationShape { is_allowed: decision.is_allowed(), why })
+}

@@ -1,0 +1,87 @@
+//! `export`: prints topics, users, rules, quotas and the authorization state as a file for `apply`.
+
+use std::collections::BTreeSet;
+
+use highwater_client::{Admin, Auth, Quota, Right};
+
+use super::Session;
+use super::apply::access_state;
+use crate::acl::{self, AclEntry};
+use crate::failure::Failure;
+use crate::manifest::{Manifest, RightText, Setting, TopicEntry, UserEntry};
+use crate::output::{self, notice};
+use crate::plan::AccessState;
+use crate::shell::printable;
+
+pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let manifest = read(session, &admin).await?;
+    let text = serde_yaml_ng::to_string(&manifest);
+    let text = text.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
+    if let Err(why) = Manifest::check_size(&text) {
+        notice(&format!("warning: split this file before passing it to 'apply': {why}"));
+    }
+    output::print(&text)
+}
+
+async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
+    let mut manifest = Manifest::default();
+    let access = access_state(session, admin).await?;
+    for topic in session.within("listing topics", admin.list_topics(false)).await? {
+        let setting = |(key, value)| (key, Setting(Some(value)));
+        let entry = TopicEntry {
+            partitions: Some(topic.partitions),
+            replication_factor: Some(topic.replication_factor),
+            config: topic.config.into_iter().map(setting).collect(),
+        };
+        manifest.topics.insert(topic.name, entry);
+    }
+    add_users_and_rules(&mut manifest, &access)?;
+    for quota in session.within("listing quotas", admin.quotas()).await? {
+        add_quota(&mut manifest, quota);
+    }
+    let (auth, _) = session.within("reading the authorization state", admin.auth()).await?;
+    // A new cluster is open anyway, and a file that says so would open a cluster that is not.
+    manifest.auth = (auth != Auth::Open).then(|| auth.into());
+    Ok(manifest)
+}
+
+/// Writes rules as permissions under `may` where that is exact, and all others under `acls`.
+fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) -> Result<(), Failure> {
+    let mut remaining: BTreeSet<_> = access.acls.iter().collect();
+    for user in access.users.values() {
+        let is_exact = |right: &&Right| {
+            right.to_string().parse().as_ref() == Ok(*right) && access.has(&user.name, right)
+        };
+        let may: Vec<&Right> = user.rights.iter().filter(is_exact).collect();
+        let is_incomplete = !user.other_rights.is_empty() || may.len() < user.rights.len();
+        if is_incomplete && !access.has_acl_service {
+            let doing = format!("exporting the rules of user {}", printable(&user.name));
+            return Err(acl::unsupported().context(&doing));
+        }
+        for acl in may.iter().flat_map(|right| right.acls(&user.name)) {
+            remaining.remove(&acl);
+        }
+        let may: Vec<_> = may.into_iter().cloned().map(RightText).collect();
+        let entry = UserEntry { may: (!may.is_empty()).then_some(may), ..UserEntry::default() };
+        manifest.users.insert(user.name.clone(), entry);
+    }
+    manifest.acls = remaining.into_iter().cloned().map(AclEntry).collect();
+    Ok(())
+}
+
+fn add_quota(manifest: &mut Manifest, quota: Quota) {
+    let limits = [
+        ("publish_bytes_per_s", quota.publish_bytes_per_s),
+        ("consume_bytes_per_s", quota.consume_bytes_per_s),
+        ("requests_per_s", quota.requests_per_s),
+        ("connections", quota.connections),
+    ];
+    let limits = limits
+        .into_iter()
+        .filter_map(|(name, limit)| Some((name.to_owned(), Setting(Some(limit?.to_string())))));
+    // An entry with nothing but a quota would not create the user.
+    let entry =
+        manifest.users.entry(quota.user).and_modify(|user| _ = user.may.get_or_insert_default());
+    entry.or_default().quota = limits.collect();
+}

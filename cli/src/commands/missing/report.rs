@@ -1,0 +1,236 @@
+//! The output of `auth missing`, and the choice of commands that grant a permission.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
+use serde::Serialize;
+
+use super::tally::{Seen, Tally, Unauthenticated};
+use crate::acl::{self, AclEntry, WILDCARD, is_plain_user_name, user_of};
+use crate::output::{or_dash, table};
+use crate::position::Moment;
+use crate::shell::{printable, quote};
+
+/// What `auth missing` prints.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    missing: Vec<Permission>,
+    /// Grant everything in `missing`; each command appears once.
+    commands: Vec<String>,
+    /// Resources that lists omit under `auth on`.
+    hidden: Vec<Permission>,
+    unauthenticated: Vec<Client>,
+    complete: bool,
+    pub(super) gaps: Vec<String>,
+}
+
+/// A permission that a principal lacks.
+#[derive(Debug, Serialize)]
+struct Permission {
+    principal: String,
+    operation: &'static str,
+    resource: &'static str,
+    name: String,
+    addresses: Vec<String>,
+    #[serde(flatten)]
+    seen: Seen,
+    denied_by: Vec<AclEntry>,
+    /// Empty if no rule can grant exactly this permission.
+    commands: Vec<String>,
+    #[serde(skip)]
+    check: AclCheck,
+    #[serde(skip)]
+    grant: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Client {
+    #[serde(flatten)]
+    client: Unauthenticated,
+    #[serde(flatten)]
+    seen: Seen,
+}
+
+impl Report {
+    /// `decisions` has an entry for each of the tally's checks.
+    pub(super) fn new(
+        tally: &Tally,
+        decisions: &BTreeMap<AclCheck, AclDecision>,
+        gaps: Vec<String>,
+    ) -> Self {
+        let missing = still_missing(&tally.denied, decisions);
+        let granted = granted_by(&missing);
+        let mut hidden = still_missing(&tally.filtered, decisions);
+        hidden.retain(|it| !it.denied_by.is_empty() || !granted.contains(&it.check));
+        let clients = tally.unauthenticated().into_iter();
+        let clients = clients.map(|(client, seen)| Client { client, seen });
+        Self {
+            commands: commands(&missing),
+            missing,
+            hidden,
+            unauthenticated: clients.collect(),
+            complete: gaps.is_empty(),
+            gaps,
+        }
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        let mut text = match self.missing.is_empty() {
+            true => "No missing permission is recorded.\n".to_owned(),
+            false => section("Missing permissions", &self.missing),
+        };
+        if !self.unauthenticated.is_empty() {
+            let row = |Client { client, seen }: &Client| {
+                let user = or_dash(client.user.as_deref().map(printable));
+                let (count, last) = (seen.count.to_string(), Moment(seen.last_ms).to_string());
+                [client.address.clone(), client.credentials.clone(), user, count, last]
+            };
+            let headings = ["address", "credentials", "user", "count", "last"];
+            text += "\nClients without valid credentials:\n";
+            text += &table(&headings, self.unauthenticated.iter().map(row));
+        }
+        if !self.hidden.is_empty() {
+            let title = "\nLeft out of lists under 'auth on' (matters to subscriptions by pattern)";
+            text += &section(title, &self.hidden);
+        }
+        text
+    }
+}
+
+fn section(title: &str, permissions: &[Permission]) -> String {
+    let row = |it: &Permission| {
+        [
+            printable(user_of(&it.principal)).into_owned(),
+            it.operation.to_owned(),
+            acl::resource(it.check.resource_type, &it.name),
+            it.seen.count.to_string(),
+            Moment(it.seen.last_ms).to_string(),
+            match (it.commands.is_empty(), it.denied_by.is_empty()) {
+                (true, _) => "no rule can match only this name",
+                (false, true) => "no allow rule",
+                (false, false) => "deny rule",
+            }
+            .to_owned(),
+        ]
+    };
+    let headings = ["user", "operation", "resource", "count", "last", "cause"];
+    let mut text = format!("{title}:\n{}", table(&headings, permissions.iter().map(row)));
+    let commands = commands(permissions);
+    if !commands.is_empty() {
+        text += "\nReview these commands, and run those that grant what is intended.";
+        if permissions.iter().any(|it| !it.denied_by.is_empty()) {
+            text += "\nRemoving a deny rule affects every user and name that it matches.";
+        }
+        text += &format!("\n\n{}\n", commands.join("\n"));
+    }
+    text
+}
+
+/// Merges the addresses of each permission, leaving out those that have it by now.
+fn still_missing(
+    seen: &BTreeMap<AclCheck, Seen>,
+    decisions: &BTreeMap<AclCheck, AclDecision>,
+) -> Vec<Permission> {
+    let mut by_permission: BTreeMap<AclCheck, Vec<&AclCheck>> = BTreeMap::new();
+    for check in seen.keys().filter(|check| !decisions[check].is_allowed()) {
+        let mut permission = check.clone();
+        permission.host = None;
+        by_permission.entry(permission).or_default().push(check);
+    }
+    let permission = |(check, by_host): (AclCheck, Vec<&AclCheck>)| {
+        let mut total = Seen::default();
+        by_host.iter().for_each(|it| total.merge(seen[it]));
+        let denials: BTreeSet<&Acl> =
+            by_host.iter().flat_map(|it| &decisions[it].denied_by).collect();
+        let lacks_allow_rule = by_host.iter().any(|it| decisions[it].allowed_by.is_none());
+        let grant = grant_command(&check).filter(|_| lacks_allow_rule);
+        let removals = denials.iter().map(|acl| acl::command("remove", acl));
+        Permission {
+            principal: check.principal.clone(),
+            operation: check.operation.as_str(),
+            resource: check.resource_type.as_str(),
+            name: check.name.clone(),
+            addresses: by_host.iter().filter_map(|it| it.host.clone()).collect(),
+            seen: total,
+            commands: match lacks_allow_rule && grant.is_none() {
+                true => Vec::new(),
+                false => grant.iter().cloned().chain(removals).collect(),
+            },
+            denied_by: denials.into_iter().cloned().map(AclEntry).collect(),
+            check,
+            grant,
+        }
+    };
+    by_permission.into_iter().map(permission).collect()
+}
+
+/// The command that adds one allow rule for exactly this operation and name. `None` if the name
+/// would act as a wildcard, or cannot be passed as an argument.
+fn grant_command(check: &AclCheck) -> Option<String> {
+    let AclCheck { principal, resource_type, name, operation, .. } = check;
+    let user = user_of(principal);
+    if [user, name].iter().any(|it| it.is_empty() || *it == WILDCARD || it.contains('\0')) {
+        return None;
+    }
+    let word = match (operation, resource_type) {
+        (AclOperation::Write, AclResourceType::Topic) => Some("publish"),
+        (AclOperation::Read, AclResourceType::Topic | AclResourceType::Group) => Some("consume"),
+        _ => None,
+    };
+    // `user may` splits at whitespace and takes a trailing `*` for a prefix.
+    let is_plain = is_plain_user_name(user)
+        && quote(name) == name.as_str()
+        && !user.starts_with('-')
+        && !name.starts_with('-');
+    Some(match word.filter(|_| is_plain) {
+        Some(word) => format!("broker-cli user may {} {word} {resource_type} {name}", quote(user)),
+        None => acl::command("add", &Acl::allow(principal, *operation, *resource_type, name)),
+    })
+}
+
+/// The operation that an allow rule for `check` also grants.
+fn implied_by(check: &AclCheck) -> Option<AclCheck> {
+    use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    let mut implied = check.clone();
+    implied.operation = match check.operation {
+        Read | Write | Delete | Alter => Describe,
+        AlterConfigs => DescribeConfigs,
+        _ => return None,
+    };
+    Some(implied)
+}
+
+/// Everything that the grants of these permissions allow.
+fn granted_by(permissions: &[Permission]) -> BTreeSet<AclCheck> {
+    let granted = permissions.iter().filter(|it| it.grant.is_some());
+    granted.flat_map(|it| implied_by(&it.check).into_iter().chain([it.check.clone()])).collect()
+}
+
+/// The commands of all permissions, without duplicates and without grants that others imply.
+fn commands(permissions: &[Permission]) -> Vec<String> {
+    let granted = permissions.iter().filter(|it| it.grant.is_some());
+    let implied: BTreeSet<AclCheck> = granted.filter_map(|it| implied_by(&it.check)).collect();
+    let redundant = permissions.iter().filter(|it| implied.contains(&it.check));
+    let mut skipped: BTreeSet<&String> = redundant.filter_map(|it| it.grant.as_ref()).collect();
+    let all = permissions.iter().flat_map(|it| &it.commands);
+    all.filter(|command| skipped.insert(command)).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_grant_never_covers_more_than_the_denied_name() {
+        let command = |user: &str, name: &str| {
+            let (operation, group) = (AclOperation::Read, AclResourceType::Group);
+            grant_command(&AclCheck::new(acl::principal_of(user), operation, group, name))
+        };
+        assert_eq!(command("a", "g").unwrap(), "broker-cli user may a consume group g");
+        let literal = "broker-cli acl add --principal User:a --allow read --group 'g*'";
+        assert_eq!(command("a", "g*").unwrap(), literal);
+        for (user, name) in [("a", "*"), ("*", "g"), ("a", ""), ("a", "g\0h")] {
+            assert_eq!(command(user, name), None, "{user} {name:?}");
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Sums up the denials in audit records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::{Acl, AclCheck, AclOperation, AclResourceType};
+use serde::{Deserialize, Serialize};
+
+use crate::acl::principal_of;
+use crate::shell::printable;
+
+/// Distinct entries in each of the three lists.
+const ENTRIES_MAX: usize = 100_000;
+
+/// The fields of an audit record that matter here.
+#[derive(Debug, Deserialize)]
+struct Record {
+    time_ms: i64,
+    user: String,
+    proof: String,
+    from: String,
+    operation: String,
+    on: String,
+    allowed: bool,
+    #[serde(default)]
+    filtered: bool,
+    times: u64,
+}
+
+/// How often and when something last happened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Seen {
+    pub(super) count: u64,
+    pub(super) last_ms: i64,
+}
+
+impl Seen {
+    pub(super) fn merge(&mut self, other: Self) {
+        self.count = self.count.saturating_add(other.count);
+        self.last_ms = self.last_ms.max(other.last_ms);
+    }
+}
+
+/// A client without valid credentials.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Unauthenticated {
+    pub(super) address: String,
+    /// `none` or `wrong`.
+    pub(super) credentials: String,
+    /// The user that wrong credentials named.
+    pub(super) user: Option<String>,
+}
+
+/// The denials since a point in time.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    since_ms: Option<i64>,
+    pub(super) denied: BTreeMap<AclCheck, Seen>,
+    /// Resources that lists would omit.
+    pub(super) filtered: BTreeMap<AclCheck, Seen>,
+    /// By client, and by whether the records are of logins or of denied operations.
+    unauthenticated: BTreeMap<(Unauthenticated, bool), Seen>,
+    /// Events that brokers dropped, by category.
+    dropped: BTreeMap<String, Seen>,
+    unreadable: u64,
+    over_limit: u64,
+}
+
+impl Tally {
+    pub(super) fn new(since_ms: Option<i64>) -> Self {
+        Self { since_ms, ..Self::default() }
+    }
+
+    /// Adds the value of an audit record.
+    pub(super) fn add(&mut self, json: &[u8]) {
+        let Ok(record) = serde_json::from_slice::<Record>(json) else {
+            self.unreadable += 1;
+            return;
+        };
+        if record.allowed || self.since_ms.is_some_and(|since_ms| record.time_ms < since_ms) {
+            return;
+        }
+        let seen = Seen { count: record.times, last_ms: record.time_ms };
+        let is_counted = match (record.operation.as_str(), record.proof.as_str()) {
+            ("OVERFLOW", _) => {
+                record.on == "administration" || count(&mut self.dropped, record.on, seen)
+            }
+            (_, "none" | "wrong") => {
+                let user = Some(record.user).filter(|it| record.proof == "wrong" && !it.is_empty());
+                let client =
+                    Unauthenticated { address: record.from, credentials: record.proof, user };
+                count(&mut self.unauthenticated, (client, record.operation == "LOGIN"), seen)
+            }
+            _ => {
+                let Some(check) = record.check() else {
+                    self.unreadable += 1;
+                    return;
+                };
+                let list = if record.filtered { &mut self.filtered } else { &mut self.denied };
+                count(list, check, seen)
+            }
+        };
+        self.over_limit += u64::from(!is_counted);
+    }
+
+    /// What to evaluate against the current rules.
+    pub(super) fn checks(&self) -> BTreeSet<AclCheck> {
+        self.denied.keys().chain(self.filtered.keys()).cloned().collect()
+    }
+
+    /// The clients without valid credentials. One request can be recorded both as a login and as
+    /// a denied operation, so the larger of the two counts is taken.
+    pub(super) fn unauthenticated(&self) -> BTreeMap<Unauthenticated, Seen> {
+        let mut clients: BTreeMap<Unauthenticated, Seen> = BTreeMap::new();
+        for ((client, _), seen) in &self.unauthenticated {
+            let total = clients.entry(client.clone()).or_default();
+            total.count = total.count.max(seen.count);
+            total.last_ms = total.last_ms.max(seen.last_ms);
+        }
+        clients
+    }
+
+    /// The reasons why denials may be missing.
+    pub(super) fn gaps(&self) -> Vec<String> {
+        let dropped = self.dropped.iter().map(|(category, Seen { count, .. })| {
+            format!(
+                "brokers dropped {count} audit events over their limit ({})",
+                printable(category)
+            )
+        });
+        let mut gaps: Vec<String> = dropped.collect();
+        if self.unreadable > 0 {
+            let count = self.unreadable;
+            gaps.push(format!("{count} audit records have an unknown format or a truncated name"));
+        }
+        if self.over_limit > 0 {
+            gaps.push(format!("more than {ENTRIES_MAX} distinct entries; narrow it with --since"));
+        }
+        gaps
+    }
+}
+
+impl Record {
+    fn check(&self) -> Option<AclCheck> {
+        let name = |prefix: &str| self.on.strip_prefix(prefix)?.strip_suffix('\'');
+        let (resource_type, name) = match self.on.as_str() {
+            "the cluster" => (AclResourceType::Cluster, Acl::CLUSTER_NAME),
+            on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),
+            _ => (AclResourceType::Group, name("group '")?),
+        };
+        let operation = self.operation.parse().ok().filter(|it| *it != AclOperation::All)?;
+        let check = AclCheck::new(principal_of(&self.user), operation, resource_type, name);
+        Some(if self.from.is_empty() { check } else { check.host(&self.from) })
+    }
+}
+
+/// Returns false if `key` is new and the list is full.
+fn count<K: Ord>(list: &mut BTreeMap<K, Seen>, key: K, seen: Seen) -> bool {
+    let fits = list.len() < ENTRIES_MAX || list.contains_key(&key);
+    if fits {
+        list.entry(key).or_default().merge(seen);
+    }
+    fits
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn record(time_ms: i64, operation: &str, on: &str, times: u64) -> Vec<u8> {
+        let record = json!({
+            "time_ms": time_ms, "node": 1, "user": "shop", "proof": "key", "from": "::1",
+            "call": "kafka", "operation": operation, "on": on, "allowed": false, "times": times,
+        });
+        record.to_string().into_bytes()
+    }
+
+    #[test]
+    fn records_are_summed_from_the_given_time() {
+        let mut tally = Tally::new(Some(10));
+        for (time_ms, times) in [(9, 100), (30, 1), (20, 4)] {
+            tally.add(&record(time_ms, "DESCRIBE_CONFIGS", "group 'it's'", times));
+        }
+        let (operation, group) = (AclOperation::DescribeConfigs, AclResourceType::Group);
+        let check = AclCheck::new("User:shop", operation, group, "it's").host("::1");
+        assert_eq!(tally.denied, [(check, Seen { count: 5, last_ms: 30 })].into());
+        assert_eq!(tally.gaps(), [""; 0]);
+    }
+
+    #[test]
+    fn dropped_and_unreadable_records_are_reported() {
+        let mut tally = Tally::new(None);
+        tally.add(&record(1, "OVERFLOW", "denials", 7));
+        tally.add(&record(1, "READ", "topic 'cut off", 1));
+        tally.add(b"{");
+        let gaps = tally.gaps();
+        assert!(
+            gaps[0].contains("dropped 7") && gaps[1].starts_with("2 audit records"),
+            "{gaps:?}"
+        );
+    }
+}

@@ -1,0 +1,228 @@
+//! Plans the changes to users, rules and the authorization state.
+//!
+//! A deny rule is removed only if `prune.acls` covers its principal. No other step drops one, not
+//! even the removal of its user, who may still log in with a certificate or a token.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::{Acl, Auth, Right, User};
+
+use super::{Act, Change, Step};
+use crate::acl::{self, WILDCARD, is_plain_user_name, principal_of, user_of};
+use crate::failure::Failure;
+use crate::manifest::{AuthSetting, Manifest, UserEntry, covers};
+use crate::shell::printable;
+
+/// The users and rules of a cluster.
+#[derive(Debug)]
+pub(crate) struct AccessState {
+    /// By name, including principals that have only rules.
+    pub(crate) users: BTreeMap<String, User>,
+    /// Without the ACL service, only the rules behind [`User::rights`].
+    pub(crate) acls: BTreeSet<Acl>,
+    pub(crate) has_acl_service: bool,
+}
+
+impl AccessState {
+    /// `acls` is `None` for a broker that cannot list them.
+    pub(crate) fn new(users: Vec<User>, acls: Option<Vec<Acl>>) -> Self {
+        let has_acl_service = acls.is_some();
+        let acls = acls.unwrap_or_else(|| {
+            users
+                .iter()
+                .flat_map(|user| user.rights.iter().flat_map(|it| it.acls(&user.name)))
+                .collect()
+        });
+        let users = users.into_iter().map(|user| (user.name.clone(), user)).collect();
+        Self { users, acls: acls.into_iter().collect(), has_acl_service }
+    }
+
+    /// Whether all rules of a permission exist.
+    pub(crate) fn has(&self, user: &str, right: &Right) -> bool {
+        let acls = right.acls(user);
+        !acls.is_empty() && acls.iter().all(|acl| self.acls.contains(acl))
+    }
+}
+
+struct Planner<'a> {
+    manifest: &'a Manifest,
+    state: &'a AccessState,
+    /// Every rule that the files name, under `acls` or `may`.
+    wanted: BTreeSet<Acl>,
+    /// The principals of those rules.
+    wanted_principals: BTreeSet<String>,
+    /// Existing rules that the files do not name and no step removes yet, by principal.
+    unnamed: BTreeMap<&'a str, Vec<&'a Acl>>,
+    steps: Vec<Step>,
+}
+
+impl Step {
+    /// The steps that give the cluster the manifest's users and rules.
+    pub(crate) fn access(manifest: &Manifest, state: &AccessState) -> Result<Vec<Self>, Failure> {
+        let names_rules = !manifest.acls.is_empty() || !manifest.prune.acls.is_empty();
+        if names_rules && !state.has_acl_service {
+            return Err(acl::unsupported().context("planning 'acls'"));
+        }
+        let mut planner = Planner::new(manifest, state);
+        for (name, entry) in &manifest.users {
+            match state.users.get(name) {
+                Some(user) => planner.alter_user(entry, user),
+                None => planner.add_user(name, entry),
+            }
+        }
+        planner.add_rules();
+        for user in state.users.values().filter(|user| covers(&manifest.prune.users, &user.name)) {
+            match manifest.users.contains_key(&user.name) {
+                true => planner.prune_permissions(user),
+                false => planner.remove_user(user),
+            }
+        }
+        planner.prune_rules();
+        Ok(planner.steps)
+    }
+
+    /// The step that changes the authorization state, if it differs.
+    pub(crate) fn auth(now: Auth, wanted: AuthSetting) -> Option<Self> {
+        let from = AuthSetting::from(now);
+        let (what, how) = ("authorization".to_owned(), format!("{from} -> {wanted}"));
+        (from != wanted)
+            .then(|| Self::new(Change::Alter, what, how, Act::SetAuth { from, to: wanted }))
+    }
+
+    fn for_user(change: Change, name: &str, how: String, act: Act) -> Self {
+        Self::new(change, format!("user {}", printable(name)), how, act)
+    }
+
+    fn remove_rule(acl: &Acl) -> Self {
+        let act = Act::DeleteAcls(vec![acl.clone()]);
+        Self::for_user(Change::Remove, user_of(&acl.principal), acl::describe(acl), act)
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn new(manifest: &'a Manifest, state: &'a AccessState) -> Self {
+        let mut wanted: BTreeSet<Acl> = manifest.acls.iter().map(|entry| entry.0.clone()).collect();
+        for (name, entry) in &manifest.users {
+            wanted.extend(entry.rights().flat_map(|right| right.acls(name)));
+        }
+        let mut unnamed: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+        for acl in state.acls.iter().filter(|acl| !wanted.contains(acl)) {
+            unnamed.entry(&acl.principal).or_default().push(acl);
+        }
+        let wanted_principals = wanted.iter().map(|acl| acl.principal.clone()).collect();
+        Self { manifest, state, wanted, wanted_principals, unnamed, steps: Vec::new() }
+    }
+
+    fn add_user(&mut self, name: &str, entry: &UserEntry) {
+        let has_rules = self.wanted_principals.contains(&principal_of(name));
+        // Rules can name principals that `user add` rejects, and they need no user record.
+        let needs_no_record = name == WILDCARD || (has_rules && !is_plain_user_name(name));
+        if entry.is_quota_only() || (needs_no_record && entry.password_file.is_none()) {
+            return self.grant(name, entry);
+        }
+        let may: Vec<Right> = entry.rights().cloned().collect();
+        let how = match (may.is_empty(), has_rules) {
+            (true, false) => "may do nothing yet".to_owned(),
+            (true, true) => "has rules under 'acls' only".to_owned(),
+            (false, _) => may_text(&may),
+        };
+        let password_file = entry.password_file.clone();
+        let act = Act::AddUser { name: name.to_owned(), password_file, may };
+        self.steps.push(Step::for_user(Change::Add, name, how, act));
+    }
+
+    fn alter_user(&mut self, entry: &UserEntry, user: &User) {
+        // Passwords cannot be compared, so an existing one stays.
+        if let Some(file) = entry.password_file.clone().filter(|_| !user.has_password) {
+            let act = Act::SetPassword { name: user.name.clone(), file };
+            let how = "gets a password".to_owned();
+            self.steps.push(Step::for_user(Change::Alter, &user.name, how, act));
+        }
+        self.grant(&user.name, entry);
+    }
+
+    fn grant(&mut self, name: &str, entry: &UserEntry) {
+        for right in entry.rights().filter(|right| !self.state.has(name, right)) {
+            let acls = right.acls(name);
+            let act =
+                match self.state.has_acl_service && !is_plain_user_name(name) && !acls.is_empty() {
+                    true => Act::CreateAcls(acls),
+                    false => Act::Grant(name.to_owned(), right.clone()),
+                };
+            self.steps.push(Step::for_user(Change::Add, name, may_text([right]), act));
+        }
+    }
+
+    fn add_rules(&mut self) {
+        let named: BTreeSet<&Acl> = self.manifest.acls.iter().map(|entry| &entry.0).collect();
+        for acl in named.into_iter().filter(|acl| !self.state.acls.contains(acl)) {
+            let (name, act) = (user_of(&acl.principal), Act::CreateAcls(vec![acl.clone()]));
+            self.steps.push(Step::for_user(Change::Add, name, acl::describe(acl), act));
+        }
+    }
+
+    /// Withdraws the permissions of a named user that the files do not name.
+    fn prune_permissions(&mut self, user: &User) {
+        let Some(unnamed) = self.unnamed.get_mut(principal_of(&user.name).as_str()) else { return };
+        for right in &user.rights {
+            let acls = right.acls(&user.name);
+            let removed: Vec<Acl> =
+                unnamed.extract_if(.., |acl| acls.contains(acl)).cloned().collect();
+            let act = match self.state.has_acl_service {
+                _ if removed.is_empty() => continue,
+                true => Act::DeleteAcls(removed),
+                false => Act::Withdraw(user.name.clone(), right.clone()),
+            };
+            self.steps.push(Step::for_user(Change::Remove, &user.name, may_text([right]), act));
+        }
+    }
+
+    /// Removes a user that the files do not name, but keeps its deny rules and the named ones.
+    fn remove_user(&mut self, user: &User) {
+        let principal = principal_of(&user.name);
+        let prunes_denials = self.prunes_rules_of(&principal);
+        let unnamed = self.unnamed.remove(principal.as_str()).unwrap_or_default();
+        let (removed, denials): (Vec<&Acl>, Vec<&Acl>) =
+            unnamed.into_iter().partition(|acl| !acl.is_deny || prunes_denials);
+        let mut kept: Vec<Acl> = denials.into_iter().cloned().collect();
+        if self.wanted_principals.contains(&principal) {
+            kept.extend(self.wanted.iter().filter(|acl| acl.principal == principal).cloned());
+        }
+        let has_credentials = user.has_password || !user.keys.is_empty();
+        if !kept.is_empty() && !has_credentials {
+            return self.steps.extend(removed.into_iter().map(Step::remove_rule));
+        }
+        let as_rights: Vec<Acl> = user.rights.iter().flat_map(|it| it.acls(&user.name)).collect();
+        let mut how = vec![may_text(&user.rights)];
+        how.extend(
+            removed.iter().filter(|acl| !as_rights.contains(acl)).map(|acl| acl::describe(acl)),
+        );
+        how.extend(kept.iter().map(|acl| format!("keeps: {}", acl::describe(acl))));
+        let act = match self.state.has_acl_service || user.other_rights.is_empty() {
+            true => {
+                let drops_denials = removed.iter().any(|acl| acl.is_deny);
+                Act::RemoveUser { name: user.name.clone(), kept, drops_denials }
+            }
+            // The rules that this broker cannot list may be denials.
+            false => Act::Unsupported,
+        };
+        self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), act));
+    }
+
+    fn prune_rules(&mut self) {
+        for (principal, acls) in std::mem::take(&mut self.unnamed) {
+            if self.prunes_rules_of(principal) {
+                self.steps.extend(acls.into_iter().map(Step::remove_rule));
+            }
+        }
+    }
+
+    fn prunes_rules_of(&self, principal: &str) -> bool {
+        [principal, user_of(principal)].iter().any(|name| covers(&self.manifest.prune.acls, name))
+    }
+}
+
+fn may_text<'a>(rights: impl IntoIterator<Item = &'a Right>) -> String {
+    let rights: Vec<String> = rights.into_iter().map(ToString::to_string).collect();
+    format!("may {}", printable(&rights.join(", ")))
+}

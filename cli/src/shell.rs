@@ -1,0 +1,60 @@
+//! Quotes names for display and for commands that a user pastes into a shell.
+//!
+//! Clients choose these names, so they may contain shell syntax and terminal escape sequences.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+/// Returns `text` as one shell word. Characters that a terminal would not show as they are become
+/// escapes within `$'...'` (POSIX.1-2024).
+pub(crate) fn quote(text: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.into();
+    }
+    if text.chars().all(is_printable) {
+        return format!("'{}'", text.replace('\'', r"'\''")).into();
+    }
+    let mut quoted = "$'".to_owned();
+    for c in text.chars() {
+        if is_printable(c) && !r"\'!".contains(c) {
+            quoted.push(c);
+            continue;
+        }
+        for byte in c.encode_utf8(&mut [0; 4]).bytes() {
+            // Writing to a string cannot fail.
+            let _ = write!(quoted, "\\{byte:03o}");
+        }
+    }
+    (quoted + "'").into()
+}
+
+/// Returns `text` unchanged if a terminal shows it as it is, and quoted otherwise.
+pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    if text.chars().all(is_printable) { text.into() } else { quote(text) }
+}
+
+/// `escape_debug` leaves alone what Unicode counts as printable, except quotes and backslashes.
+fn is_printable(c: char) -> bool {
+    c == ' ' || c.is_ascii_graphic() || c.escape_debug().len() == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_back_what_was_quoted() {
+        let texts =
+            ["", "a.b", "*", "it's", "$(id) `id` \\ \"", "a\nb'\\7\n", "\u{1b}[2J!", "é\u{202e}1"];
+        for text in texts {
+            let quoted = quote(text);
+            assert!(quoted.chars().all(is_printable), "{quoted:?}");
+            let script = format!("printf %s {quoted}");
+            let output = Command::new("bash").args(["-c", &script]).output().unwrap();
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), text, "{script}");
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! `acl`, and rules in `export` and `apply`.
+
+use std::fs;
+
+use highwater_client::{
+    Acl, AclOperation, AclResourceType, Admin, Auth, Client, Quota, Right, User,
+};
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::{cli, stderr, stdout};
+
+const USERS: [&str; 5] = ["shop", "reports", "007", "null", "ünï"];
+/// Names that only rules can have.
+const PRINCIPALS: [&str; 6] =
+    ["*", "CN=app,OU=x", "system:serviceaccount:a:b", "User:twice", "a b", "anonymous"];
+const NAMES: [&str; 14] = [
+    "orders",
+    "orders.",
+    "orders*",
+    "*",
+    "**",
+    "a b",
+    " padded ",
+    "it's \"x\"",
+    "-1",
+    "~",
+    "#: [x",
+    "line\nbreak",
+    "\u{1b}[2J",
+    "__audit",
+];
+const HOSTS: [&str; 5] = ["*", "*", "10.0.0.7", "0:0:0:0:0:0:0:1", "::1"];
+const PERMISSIONS: [&str; 11] = [
+    "see topic orders",
+    "see group g*",
+    "see cluster",
+    "publish topic orders.*",
+    "publish topic **",
+    "consume topic *",
+    "consume topic orders",
+    "consume group orders",
+    "admin topic orders",
+    "admin group *",
+    "admin cluster",
+];
+
+fn socket(cluster: &Cluster) -> String {
+    format!("unix:{}", cluster.folder.path().join("data/admin.sock").display())
+}
+
+fn admin(cluster: &Cluster) -> Admin {
+    cluster.runtime.block_on(Client::connect(&socket(cluster))).unwrap().admin()
+}
+
+/// Standard output of a command that succeeds through the admin socket.
+fn done(cluster: &Cluster, arguments: &[&str]) -> String {
+    let server = socket(cluster);
+    let arguments = [&["--server", &server, "--timeout", "30s"], arguments].concat();
+    let output = cli(cluster.folder.path(), &arguments);
+    assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+    stdout(&output)
+}
+
+fn file(cluster: &Cluster, text: &str) -> String {
+    let path = cluster.folder.path().join("cluster.yaml");
+    fs::write(&path, text).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn random_acl(random: &mut SmallRng) -> Acl {
+    let user = [&USERS[..], &PRINCIPALS[..]].concat().choose(random).copied().unwrap();
+    // Brokers accept no rules on tokens.
+    let operation = *AclOperation::VALUES[..11].choose(random).unwrap();
+    let resource_type = *AclResourceType::VALUES[..4].choose(random).unwrap();
+    let name = match resource_type {
+        AclResourceType::Cluster => Acl::CLUSTER_NAME,
+        _ => NAMES.choose(random).unwrap(),
+    };
+    let mut acl = Acl::allow(format!("User:{user}"), operation, resource_type, name);
+    acl.is_deny = random.random_bool(0.4);
+    // `ada` must stay an administrator.
+    acl.is_deny &= (user, resource_type) != ("*", AclResourceType::Cluster);
+    acl.prefixed(random.random_bool(0.3)).host(*HOSTS.choose(random).unwrap())
+}
+
+async fn fill(admin: &Admin, random: &mut SmallRng) {
+    admin.add_user("ada", None, &["admin cluster".parse().unwrap()]).await.unwrap();
+    admin.add_user("idle", None, &[]).await.unwrap();
+    for user in USERS {
+        let count = random.random_range(0..4);
+        let may = PERMISSIONS.choose_multiple(random, count).map(|it| it.parse().unwrap());
+        admin.add_user(user, None, &may.collect::<Vec<Right>>()).await.unwrap();
+    }
+    let mut acls: Vec<Acl> = (0..random.random_range(0..150)).map(|_| random_acl(random)).collect();
+    for user in PRINCIPALS {
+        acls.extend(PERMISSIONS.choose(random).unwrap().parse::<Right>().unwrap().acls(user));
+    }
+    admin.create_acls(&acls).await.unwrap();
+    for user in ["idle", "shop", "*", "CN=app,OU=x", "unknown"] {
+        let mut quota = Quota::new(user);
+        quota.publish_bytes_per_s =
+            random.random_bool(0.5).then(|| random.random_range(1..1 << 50));
+        quota.connections = random.random_bool(0.5).then(|| random.random_range(1..100));
+        admin.set_quota(&quota).await.unwrap();
+    }
+    admin.set_auth(*[Auth::Open, Auth::Observe, Auth::On].choose(random).unwrap()).await.unwrap();
+}
+
+fn state(cluster: &Cluster) -> (Vec<Acl>, Vec<String>, Vec<Quota>, Auth) {
+    let admin = admin(cluster);
+    cluster.runtime.block_on(async {
+        let users = admin.users().await.unwrap().into_iter().map(|user: User| user.name);
+        let (acls, quotas) = (admin.acls().await.unwrap(), admin.quotas().await.unwrap());
+        (acls, users.collect(), quotas, admin.auth().await.unwrap().0)
+    })
+}
+
+#[test]
+fn random_rules_survive_export_and_apply() {
+    for seed in 0..12 {
+        let (source, target) = (Cluster::start(), Cluster::start());
+        let mut random = SmallRng::seed_from_u64(seed);
+        let source_admin = admin(&source);
+        source.runtime.block_on(fill(&source_admin, &mut random));
+        let exported = done(&source, &["export"]);
+        let path = file(&source, &exported);
+        assert_eq!(done(&source, &["apply", "--plan", &path]), "", "seed {seed}");
+
+        let applied = done(&target, &["apply", &path]);
+        assert_eq!(state(&target), state(&source), "seed {seed}");
+        assert_eq!(done(&target, &["export"]), exported, "seed {seed}");
+        assert!(!applied.contains('\u{1b}'), "seed {seed}");
+        let mut after_denials = applied.lines().skip_while(|line| line.contains("  deny "));
+        assert!(!after_denials.any(|line| line.contains("  deny ")), "seed {seed}: {applied}");
+
+        // Pruning removes what was added since, and nothing else.
+        let extra: Vec<Acl> = (0..30).map(|_| random_acl(&mut random)).collect();
+        let target_admin = admin(&target);
+        target.runtime.block_on(target_admin.create_acls(&extra)).unwrap();
+        let path = file(&source, &(exported + "prune: {users: ['*'], acls: ['*']}\n"));
+        done(&target, &["apply", "--prune", "--yes", &path]);
+        assert_eq!(state(&target), state(&source), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_client_expands_permissions_as_the_broker_does() {
+    let cluster = Cluster::start();
+    let admin = admin(&cluster);
+    cluster.runtime.block_on(async {
+        for (number, permission) in PERMISSIONS.iter().enumerate() {
+            let (user, right) = (format!("u{number}"), permission.parse::<Right>().unwrap());
+            admin.grant(&user, &right).await.unwrap();
+            let mut stored = admin.acls().await.unwrap();
+            stored.retain(|acl| acl.principal == format!("User:{user}"));
+            let mut expanded = right.acls(&user);
+            expanded.sort();
+            assert_eq!(stored, expanded, "{permission}");
+        }
+    });
+}
+
+#[test]
+fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
+    let cluster = Cluster::start();
+    for command in [
+        "user add named",
+        "user may named consume topic *",
+        "user may named publish topic old",
+        "user add gone",
+        "user key add gone",
+        "user may gone publish topic old",
+        "acl add --principal named --deny read --topic salaries",
+        "acl add --principal gone --deny read --topic salaries",
+        "acl add --principal User:* --deny write --allow describe --topic salaries",
+    ] {
+        cluster.done(&words(command));
+    }
+    // A file of a version that could not express deny rules.
+    let released = "users: {named: {may: [consume topic *]}}\nprune: {users: ['*']}\n";
+    let path = file(&cluster, released);
+    insta::assert_snapshot!(cluster.done(&["apply", "--prune", "--yes", &path]), @r"
+    - user *      allow describe on topic salaries
+    - user gone   may publish topic old; keeps: deny read on topic salaries
+    - user named  may publish topic old
+    ");
+    insta::assert_snapshot!(cluster.done(&["acl", "list"]), @r"
+    PRINCIPAL   PERMISSION  OPERATION  RESOURCE  NAME      PATTERN  HOST
+    User:*      deny        write      topic     salaries  literal  *
+    User:gone   deny        read       topic     salaries  literal  *
+    User:named  allow       read       topic     *         literal  *
+    User:named  deny        read       topic     salaries  literal  *
+    ");
+    assert_eq!(cluster.json(&words("user key list gone -o json")), json!([]));
+    assert_eq!(cluster.done(&["apply", "--plan", "--prune", &path]), "");
+
+    let path = file(&cluster, &released.replace("prune: {", "prune: {acls: [gone], "));
+    let pruned = cluster.done(&["apply", "--prune", "--yes", &path]);
+    assert!(pruned.contains("deny read on topic salaries") && pruned.lines().count() == 1);
+    assert_eq!(cluster.json(&words("acl list --principal gone -o json")), json!([]));
+}
+
+#[test]
+fn weakening_authorization_needs_confirmation() {
+    let cluster = Cluster::start();
+    cluster.done(&["auth", "observe"]);
+    let path = file(&cluster, "auth: open\n");
+    let unconfirmed = cluster.cli(&["apply", &path]);
+    assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
+    assert_eq!(cluster.done(&["apply", "--yes", &path]), "~ authorization  observe -> open\n");
+}
+
+#[test]
+fn rules_are_added_explained_and_removed() {
+    let cluster = Cluster::start();
+    let rule =
+        "--principal User:CN=app,OU=x --deny DescribeConfigs --topic hr. --prefixed --host ::1";
+    let expected = json!([{
+        "principal": "User:CN=app,OU=x", "permission": "deny", "operation": "describe-configs",
+        "resource": "topic", "name": "hr.", "pattern": "prefixed", "host": "::1",
+    }]);
+    assert_eq!(cluster.json(&words(&format!("acl add {rule} -o json"))), expected);
+    cluster.done(&words("acl add --principal User:* --allow all --topic *"));
+    cluster.done(&words("acl add --principal ops --allow alter,describe --cluster"));
+    assert_eq!(cluster.json(&words("acl list --topic hr. -o json")), expected);
+
+    let explain = |rest: &str| cluster.done(&words(&format!("auth explain CN=app,OU=x {rest}")));
+    assert!(explain("describe-configs topic hr.pay").starts_with("yes"));
+    assert!(explain("consume topic hr.pay --host ::1").starts_with("yes"));
+    assert_eq!(
+        explain("describe-configs topic hr.pay --host 0:0:0:0:0:0:0:1"),
+        "no: User:CN=app,OU=x: deny describe-configs on topic prefix hr. from ::1\n"
+    );
+
+    let remove = format!("acl remove {rule}");
+    cluster.done(&words(&remove));
+    for (command, exit_code) in [
+        (remove.as_str(), 3),
+        ("acl add --principal a --topic t", 2),
+        ("acl add --principal a --allow read", 2),
+        ("acl add --principal a --allow read --topic t --group g", 2),
+        ("acl add --principal a --allow raed --topic t", 2),
+        ("acl add --principal a --allow read --topic=", 2),
+    ] {
+        let failed = cluster.cli(&words(command));
+        assert_eq!(failed.status.code(), Some(exit_code), "{command}: {}", stderr(&failed));
+    }
+    assert_eq!(cluster.json(&words("acl list -o json")).as_array().unwrap().len(), 3);
+}

@@ -76,7 +76,10 @@ impl Service {
         checks.iter().map(|check| Ok(evaluate(&access.rights, &check.try_into()?))).collect()
     }
 
+    /// Waits for every acknowledged change: an export from stale metadata could lack a deny rule.
     async fn current_access(&self, principal: &Principal) -> Result<Arc<Access>, BrokerError> {
+        self.node.confirm_metadata().await?;
+        self.check_credential(principal)?;
         self.authorize(principal, Right::See, Resource::Cluster)?;
         Ok(Arc::clone(&self.node.shared_member_view()?.access))
     }

@@ -77,14 +77,14 @@ fn words(line: &str) -> Vec<&str> {
 
 fn random_acl(random: &mut SmallRng) -> Acl {
     let user = [&USERS[..], &PRINCIPALS[..]].concat().choose(random).copied().unwrap();
-    // Brokers accept no rules on tokens.
-    let operation = *AclOperation::VALUES[..11].choose(random).unwrap();
-    let resource_type = *AclResourceType::VALUES[..4].choose(random).unwrap();
+    let operation = *AclOperation::VALUES.choose(random).unwrap();
+    let resource_type = *AclResourceType::VALUES.choose(random).unwrap();
     let name = match resource_type {
         AclResourceType::Cluster => Acl::CLUSTER_NAME,
         _ => NAMES.choose(random).unwrap(),
     };
-    let mut acl = Acl::allow(format!("User:{user}"), operation, resource_type, name);
+    let principal_type = if random.random_bool(0.9) { "User" } else { "Group" };
+    let mut acl = Acl::allow(format!("{principal_type}:{user}"), operation, resource_type, name);
     acl.is_deny = random.random_bool(0.4);
     // `ada` must stay an administrator.
     acl.is_deny &= (user, resource_type) != ("*", AclResourceType::Cluster);

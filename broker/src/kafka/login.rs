@@ -200,6 +200,10 @@ impl TokenCheck<'_> {
                 (principal, signature.into())
             }
         };
+        if *principal.proof() == Proof::Nothing {
+            let user = self.user.as_deref().unwrap_or_default();
+            service.note_tolerated_login(user, &self.connection.host, CALL);
+        }
         // Re-authentication must not change the principal (KIP-368).
         let caller = &self.kafka.caller;
         if *caller.proof() != Proof::Nothing && principal.name() != caller.name() {

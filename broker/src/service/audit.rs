@@ -57,6 +57,15 @@ impl Service {
         }
     }
 
+    /// Audits wrong credentials that `auth observe` let in as an anonymous caller.
+    /// `user` is the name that they claimed, if any.
+    pub(crate) fn note_tolerated_login(&self, user: &str, host: &str, call: &'static str) {
+        if self.auth_state() == v1::AuthState::Observe {
+            let why = "'auth on' would reject these credentials".to_owned();
+            self.note_failed_login(user, host, call, &BrokerError::NotAuthenticated { why });
+        }
+    }
+
     /// Writes events as they occur and repeat counts once per interval, until closing.
     pub(crate) async fn keep_audit(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         tokio::select! {

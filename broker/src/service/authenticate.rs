@@ -32,6 +32,10 @@ impl Service {
             let user = named.as_deref().or(connection.user.as_deref()).unwrap_or_default();
             self.note_failed_login(user, &connection.host, call, error);
         })?;
+        if *principal.proof() == Proof::Nothing {
+            let user = basic(authorization).map(|(user, _)| user).unwrap_or_default();
+            self.note_tolerated_login(&user, &connection.host, call);
+        }
         self.admit_on(connection, principal, call)
     }
 

@@ -133,11 +133,23 @@ impl Service {
         access.state() != AuthState::On || decide(access, principal, operation, resource).is_ok()
     }
 
+    /// Like [`Self::is_allowed`], but decides under `auth observe` as under `auth on`. For a
+    /// shortcut that skips other checks, which would then record nothing.
+    pub(super) fn has_permission(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let access = &self.node.shared_view().access;
+        access.state() == AuthState::Open || decide(access, principal, operation, resource).is_ok()
+    }
+
     /// Whether a resource may appear in a response to `principal`. Under `auth observe` it may, and
     /// the audit log records what `auth on` would omit.
     pub(crate) fn may_see(&self, principal: &Principal, resource: Resource<'_>) -> bool {
-        let access = &self.node.shared_view().access;
-        let (state, operation) = (access.state(), Operation::DESCRIBE);
+        let (access, operation) = (&self.node.shared_view().access, Operation::DESCRIBE);
+        let state = access.state();
         if state == AuthState::Open || decide(access, principal, operation, resource).is_ok() {
             return true;
         }
@@ -169,9 +181,11 @@ impl Service {
             .fold(0, |bits, operation| bits | 1 << operation.0)
     }
 
-    /// Whether authorization is enforced and the caller has no credentials. Records nothing.
+    /// Whether the caller has no credentials, and authorization is or may be enforced. Records
+    /// nothing.
     pub(crate) fn must_authenticate(&self, principal: &Principal) -> bool {
-        *principal.proof() == Proof::Nothing && self.access().state() == AuthState::On
+        *principal.proof() == Proof::Nothing
+            && (self.access().state() == AuthState::On || self.node.check_confirmed().is_err())
     }
 
     /// Audits a caller without credentials, and fails for it while authorization is enforced.

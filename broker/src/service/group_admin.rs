@@ -47,7 +47,7 @@ impl Service {
             // Clients merge the lists of all brokers, and none would hold the missing groups.
             return Err(BrokerError::NotReady { why: "a group coordinator is missing".into() });
         }
-        let sees_all = self.may_see(principal, Resource::Cluster);
+        let sees_all = self.has_permission(principal, Operation::DESCRIBE, Resource::Cluster);
         listed.retain(|it| {
             (sees_all || self.may_see(principal, Resource::Group(&it.group)))
                 && !self.is_named_after_hidden_topic(principal, &it.group)

@@ -87,7 +87,7 @@ async fn every_denial_is_listed_and_the_commands_grant_it() {
     assert_eq!(entry(&format!("User:{odd} read topic orders"))["addresses"], json!(["127.0.0.1"]));
     assert_eq!(rows(&report, "hidden"), ["User:shop describe topic salaries"]);
     let strangers = report["unauthenticated"].as_array().unwrap();
-    assert!(strangers.iter().any(|it| it["credentials"] == "none"), "{report}");
+    assert!(strangers.iter().any(|it| it["credentials"] == "wrong"), "{report}");
     assert!(strangers.iter().all(|it| it["address"] == "127.0.0.1"), "{report}");
     let text = secured.done(2, &["auth", "missing"]);
     assert!(text.contains("\nbroker-cli user may shop publish topic orders\n"), "{text}");

@@ -92,10 +92,14 @@ impl Service {
         self.enqueue(in_flight, produce, customs, may_create).await
     }
 
-    /// Kafka's rule for creating a topic implicitly.
+    /// Whether the topic is missing and may be created implicitly, by Kafka's rule.
     fn may_create(&self, principal: &Principal, topic: &str) -> bool {
-        let allows = |resource| self.is_allowed(principal, Operation::CREATE, resource);
-        allows(Resource::Cluster) || allows(Resource::Topic(topic))
+        if self.node.shared_view().topics.contains_key(topic) {
+            return false;
+        }
+        let (create, topic) = (Operation::CREATE, Resource::Topic(topic));
+        self.has_permission(principal, create, Resource::Cluster)
+            || self.authorize_operation(principal, create, topic, Right::Admin).is_ok()
     }
 
     /// Allocates the ID of an idempotent producer on a native stream. The stream has not named a

@@ -15,6 +15,7 @@ use super::topic_permissions::audited_operation;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, Principal, Proof, Resource, Right};
 use crate::error::BrokerError;
+use crate::internal_topics::is_internal;
 
 /// Topics that one stream's cache holds.
 const CACHED_TOPICS_MAX: usize = 64;
@@ -153,8 +154,14 @@ impl Service {
         if state == AuthState::Open || decide(access, principal, operation, resource).is_ok() {
             return true;
         }
+        // Ordinary clients are not meant to see the cluster's details or its internal topics.
+        let is_user_data = match resource {
+            Resource::Topic(name) => !is_internal(name),
+            Resource::Group(_) => true,
+            Resource::Cluster => false,
+        };
         // A caller without credentials would get no response at all, which is recorded already.
-        if state == AuthState::Observe && *principal.proof() != Proof::Nothing {
+        if state == AuthState::Observe && is_user_data && *principal.proof() != Proof::Nothing {
             self.note(Deed::filtered(principal, operation, resource));
         }
         state != AuthState::On

@@ -78,6 +78,8 @@ pub(crate) struct Driver {
     idle_since: Option<Instant>,
     /// When it was said last that a quota slows it down.
     slowed_at: Option<Instant>,
+    /// Nothing times out before this: the broker is working through the backlog at the user's quota.
+    throttled_until: Option<Instant>,
     refresher: Refresher,
     heard_in: mpsc::UnboundedSender<(u64, Heard)>,
     heard: mpsc::UnboundedReceiver<(u64, Heard)>,
@@ -119,6 +121,7 @@ impl Driver {
             ending: None,
             idle_since: None,
             slowed_at: None,
+            throttled_until: None,
             refresher,
             heard_in,
             heard,
@@ -218,11 +221,16 @@ impl Driver {
             self.refresher.want();
             return None;
         };
-        partition.expire(now, after);
+        let throttled_until = self.throttled_until.filter(|until| *until > now);
+        if throttled_until.is_none() {
+            partition.expire(now, after);
+        }
         if let Some(refusal) = &self.ending {
             partition.fail_unsent(refusal);
         }
-        self.expire_gathered(number, now);
+        if throttled_until.is_none() {
+            self.expire_gathered(number, now);
+        }
         let gathered = self.shared.with_lane(number, |lane| lane.oldest()).flatten();
         let patient_until = gathered.and_then(|since| self.lose_patience(number, since, now));
         let gathered_until = gathered.map(|since| since + after);
@@ -237,8 +245,11 @@ impl Driver {
             self.active.remove(&number);
             return None;
         }
-        stalled.extend(partition.stalled_stream(now, try_max));
-        let mut deadline = earliest(partition.next_deadline(try_max), gathered_until);
+        let mut deadline = throttled_until;
+        if throttled_until.is_none() {
+            stalled.extend(partition.stalled_stream(now, try_max));
+            deadline = earliest(partition.next_deadline(try_max), gathered_until);
+        }
         deadline = earliest(deadline, patient_until);
         if let Some(sent) = partition.oldest_sent() {
             let heard = self.lines.get(&sent.stream).map_or(sent.at, |line| line.last_heard);
@@ -513,6 +524,9 @@ impl Driver {
         self.requests.remove(&ack.request_id);
         if ack.throttled_ms > 0 {
             self.say_slowed(ack.throttled_ms);
+            let pause = Duration::from_millis(ack.throttled_ms.into());
+            let until = self.shared.client.shared.env.now() + pause + self.try_max();
+            self.throttled_until = Some(until);
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         partition.on_ack(

@@ -113,6 +113,9 @@ impl ProducerBuilder {
     }
 
     /// How long an event may take from `send` to its acknowledgement, retries included. Default: 30 s.
+    ///
+    /// Neither this nor the request timeout expires while the broker acknowledges batches at the
+    /// rate of the user's quota.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.settings.delivery_timeout = bounded(timeout);
         self

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -19,11 +18,11 @@ use super::apis::{self, API_VERSIONS, APIS, PRODUCE};
 use super::login::{Login, SASL_AUTHENTICATE, SASL_HANDSHAKE};
 use super::request::{Answer, Request};
 use super::wire::{Malformed, Writer};
-use super::{CALL, Client, Kafka, errors};
+use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::net::{self, Pause, Socket, rested, turned_on};
-use crate::service::Charge;
+use crate::net::{self, Socket, turned_on};
+use crate::service::Throttle;
 
 /// Requests under way on a connection; with more it is not read.
 const UNDER_WAY_MAX: usize = 100;
@@ -46,10 +45,8 @@ pub(super) struct Connection {
     socket: Socket,
     arrived: BytesMut,
     answers: VecDeque<BoxFuture<'static, Answer>>,
-    /// The request that is being taken in: its batches may have to wait for room.
+    /// The request that is being taken in: it may have to wait for a quota, and its batches for room.
     begun: Option<BoxFuture<'static, Result<BoxFuture<'static, Answer>, Malformed>>>,
-    /// Nothing is read until this is over: the client has moved more than its quota, and may not know.
-    resting: Pause,
 }
 
 impl Connection {
@@ -63,7 +60,7 @@ impl Connection {
             kafka: Arc::new(Kafka {
                 caller,
                 takes_secrets,
-                pause_ms: Arc::default(),
+                session: Arc::default(),
                 ..(*kafka).clone()
             }),
             login,
@@ -72,7 +69,6 @@ impl Connection {
             arrived: BytesMut::new(),
             answers: VecDeque::new(),
             begun: None,
-            resting: None,
         }
     }
 
@@ -94,17 +90,11 @@ impl Connection {
                 return Err(io::Error::other(format!("the login failed: {error}")));
             }
             let proved = Arc::clone(&self.kafka);
-            let pause_ms = self.kafka.pause_ms.swap(0, Ordering::Relaxed);
-            if pause_ms > 0 {
-                self.resting = Some(Box::pin(tokio::time::sleep(Duration::from_millis(pause_ms))));
-            }
-            let is_resting = self.resting.is_some();
             let is_stranger = self.kafka.service.must_authenticate(&self.kafka.caller);
             let bytes_max = if is_stranger { STRANGERS_BYTES_MAX } else { usize::MAX };
             let may_read = self.begun.is_none()
                 && !self.login.blocks_reading()
-                && self.answers.len() < UNDER_WAY_MAX
-                && !is_resting;
+                && self.answers.len() < UNDER_WAY_MAX;
             let is_raw = self.login.expects_raw_token();
             tokio::select! {
                 biased;
@@ -124,7 +114,6 @@ impl Connection {
                     }
                     self.answers.push_back(ready(Ok(response)).boxed());
                 }
-                () = rested(&mut self.resting), if is_resting => {}
                 frame = next(&mut self.socket, &mut self.arrived, bytes_max, is_raw), if may_read => {
                     let Some(frame) = frame? else { return Ok(()) };
                     // Clients retry after a closed connection, but not after a failed login.
@@ -142,7 +131,6 @@ impl Connection {
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
                             }
-                            self.kafka.charge(Charge::Requests, || 1);
                             self.begun = Some(begin(&self.kafka, &self.client, request));
                         }
                     }
@@ -164,7 +152,7 @@ impl Connection {
 
     fn set_caller(&mut self, principal: Principal) {
         let caller = principal.from(&self.client.host).calling(CALL);
-        self.kafka = Arc::new(Kafka { caller, ..(*self.kafka).clone() });
+        self.kafka = Arc::new(Kafka { caller, session: Arc::default(), ..(*self.kafka).clone() });
     }
 
     async fn send(&mut self, mut frame: Vec<Bytes>) -> io::Result<()> {
@@ -288,15 +276,26 @@ fn begin(
     let metrics = Arc::clone(&kafka.service.metrics);
     let began = clock.monotonic();
     async move {
+        let (api, version) = (request.api, request.version);
+        let wait_max = throttle::request_wait_max(api);
+        let admitted = kafka.service.throttle_request(&kafka.caller, wait_max).await;
+        let admitted = admitted.map_err(|_| throttle::ACCESS_CHANGED)?;
         let answer = match request.api.key {
             PRODUCE => super::produce::begin(kafka, client, request).await?,
             _ => async move { answer(&kafka, &client, request).await }.boxed(),
         };
         let counted = async move {
-            let answer = answer.await;
+            let mut answer = answer.await;
+            let took = clock.monotonic().saturating_sub(began);
+            if admitted.is_throttled()
+                && let Ok(Some(frame)) = &mut answer
+            {
+                // The time that the request itself took counts towards the client's pause.
+                let remaining = (admitted.waited + admitted.remaining).saturating_sub(took);
+                throttle::report(api, version, frame, Throttle { waited: took, remaining });
+            }
             let code = if answer.is_ok() { "OK" } else { "INVALID_ARGUMENT" };
-            let seconds = clock.monotonic().saturating_sub(began).as_secs_f64();
-            metrics.request_done(name, code, Some(seconds));
+            metrics.request_done(name, code, Some(took.as_secs_f64()));
             answer
         };
         Ok(counted.boxed())

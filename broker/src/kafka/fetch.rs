@@ -6,10 +6,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::names::Named;
+use super::throttle::throttle_time_ms;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
-use crate::service::{Charge, EpochEnd, NodeId, Place, PollBounds, Polled, wire_offset};
+use crate::service::{EpochEnd, NodeId, Place, PollBounds, Polled, wire_offset};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -62,10 +63,10 @@ impl Kafka {
             bytes_max: bytes(bytes_max).min(BYTES_MAX),
             rack: &rack,
         };
-        let polled =
-            self.service.poll(&self.caller, &places, bounds, |node| self.can_reach(node)).await;
-        let batches = polled.iter().flatten().flat_map(|it| &it.batches);
-        out.i32(self.charge(Charge::Consume, || batches.map(|it| it.len() as u64).sum()));
+        let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
+        let (polled, throttle) =
+            self.service.poll(&self.caller, &places, bounds, position, can_reach).await;
+        out.i32(throttle_time_ms(throttle));
         let mut polled = polled.into_iter();
         if version >= 7 {
             out.i16(errors::NONE);

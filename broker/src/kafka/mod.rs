@@ -22,13 +22,14 @@ mod produce;
 mod progress;
 mod request;
 mod sequences;
+mod throttle;
 mod topics;
 mod users;
 mod wire;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -37,7 +38,7 @@ use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
 use crate::net::{
     Certificates, ConnectionLimits, InFlight, Opening, Seat, from_clients, serve_each,
 };
-use crate::service::{Charge, NodeId, NodeView, Service};
+use crate::service::{Allowed, NodeId, NodeView, QueuePosition, Service};
 use connection::Connection;
 
 /// Java's TLS says no protocol; who does means this one.
@@ -56,10 +57,17 @@ pub(crate) struct Kafka {
     caller: Principal,
     /// Its name among all listeners, so that clients are told addresses that they can reach.
     listener: String,
-    /// For how many milliseconds its connection is to be left alone: the caller has a quota.
-    pause_ms: Arc<AtomicU64>,
+    /// Replaced together with `caller`.
+    session: Arc<Session>,
     /// Whether a password may be said on its connection.
     takes_secrets: bool,
+}
+
+/// What a connection keeps for one principal.
+#[derive(Default)]
+struct Session {
+    allowed: Mutex<Allowed>,
+    fetch_position: QueuePosition,
 }
 
 /// Who is at the other end of a connection.
@@ -87,7 +95,7 @@ pub(crate) async fn serve(
         service,
         listener,
         caller,
-        pause_ms: Arc::default(),
+        session: Arc::default(),
         takes_secrets: false,
     });
     let until = closing.clone();
@@ -105,13 +113,6 @@ fn wire_id(node: NodeId) -> Option<i32> {
 }
 
 impl Kafka {
-    /// Counts what the caller moves; answers with the milliseconds for which it is to wait, as its client is told.
-    fn charge(&self, what: Charge, amount: impl FnOnce() -> u64) -> i32 {
-        let pause = self.service.charge(&self.caller, what, amount).as_millis();
-        self.pause_ms.fetch_max(u64::try_from(pause).unwrap_or(u64::MAX), Ordering::Relaxed);
-        i32::try_from(pause).unwrap_or(i32::MAX)
-    }
-
     /// Where clients of this listener reach a node: never at the address of another door.
     fn address_of(&self, node: &NodeView) -> Option<(String, i32)> {
         let default = || node.listeners.get(&format!("{KAFKA_PREFIX}{DEFAULT_LISTENER}"));

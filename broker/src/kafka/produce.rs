@@ -14,9 +14,9 @@ use super::names::Named;
 use super::request::{Answer, Request};
 use super::sequences::Received;
 use super::wire::Malformed;
-use super::{Client, Kafka, errors};
+use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{Allowed, Charge, Customs, Enqueued};
+use crate::service::{Customs, Enqueued};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -86,9 +86,18 @@ pub(super) async fn begin(
         _ => Err(Refused::new(errors::INVALID_REQUIRED_ACKS, "acks is 0, 1 or all")),
     };
     let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
-    let throttle_ms = kafka.charge(Charge::Publish, || bytes.map(|it| it.len() as u64).sum());
+    let bytes = bytes.map(|it| it.len() as u64).sum();
+    let admitted = kafka.service.throttle_publish(&kafka.caller, bytes);
+    let admitted = match throttle::produce_wait_max(acks, timeout_ms) {
+        Some(wait_max) => {
+            tokio::time::timeout(wait_max, admitted).await.map_err(|_| throttle::PRODUCE_EXPIRED)?
+        }
+        None => admitted.await,
+    };
+    let throttle_ms = throttle::throttle_time_ms(admitted.map_err(|_| throttle::ACCESS_CHANGED)?);
     let now = kafka.service.clock.monotonic();
-    let mut allowed = Allowed::default();
+    // A connection takes in one request at a time, so no other needs the cache meanwhile.
+    let mut allowed = std::mem::take(&mut *kafka.session.allowed.lock());
     let mut seen = BTreeSet::new();
     let mut taken = Vec::with_capacity(topics.len());
     for (topic, parts) in topics {
@@ -135,6 +144,7 @@ pub(super) async fn begin(
         }
         taken.push((topic, taken_parts));
     }
+    *kafka.session.allowed.lock() = allowed;
     let mut parts = taken.iter().flat_map(|(_, parts)| parts);
     if parts.any(|part| part.taken.as_ref().is_ok_and(Enqueued::is_done)) {
         // This very thread has written it, and has woken whoever waits to read it. They get their turn before the next request, or a

@@ -32,18 +32,6 @@ pub(crate) use wire::PlainOrTls;
 
 use tokio::sync::watch;
 
-/// A pause that may be none.
-pub(crate) type Pause = Option<std::pin::Pin<Box<tokio::time::Sleep>>>;
-
-/// Completes when a pause is over, which it forgets then; without one never.
-pub(crate) async fn rested(pause: &mut Pause) {
-    match pause {
-        Some(sleep) => sleep.await,
-        None => std::future::pending().await,
-    }
-    *pause = None;
-}
-
 /// Completes when a switch is turned on. One whose owner is gone counts as on: there is nothing left to wait for.
 pub(crate) async fn turned_on(switch: &mut watch::Receiver<bool>) {
     let _ = switch.wait_for(|is_on| *is_on).await;

@@ -18,7 +18,7 @@ use super::listener_context::{ListenerContext, deadline, expired, rights_changed
 use super::{caller_of, turned_on};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::service::{Announced, CallError, Charge, Line};
+use crate::service::{Announced, CallError, Line};
 
 /// Messages between a stream's task and the connection.
 const QUEUED_MAX: usize = 4;
@@ -35,11 +35,10 @@ async fn ask(
 ) -> Result<Response<v1::AskResponse>, Status> {
     let caller = caller_of(&request)?;
     let question = request.into_inner();
-    let permit = door.shared().begin_ask(&caller, &question.service);
+    let bytes = Some(question.encoded_len() as u64);
+    let permit = door.shared().begin_ask(&caller, &question.service, bytes).await;
     let permit = permit.map_err(|error| door.status(&error.into()))?;
-    door.rest(&caller, Charge::Publish, || question.encoded_len() as u64).await;
     let answer = permit.ask(question).await.map_err(|error| door.status(&error))?;
-    door.rest(&caller, Charge::Consume, || answer.encoded_len() as u64).await;
     Ok(Response::new(answer))
 }
 
@@ -51,10 +50,10 @@ async fn ask_all(
     let caller = caller_of(&request)?;
     let v1::AskAllRequest { question, answers_max } = request.into_inner();
     let question = question.unwrap_or_default();
-    let permit = door.shared().begin_ask(&caller, &question.service);
+    let bytes = Some(question.encoded_len() as u64);
+    let permit = door.shared().begin_ask(&caller, &question.service, bytes).await;
     let permit = permit.map_err(|error| door.status(&error.into()))?;
-    door.rest(&caller, Charge::Publish, || question.encoded_len() as u64).await;
-    let answers = permit.ask_all(question, answers_max);
+    let answers = permit.ask_all(question, answers_max).await;
     let answers = answers.map_err(|error| door.status(&CallError::Local(error)))?;
     let guard = door.metrics.stream_opened("answers");
     let answers = answers.map(move |message| {

@@ -2,13 +2,11 @@
 
 use highwater_proto::v1;
 use highwater_transport::grpc;
-use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, subscribe, unsent};
-use crate::service::Charge;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.ConsumerService/Fetch", door, fetch);
@@ -22,8 +20,6 @@ async fn fetch(
 ) -> Result<Response<v1::FetchResponse>, Status> {
     let caller = caller_of(&request)?;
     let fetched = door.fetch(&caller, request.into_inner()).await;
-    let bytes = || fetched.as_ref().map_or(0, |(response, _)| response.encoded_len()) as u64;
-    door.rest(&caller, Charge::Consume, bytes).await;
     let (response, memory) = fetched.map_err(|error| door.status(&error))?;
     Ok(unsent::response(response, memory))
 }

@@ -1,6 +1,7 @@
 //! Authenticates every gRPC call before its method runs. Permissions are checked in the service.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use http::request::Parts;
@@ -12,7 +13,11 @@ use super::methods::{self, Needs};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::Charge;
+
+/// The calls that keep a group membership or a lease alive, and how long a quota may delay them.
+const SESSION_CALLS: [&str; 2] =
+    ["/highwater.v1.GroupService/Join", "/highwater.v1.RegistryService/Renew"];
+const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Lets in only who may, and has every call come with its caller.
 pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
@@ -24,10 +29,6 @@ pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
                 Ok(caller) => caller,
                 Err(error) => return Ok(door.status(&error.into()).into_http()),
             };
-            let pause = door.charge(&caller, Charge::Requests, || 1);
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
             head.extensions.insert(caller);
             served(Request::from_parts(head, body)).await
         }
@@ -43,6 +44,12 @@ async fn admit(door: &ListenerContext, request: &Parts) -> Result<Principal, Bro
     let method = methods::find(request.uri.path());
     let call = method.map_or("unknown", |method| method.name);
     let caller = door.identify_on(connection, shown, call).await?;
+    let path = request.uri.path();
+    // A busy user must not make the node's health checks fail.
+    if !path.starts_with("/grpc.health.") {
+        let wait_max = SESSION_CALLS.contains(&path).then_some(SESSION_WAIT_MAX);
+        door.throttle_request(&caller, wait_max).await?;
+    }
     match method.map(|method| method.needs) {
         Some(Needs::Nothing) => {}
         // What is in no row is not served, and whoever has shown nothing need not know that.

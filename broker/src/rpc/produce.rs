@@ -4,14 +4,13 @@
 
 use highwater_proto::v1;
 use highwater_transport::grpc;
-use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, connection_of, produce_stream};
 use crate::net::Connection;
-use crate::service::{Charge, TIMEOUT_MS_DEFAULT};
+use crate::service::TIMEOUT_MS_DEFAULT;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.ProducerService/Produce", door, produce);
@@ -24,19 +23,13 @@ async fn produce(
 ) -> Result<Response<v1::ProduceResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
     let caller = caller_of(&request)?;
-    let bytes = || request.get_ref().encoded_len() as u64;
-    let pause = door.charge(&caller, Charge::Publish, bytes);
     let time_left = deadline(request.metadata().as_ref());
     let mut request = request.into_inner();
     if let Some(time_left) = time_left.and_then(|left| u32::try_from(left.as_millis()).ok()) {
         let asked = if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
         request.timeout_ms = asked.min(time_left.max(1));
     }
-    let produced = door.produce(&caller, &in_flight, request).await;
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
-    }
-    door.answer(produced)
+    door.answer(door.produce(&caller, &in_flight, request).await)
 }
 
 async fn produce_stream(

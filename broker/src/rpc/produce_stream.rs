@@ -22,7 +22,7 @@ use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
-use crate::service::{Allowed, Charge, Customs, Ordered};
+use crate::service::{Allowed, Customs, Ordered, Throttle};
 
 /// Most answers between reader and writer; a client that does not read its answers is not read either.
 const QUEUED_MAX: usize = 1_024;
@@ -157,19 +157,18 @@ impl Reader {
     async fn read(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) -> Result<(), Status> {
         let mut allowed = Allowed::default();
         while let Some(batch) = next_batch(inbound).await? {
-            self.take(batch, &mut allowed).await;
+            let throttle = self.door.throttle_publish(&self.caller, batch.batch.len() as u64).await;
+            self.take(batch, throttle.map_err(|_| rights_changed())?, &mut allowed).await;
         }
         Ok(())
     }
 
     /// Puts one batch into its replica's queue and its answer into ours.
-    async fn take(&self, batch: v1::ProduceBatch, allowed: &mut Allowed) {
+    async fn take(&self, batch: v1::ProduceBatch, throttle: Throttle, allowed: &mut Allowed) {
         let request_id = batch.request_id;
         let topic = batch.topic.clone();
         let partition = batch.partition;
         let lane = (Arc::from(topic.as_str()), partition);
-        // The batch is taken in at once; those behind it wait.
-        let pause = self.door.charge(&self.caller, Charge::Publish, || batch.batch.len() as u64);
         let enqueued =
             self.door.append(&self.caller, allowed, &self.in_flight, batch, Customs::Ours).await;
         let door = self.door.clone();
@@ -178,14 +177,11 @@ impl Reader {
                 Ok(enqueued) => door.wait_for_append(enqueued, request_id, topic, partition).await,
                 Err(error) => Err(error),
             };
-            let throttled_ms = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
+            let throttled_ms = throttled_ms(throttle);
             let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
             outcome.map_or_else(|error| failure(&door, request_id, &error), ack)
         };
         self.send(Queued::Answer(lane, answer.boxed())).await;
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
-        }
     }
 
     /// Says goodbye, then refuses what was already on its way: the client learns that it was not written.
@@ -220,6 +216,12 @@ async fn next_batch(
             Err(Status::invalid_argument("a message without content, or of a newer version"))
         }
     }
+}
+
+/// An estimate of the time until the next batch is read: it will queue as long as this one did.
+fn throttled_ms(throttle: Throttle) -> u32 {
+    let nanos = (throttle.waited + throttle.remaining).as_nanos();
+    u32::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
 fn failure(door: &ListenerContext, request_id: u64, error: &BrokerError) -> Response {

@@ -1,71 +1,55 @@
-//! What each user has moved, and how long it pauses for that.
+//! The token buckets of the users that are active on this node.
 
 use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::v1;
 use parking_lot::Mutex;
 
-/// What is counted.
+use super::token_bucket::{Ticket, TokenBucket};
+
+/// Idle buckets are removed once there are this many, or twice as many as after the last removal.
+const SWEEP_AT_MIN: usize = 1_000;
+
+/// A rate that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Charge {
-    /// Bytes of batches that are published.
-    Publish,
-    /// Bytes of records that are read.
-    Consume,
-    /// Calls.
+pub(super) enum Limit {
+    PublishBytes,
+    ConsumeBytes,
     Requests,
 }
 
-/// What somebody did not use lately, up to so much, it may use at once.
-const BURST: Duration = Duration::from_secs(1);
-/// Longest pause at once: clients would take a broker for dead. What is still owed then is paused for later.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Accounts from which on those are forgotten that owe nothing.
-const ACCOUNTS: usize = 1_000;
+pub(super) type SharedBucket = Arc<Mutex<TokenBucket>>;
 
-/// By user, until when everything is paid for.
 #[derive(Debug, Default)]
 pub(super) struct Accounts {
-    paid_until: Mutex<HashMap<String, PaidUntil>>,
+    /// Indexed by [`Limit`].
+    buckets: [Mutex<Buckets>; 3],
+    tickets: AtomicU64,
 }
 
-/// For each of what is counted.
-type PaidUntil = [Duration; 3];
+#[derive(Debug, Default)]
+struct Buckets {
+    by_user: HashMap<Box<str>, SharedBucket>,
+    kept_by_last_sweep: usize,
+}
 
 impl Accounts {
-    /// Takes `amount` from an account that gets `rate` a second; answers with the pause that follows.
-    pub(super) fn charge(
-        &self,
-        now: Duration,
-        user: &str,
-        what: Charge,
-        amount: u64,
-        rate: u64,
-    ) -> Duration {
-        let mut all = self.paid_until.lock();
-        if all.len() >= ACCOUNTS {
-            all.retain(|_, paid| paid.iter().any(|it| *it + BURST > now));
+    pub(super) fn bucket(&self, now: Duration, user: &str, limit: Limit) -> SharedBucket {
+        let mut buckets = self.buckets[limit as usize].lock();
+        if let Some(bucket) = buckets.by_user.get(user) {
+            return Arc::clone(bucket);
         }
-        // Who is known is found without a copy of its name: this is asked for each batch.
-        let paid = match all.get_mut(user) {
-            Some(paid) => paid,
-            None => all.entry(user.to_owned()).or_default(),
-        };
-        let paid = &mut paid[what as usize];
-        let cost = Duration::from_secs_f64(amount as f64 / rate.max(1) as f64);
-        *paid = (*paid).max(now) + cost;
-        (*paid).saturating_sub(now + BURST).min(PAUSE_MAX)
+        if buckets.by_user.len() >= SWEEP_AT_MIN.max(2 * buckets.kept_by_last_sweep) {
+            buckets.by_user.retain(|_, it| Arc::strong_count(it) > 1 || !it.lock().is_idle(now));
+            buckets.kept_by_last_sweep = buckets.by_user.len();
+        }
+        Arc::clone(buckets.by_user.entry(user.into()).or_default())
     }
-}
 
-impl Charge {
-    pub(super) fn rate(self, quota: &v1::Quota) -> u64 {
-        match self {
-            Self::Publish => quota.publish_bytes_per_s,
-            Self::Consume => quota.consume_bytes_per_s,
-            Self::Requests => quota.requests_per_s,
-        }
+    pub(super) fn next_ticket(&self) -> Ticket {
+        self.tickets.fetch_add(1, Ordering::Relaxed)
     }
 }
 
@@ -73,32 +57,22 @@ impl Charge {
 mod tests {
     use super::*;
 
-    const SECOND: Duration = Duration::from_secs(1);
-
     #[test]
-    fn whoever_moves_more_than_its_quota_pauses_until_it_is_paid_for() {
+    fn only_idle_buckets_are_removed() {
         let accounts = Accounts::default();
-        let charge =
-            |at: Duration, amount| accounts.charge(at, "shop", Charge::Publish, amount, 100);
-        assert_eq!(charge(SECOND * 10, 100), Duration::ZERO, "a second's worth at once");
-        assert_eq!(charge(SECOND * 10, 50), SECOND / 2);
-        assert_eq!(charge(SECOND * 11, 50), Duration::ZERO);
-        assert_eq!(charge(SECOND * 11, 10_000), PAUSE_MAX, "the rest is paused for later");
-        assert_eq!(charge(SECOND * 16, 0), PAUSE_MAX);
-        assert_eq!(charge(SECOND * 500, 100), Duration::ZERO, "nobody saves up more than a second");
-        assert_eq!(
-            accounts.charge(SECOND * 16, "other", Charge::Publish, 100, 100),
-            Duration::ZERO
-        );
-        assert_eq!(accounts.charge(SECOND * 16, "shop", Charge::Consume, 100, 100), Duration::ZERO);
-    }
-
-    #[test]
-    fn accounts_that_owe_nothing_are_forgotten() {
-        let accounts = Accounts::default();
+        let charge = |seconds: u64, user: &str, amount| {
+            let now = Duration::from_secs(seconds);
+            let bucket = accounts.bucket(now, user, Limit::Requests);
+            bucket.lock().set_rate(now, 1);
+            bucket.lock().overdraw(now, amount)
+        };
+        charge(0, "debtor", 10_001);
+        let in_use = accounts.bucket(Duration::ZERO, "reader", Limit::Requests);
         for user in 0..3_000 {
-            accounts.charge(SECOND * user, &user.to_string(), Charge::Requests, 1, 1);
+            assert_eq!(charge(user, &user.to_string(), 1), Duration::ZERO);
         }
-        assert!(accounts.paid_until.lock().len() <= ACCOUNTS);
+        assert!(accounts.buckets[Limit::Requests as usize].lock().by_user.len() <= SWEEP_AT_MIN);
+        assert_eq!(charge(3_000, "debtor", 0), Duration::from_secs(7_000));
+        assert!(Arc::ptr_eq(&in_use, &accounts.bucket(Duration::ZERO, "reader", Limit::Requests)));
     }
 }

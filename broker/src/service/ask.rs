@@ -15,8 +15,10 @@ use litemap::LiteMap;
 use prost::Message;
 use v1::ask_all_response::Message as Heard;
 
+use super::accounts::Limit;
 use super::error::{CallError, from_peer};
 use super::responders::{Given, Line, Pending, check_size, millis};
+use super::throttle::Credit;
 use super::{NodeId, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::check_service_name;
@@ -67,43 +69,61 @@ impl Announced {
 }
 
 /// The permission to send one request to a service. It is obtained before the request's body is
-/// read, so that a denied request takes no memory.
+/// read, so that a denied or throttled request takes no memory.
 pub(crate) struct AskPermit<'a> {
     service: &'a Arc<Service>,
     principal: &'a Principal,
+    deposit: Credit,
 }
 
 impl AskPermit<'_> {
     /// Asks one instance of a service.
     pub(crate) async fn ask(self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
-        let Self { service, principal } = self;
+        let Self { service, principal, deposit } = self;
+        service.settle(deposit, || question.encoded_len() as u64);
         service.reauthorize(principal, Right::Consume, Resource::Group(&question.service))?;
-        service.ask_any(question).await
+        let name = question.service.clone();
+        let answer = service.ask_any(question).await?;
+        let bytes = answer.encoded_len() as u64;
+        if service.pay(principal, Limit::ConsumeBytes, bytes).await.is_err() {
+            // The question has been handled, so the error must not invite a retry.
+            return Err(BrokerError::NoAnswer { service: name }.into());
+        }
+        Ok(answer)
     }
 
     /// Asks all instances that are there now. The stream holds the answers as they arrive, and then
     /// the end. It is cut short if the principal's access is revoked.
-    pub(crate) fn ask_all(
+    pub(crate) async fn ask_all(
         self,
         question: v1::AskRequest,
         answers_max: u32,
     ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
+        service.settle(self.deposit, || question.encoded_len() as u64);
+        // Answers cannot wait, because their timeout runs. They delay the next question instead.
+        service.pay(&principal, Limit::ConsumeBytes, 0).await?;
         service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
-        let answers = service.ask_each(question, answers_max)?;
+        let (meter, reader) = (Arc::clone(&service), principal.clone());
+        let answers = service.ask_each(question, answers_max)?.inspect(move |heard| {
+            meter.overdraw(&reader, Limit::ConsumeBytes, heard.encoded_len() as u64);
+        });
         Ok(answers.take_until(Box::pin(async move { service.proof_ended(&principal).await })))
     }
 }
 
 impl Service {
-    /// Authorizes one request to the service `name`.
-    pub(crate) fn begin_ask<'a>(
+    /// Authorizes one request to the service `name`, and waits until the principal's quota admits a
+    /// question of `bytes`, if that size is known.
+    pub(crate) async fn begin_ask<'a>(
         self: &'a Arc<Self>,
         principal: &'a Principal,
         name: &str,
+        bytes: Option<u64>,
     ) -> Result<AskPermit<'a>, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Group(name))?;
-        Ok(AskPermit { service: self, principal })
+        let deposit = self.prepay_body(principal, bytes).await?;
+        Ok(AskPermit { service: self, principal, deposit })
     }
 
     async fn ask_any(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {

@@ -24,7 +24,7 @@ const GROWN_CURSOR_PARTITIONS_MAX: u32 = 2_048;
 /// Partitions whose positions are looked up concurrently.
 const LOOKUPS_AT_ONCE: usize = 16;
 /// The payload of one piece.
-const PIECE_BYTES_MAX: u32 = 256 << 10;
+pub(super) const PIECE_BYTES_MAX: u64 = 256 << 10;
 /// The records of one piece, and their memory: empty records and headers have no payload.
 const PIECE_RECORDS_MAX: u32 = 4_096;
 const PIECE_MEMORY_BYTES_MAX: usize = 768 << 10;
@@ -281,6 +281,7 @@ impl Service {
         partition: u32,
         position: LogPosition,
         records_max: u32,
+        bytes_max: u64,
     ) -> Result<Piece, CallError> {
         let from = position.offset;
         let request = v1::FetchRequest {
@@ -288,7 +289,7 @@ impl Service {
             topic_id: cursor.topic_id.clone(),
             partition,
             position: Some(v1::Position { at: Some(v1::position::At::Offset(from)) }),
-            bytes_max: PIECE_BYTES_MAX,
+            bytes_max: u32::try_from(bytes_max.clamp(1, PIECE_BYTES_MAX)).unwrap_or(u32::MAX),
             records_max: records_max.min(PIECE_RECORDS_MAX),
             ..Default::default()
         };

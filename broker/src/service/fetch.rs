@@ -6,8 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use highwater_proto::v1;
+use prost::Message;
 
+use super::accounts::Limit;
 use super::decode::{self, Acquired, Attempt, Decoder};
 use super::error::{CallError, from_peer};
 use super::fault_hook::FaultPoint;
@@ -180,6 +183,17 @@ fn check_wait(request: &v1::FetchRequest) -> Result<(), BrokerError> {
     })
 }
 
+fn bytes_max(request: &v1::FetchRequest) -> u64 {
+    match request.bytes_max {
+        0 => BYTES_DEFAULT,
+        bytes => u64::from(bytes).min(FETCH_BYTES_MAX),
+    }
+}
+
+fn is_empty(response: &v1::FetchResponse) -> bool {
+    response.records.is_empty() && response.batches.is_empty()
+}
+
 /// Where reading starts when the client does not say.
 pub(crate) fn start() -> v1::Position {
     v1::Position { at: Some(v1::position::At::Start(v1::position::Start {})) }
@@ -194,8 +208,49 @@ impl Service {
     ) -> Result<Fetched, CallError> {
         let topic = Resource::Topic(&request.topic);
         self.authorize(principal, Right::Consume, topic)?;
-        let fetching = self.fetch_anywhere(&request);
+        let fetching = match self.rate(principal, Limit::ConsumeBytes) {
+            None => self.fetch_anywhere(&request).left_future(),
+            Some(_) => self.fetch_metered(principal, request.clone()).boxed().right_future(),
+        };
         self.while_authorized(principal, Right::Consume, topic, fetching).await?
+    }
+
+    /// Fetches within the principal's quota. It waits for records without holding a credit, and for
+    /// a credit without holding records.
+    async fn fetch_metered(
+        &self,
+        principal: &Principal,
+        mut request: v1::FetchRequest,
+    ) -> Result<Fetched, CallError> {
+        check_wait(&request)?;
+        let bytes_max = bytes_max(&request);
+        let mut wait_ms = std::mem::take(&mut request.wait_ms_max);
+        loop {
+            let mut credit = self.read_credit(principal, bytes_max).await?;
+            request.bytes_max = u32::try_from(credit.cap(bytes_max)).unwrap_or(u32::MAX);
+            let mut fetched = self.fetch_anywhere(&request).await?;
+            if is_empty(&fetched.0) && wait_ms > 0 {
+                drop(credit);
+                let at = Some(v1::position::At::Offset(fetched.0.next_offset));
+                request.position = Some(v1::Position { at });
+                request.topic_id = fetched.0.topic_id;
+                let wait_ms_max = std::mem::take(&mut wait_ms);
+                let long_poll = v1::FetchRequest { wait_ms_max, ..request.clone() };
+                fetched = self.fetch_anywhere(&long_poll).await?;
+                if is_empty(&fetched.0) {
+                    return Ok(fetched);
+                }
+                match self.read_credit(principal, bytes_max).now_or_never() {
+                    Some(granted) => credit = granted?,
+                    None => continue,
+                }
+            }
+            let throttle = self.settle(credit, || fetched.0.encoded_len() as u64);
+            if fetched.1.is_empty() {
+                throttle.hold().await;
+            }
+            return Ok(fetched);
+        }
     }
 
     async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<Fetched, CallError> {
@@ -318,7 +373,7 @@ impl Service {
         }
         let or_default = |value: u32, default: u64| if value == 0 { default } else { value.into() };
         let bounds = ReadBounds {
-            bytes_max: or_default(request.bytes_max, BYTES_DEFAULT).min(FETCH_BYTES_MAX),
+            bytes_max: bytes_max(request),
             records_max: or_default(request.records_max, u64::MAX),
         };
         let read = Read {

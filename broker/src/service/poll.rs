@@ -1,15 +1,18 @@
 //! Long polling of many partitions at once, for protocols whose clients send their position with
 //! every request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
+use super::accounts::Limit;
 use super::positions::{check_epoch, fence_recovered};
-use super::{FaultPoint, NodeId, Service};
+use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
@@ -17,6 +20,9 @@ use crate::together::join_all;
 
 /// Records this close to the end are in memory. Other reads may wait for the disk.
 const WARM_RECORDS: u64 = 10_000;
+/// The longest wait for a quota. Then the response is empty, so that the client does not time out,
+/// and heartbeats on the same connection get through.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Where one partition is to be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +81,8 @@ struct Reading {
     polled: Polled,
 }
 
+type Arrival = BoxFuture<'static, (usize, Result<(), BrokerError>)>;
+
 /// A response in the making. Each batch is read once, however often the wait is interrupted.
 struct Poll {
     /// In the order of the request.
@@ -88,14 +96,15 @@ struct Poll {
 impl Service {
     /// Reads the partitions in order, and waits for more data if there is too little. An error in
     /// any partition ends the wait, and so does a preferred replica. `can_reach` tells whether the
-    /// client has an address of a node.
+    /// client has an address of a node. The response is cut to the principal's quota.
     pub(crate) async fn poll(
         &self,
         principal: &Principal,
         places: &[Place],
         bounds: PollBounds<'_>,
+        position: &QueuePosition,
         can_reach: impl Fn(NodeId) -> bool,
-    ) -> Vec<Result<Polled, BrokerError>> {
+    ) -> (Vec<Result<Polled, BrokerError>>, Throttle) {
         let deadline = self.clock.monotonic() + bounds.wait;
         let open = |place: &Place| {
             self.authorize(principal, Right::Consume, Resource::Topic(&place.topic))?;
@@ -120,15 +129,15 @@ impl Service {
         join_all(validations).await;
         let is_complete = partitions.is_empty();
         let poll = Poll { partitions, bytes: 0, bytes_max: bounds.bytes_max, is_complete };
-        let mut poll = self.read_all(poll).await;
-        let left = deadline.saturating_sub(self.clock.monotonic());
-        if !poll.has_enough(bounds.bytes_min) && !left.is_zero() {
-            // A timeout is no error: the response holds what has arrived.
-            _ = tokio::time::timeout(left, poll.wait_for(bounds.bytes_min)).await;
-            poll = self.read_all(poll).await;
+        let access = self.access();
+        let (mut poll, throttle) = match self.rate(principal, Limit::ConsumeBytes) {
+            None => (self.fill(poll, bounds.bytes_min, deadline).await, Throttle::default()),
+            Some(_) => self.fill_metered(principal, poll, bounds, deadline, position).await,
+        };
+        if !Arc::ptr_eq(&access, &self.access()) {
             for (partition, place) in poll.partitions.iter_mut().zip(places) {
                 let topic = Resource::Topic(&place.topic);
-                if partition.as_ref().is_ok_and(|reading| !reading.polled.batches.is_empty())
+                if partition.is_ok()
                     && let Err(error) = self.reauthorize(principal, Right::Consume, topic)
                 {
                     *partition = Err(error);
@@ -138,7 +147,50 @@ impl Service {
         let found: Vec<_> =
             poll.partitions.into_iter().map(|it| it.map(|reading| reading.polled)).collect();
         self.count(&found);
-        found
+        (found, throttle)
+    }
+
+    /// Reads until there is enough, or until the deadline.
+    async fn fill(&self, poll: Poll, bytes_min: u64, deadline: Duration) -> Poll {
+        let mut poll = self.read_all(poll).await;
+        let left = deadline.saturating_sub(self.clock.monotonic());
+        if !poll.has_enough(bytes_min) && !left.is_zero() {
+            // A timeout is no error: the response holds what has arrived.
+            _ = tokio::time::timeout(left, poll.wait_for(bytes_min)).await;
+            poll = self.read_all(poll).await;
+        }
+        poll
+    }
+
+    /// Like [`Self::fill`], with a credit for each read.
+    async fn fill_metered(
+        &self,
+        principal: &Principal,
+        mut poll: Poll,
+        bounds: PollBounds<'_>,
+        deadline: Duration,
+        position: &QueuePosition,
+    ) -> (Poll, Throttle) {
+        loop {
+            let (before, room) = (poll.bytes, bounds.bytes_max.saturating_sub(poll.bytes));
+            let credit = self.read_credit_within(principal, room, QUOTA_WAIT_MAX, position).await;
+            let Some(credit) = credit else {
+                poll.partitions.iter_mut().flatten().for_each(Reading::note_offsets);
+                let remaining = self.overdraw(principal, Limit::ConsumeBytes, 0);
+                return (poll, Throttle { waited: QUOTA_WAIT_MAX, remaining });
+            };
+            poll.bytes_max = before + credit.cap(room);
+            poll = self.read_all(poll).await;
+            let throttle = self.settle(credit, || poll.bytes.saturating_sub(before));
+            let left = deadline.saturating_sub(self.clock.monotonic());
+            if poll.has_enough(bounds.bytes_min)
+                || left.is_zero()
+                || tokio::time::timeout(left, poll.wait_for_any()).await.is_err()
+            {
+                // A short wait may only be for another read's settlement, which is not throttling.
+                return (poll, Throttle { waited: Duration::ZERO, ..throttle }.hold().await);
+            }
+        }
     }
 
     fn open(&self, place: &Place, rack: &str) -> Result<Reading, BrokerError> {
@@ -243,16 +295,21 @@ impl Poll {
         self.is_complete || self.bytes >= bytes_min
     }
 
+    fn arrivals(&self) -> FuturesUnordered<Arrival> {
+        let open = self.partitions.iter().enumerate();
+        open.filter_map(|(index, it)| Some(it.as_ref().ok()?.arrival(index))).collect()
+    }
+
+    /// Waits until some partition has a new record or an error.
+    async fn wait_for_any(&mut self) {
+        if let Some((index, Err(error))) = self.arrivals().next().await {
+            self.partitions[index] = Err(error);
+        }
+    }
+
     /// Reads new records as they arrive, only in the partitions where they do.
     async fn wait_for(&mut self, bytes_min: u64) {
-        let arrival = |index: usize, reading: &Reading| {
-            let (handle, source, offset) =
-                (reading.handle.clone(), reading.source, reading.next_offset);
-            async move { (index, handle.wait_readable(offset, source).await) }
-        };
-        let open = self.partitions.iter().enumerate();
-        let mut arrivals: FuturesUnordered<_> =
-            open.filter_map(|(index, it)| Some(arrival(index, it.as_ref().ok()?))).collect();
+        let mut arrivals = self.arrivals();
         while let Some((index, outcome)) = arrivals.next().await {
             if let Err(error) = outcome {
                 self.partitions[index] = Err(error);
@@ -260,7 +317,7 @@ impl Poll {
             self.read(index);
             match &self.partitions[index] {
                 Ok(reading) if !self.has_enough(bytes_min) => {
-                    arrivals.push(arrival(index, reading));
+                    arrivals.push(reading.arrival(index));
                 }
                 _ => return,
             }
@@ -280,6 +337,17 @@ impl Poll {
 }
 
 impl Reading {
+    /// Completes with `index` once there is more to read.
+    fn arrival(&self, index: usize) -> Arrival {
+        let (handle, source, offset) = (self.handle.clone(), self.source, self.next_offset);
+        Box::pin(async move { (index, handle.wait_readable(offset, source).await) })
+    }
+
+    fn note_offsets(&mut self) {
+        self.polled.high_watermark = self.handle.high_watermark();
+        self.polled.log_start_offset = self.handle.log_start_offset();
+    }
+
     /// Whether everything was read. A read stops short at a size limit and at the end of the
     /// compacted part; the client then fetches again at once.
     fn is_waiting(&self) -> bool {
@@ -295,8 +363,7 @@ impl Reading {
     /// first batch may exceed that, or the client could never get past it.
     fn read(&mut self, room: u64, is_response_empty: bool) -> Result<u64, BrokerError> {
         // Taken before the records, so that a read that ends below it was cut short.
-        self.polled.high_watermark = self.handle.high_watermark();
-        self.polled.log_start_offset = self.handle.log_start_offset();
+        self.note_offsets();
         let wanted = room.min(self.bytes_left);
         let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
             (true, _) => u64::MAX,

@@ -9,9 +9,11 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
+use prost::Message;
 
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
+use super::throttle::Credit;
 use super::{Customs, Service, batch_limits, reject_internal_topic};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
@@ -30,11 +32,12 @@ struct Spread {
 }
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
-/// read, so that a denied request takes no memory.
+/// read, so that a denied or throttled request takes no memory.
 pub(crate) struct PublishPermit<'a> {
     service: &'a Service,
     principal: &'a Principal,
     topic: &'a str,
+    deposit: Credit,
 }
 
 impl PublishPermit<'_> {
@@ -45,7 +48,8 @@ impl PublishPermit<'_> {
         partition: Option<u32>,
         records: Vec<v1::Record>,
     ) -> Result<Vec<(u32, i64)>, CallError> {
-        let Self { service, principal, topic } = self;
+        let Self { service, principal, topic, deposit } = self;
+        service.settle(deposit, || records.iter().map(|it| it.encoded_len() as u64).sum());
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
         let topic = topic.to_owned();
@@ -62,20 +66,27 @@ impl Service {
         in_flight: &InFlight,
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, CallError> {
-        self.authorize(principal, Right::Publish, Resource::Topic(&request.topic))?;
+        let topic = Resource::Topic(&request.topic);
+        self.authorize(principal, Right::Publish, topic)?;
+        if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
+            self.reauthorize(principal, Right::Publish, topic)?;
+        }
         self.authorize_auto_creation(principal, &request.topic)?;
         let Spread { batches, .. } = self.partitioned(&request).await?;
         self.produce_each(in_flight, &request, batches).await
     }
 
-    /// Authorizes one request that publishes records to `topic`.
-    pub(crate) fn begin_publish<'a>(
+    /// Authorizes one request that publishes records to `topic`, and waits until the principal's
+    /// quota admits a body of `bytes`, if that size is known.
+    pub(crate) async fn begin_publish<'a>(
         &'a self,
         principal: &'a Principal,
         topic: &'a str,
+        bytes: Option<u64>,
     ) -> Result<PublishPermit<'a>, BrokerError> {
         self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
-        Ok(PublishPermit { service: self, principal, topic })
+        let deposit = self.prepay_body(principal, bytes).await?;
+        Ok(PublishPermit { service: self, principal, topic, deposit })
     }
 
     async fn publish_records(

@@ -1,13 +1,8 @@
-//! How much each user may move in a second, on this node.
-//!
-//! Whoever moves too much is read later, and nothing fails for it; a connection too many is refused. Owns: what a quota means. Never: waits itself;
-//! doors pause where the least is held up.
-
-use std::time::Duration;
+//! The connection quota, and quotas as text. `throttle` enforces the rate limits.
 
 use highwater_proto::v1;
 
-use super::{Charge, Service};
+use super::Service;
 use crate::access::{Principal, Proof};
 use crate::error::BrokerError;
 use crate::net::Seat;
@@ -40,38 +35,6 @@ impl Service {
                 what: "the number of this user's connections to a node (broker-cli quota)",
                 limit: limit.to_string(),
             }),
-        }
-    }
-
-    /// Counts what a caller moves; answers with how long it is to pause. Without a quota that is nothing, and nobody looks how much it was.
-    pub(crate) fn charge(
-        &self,
-        principal: &Principal,
-        what: Charge,
-        amount: impl FnOnce() -> u64,
-    ) -> Duration {
-        let view = self.node.shared_view();
-        let name = principal.name();
-        let Some(quota) = view.access.quota_of(name) else { return Duration::ZERO };
-        let rate = what.rate(&quota);
-        if rate == 0 || *principal.proof() == Proof::Socket {
-            return Duration::ZERO;
-        }
-        let pause = self.accounts.charge(self.clock.monotonic(), name, what, amount(), rate);
-        self.metrics.throttled(pause);
-        pause
-    }
-
-    /// Counts what a caller has moved, and pauses for it.
-    pub(crate) async fn rest(
-        &self,
-        principal: &Principal,
-        what: Charge,
-        amount: impl FnOnce() -> u64,
-    ) {
-        let pause = self.charge(principal, what, amount);
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
         }
     }
 }

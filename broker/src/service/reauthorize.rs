@@ -4,6 +4,12 @@ use super::Service;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 
+/// The error of a request whose access changed while it waited. A retry shows what is missing.
+pub(super) fn access_changed() -> BrokerError {
+    let why = "the caller's credentials or permissions have changed: retry".to_owned();
+    BrokerError::NotReady { why }
+}
+
 impl Service {
     /// Repeats a check that passed before a wait. Under `auth observe` it records no second denial.
     pub(super) fn reauthorize(
@@ -30,9 +36,7 @@ impl Service {
         let outcome = tokio::select! {
             biased;
             outcome = work => Ok(outcome),
-            () = self.proof_ended(principal) => Err(BrokerError::NotReady {
-                why: "the caller's credentials or permissions have changed: retry".to_owned(),
-            }),
+            () = self.proof_ended(principal) => Err(access_changed()),
         };
         self.reauthorize(principal, right, resource)?;
         outcome

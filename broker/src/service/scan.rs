@@ -4,13 +4,16 @@
 //! partition. Never: what is looked for.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
+use prost::Message;
 
 use super::Service;
-use super::cursor::{Cursor, LogPosition, Piece};
+use super::accounts::Limit;
+use super::cursor::{Cursor, LogPosition, PIECE_BYTES_MAX, Piece};
 use super::decode::memory_bytes;
 use super::error::CallError;
 use crate::access::{Principal, Resource, Right};
@@ -22,6 +25,8 @@ const READS_AT_ONCE: usize = 8;
 const PAGE_BYTES_MAX: usize = 4 << 20;
 /// The same for one partition while the page is put together.
 const LANE_BYTES_MAX: usize = 1 << 20;
+/// Under a quota the first step assumes records of this size, and each further step is twice as long.
+const ASSUMED_RECORD_BYTES: u64 = 16 << 10;
 
 /// Which way to look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +89,36 @@ struct Step {
     is_over: bool,
 }
 
+/// Counts what a page reads for a user with a quota.
+struct Meter {
+    /// Reading stops after this much, and the page is cut to it.
+    bytes_max: u64,
+    read_bytes: AtomicU64,
+    /// Records that a search has rejected. They are charged like those on the page.
+    rejected_bytes: AtomicU64,
+}
+
+impl Meter {
+    fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, read_bytes: 0.into(), rejected_bytes: 0.into() }
+    }
+
+    fn count(&self, record: &v1::FetchedRecord, is_match: bool) {
+        let bytes = record.encoded_len() as u64;
+        self.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.rejected_bytes.fetch_add(if is_match { 0 } else { bytes }, Ordering::Relaxed);
+    }
+
+    fn first_step(&self, lanes: usize) -> u32 {
+        let records = self.bytes_max / ASSUMED_RECORD_BYTES / lanes.max(1) as u64;
+        u32::try_from(records).unwrap_or(u32::MAX).max(1)
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.read_bytes.load(Ordering::Relaxed) >= self.bytes_max
+    }
+}
+
 enum Assembled {
     Page(Page),
     /// The page's first record needs a reservation of this many bytes.
@@ -92,7 +127,7 @@ enum Assembled {
 
 impl Service {
     /// Reads on from a cursor, or back, for records that match. The page is shorter while memory
-    /// is scarce.
+    /// is scarce, or to fit the principal's quota.
     pub(crate) async fn page(
         &self,
         principal: &Principal,
@@ -101,7 +136,34 @@ impl Service {
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Page, CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
+        let topic = Resource::Topic(&cursor.topic);
+        self.authorize(principal, Right::Consume, topic)?;
+        let Some(rate) = self.rate(principal, Limit::ConsumeBytes) else {
+            return self.read_page(cursor, way, bounds, matches, None).await;
+        };
+        // Under a large quota a search may read more than a page holds.
+        let credit = self.read_credit(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
+        self.reauthorize(principal, Right::Consume, topic)?;
+        let meter = Meter::new(credit.cap(u64::MAX));
+        let counted = |record: &v1::FetchedRecord| {
+            let is_match = matches(record);
+            meter.count(record, is_match);
+            is_match
+        };
+        let page = self.read_page(cursor, way, bounds, &counted, Some(&meter)).await?;
+        let returned: u64 = page.records.iter().map(|(_, it)| it.encoded_len() as u64).sum();
+        self.settle(credit, || returned + meter.rejected_bytes.into_inner());
+        Ok(page)
+    }
+
+    async fn read_page(
+        &self,
+        cursor: &Cursor,
+        way: Way,
+        bounds: PageBounds,
+        matches: Filter<'_>,
+        meter: Option<&Meter>,
+    ) -> Result<Page, CallError> {
         let budget = &self.read_limits.pages;
         let mut cursor = cursor.clone();
         let mut memory = match way {
@@ -113,7 +175,7 @@ impl Service {
             Way::Back => budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?,
         };
         loop {
-            match self.assemble(&cursor, way, bounds, matches, memory).await? {
+            match self.assemble(&cursor, way, bounds, matches, meter, memory).await? {
                 Assembled::Page(page) => return Ok(page),
                 Assembled::NeedsMemory(bytes) => {
                     memory = budget.reserve(&cursor.topic, bytes).await?
@@ -128,6 +190,7 @@ impl Service {
         way: Way,
         bounds: PageBounds,
         matches: Filter<'_>,
+        meter: Option<&Meter>,
         mut memory: Reservation,
     ) -> Result<Assembled, CallError> {
         let give_up_at = self.clock.monotonic() + bounds.time_max;
@@ -135,7 +198,10 @@ impl Service {
             |&partition| Lane { partition, next: cursor.position(partition), ..Lane::default() };
         let mut lanes: Vec<Lane> = cursor.next.keys().map(lane).collect();
         let (mut looked_at, mut lost) = (0, Vec::new());
+        let mut step = meter.map_or(u32::MAX, |meter| meter.first_step(lanes.len()));
         loop {
+            let bounds = PageBounds { step: step.min(bounds.step), ..bounds };
+            step = step.saturating_mul(2);
             let open: Vec<(usize, u32, LogPosition)> = (lanes.iter().enumerate())
                 .filter(|(_, lane)| lane.wants_more(bounds.records_max))
                 .map(|(index, lane)| (index, lane.partition, lane.next))
@@ -164,11 +230,16 @@ impl Service {
                     return Ok(Assembled::NeedsMemory(bytes));
                 }
             }
-            if looked_at >= bounds.looked_at_max || self.clock.monotonic() >= give_up_at {
+            if looked_at >= bounds.looked_at_max
+                || meter.is_some_and(Meter::is_used_up)
+                || self.clock.monotonic() >= give_up_at
+            {
                 break;
             }
         }
-        let records = merge(&mut lanes, way, bounds.records_max, PAGE_BYTES_MAX);
+        let quota = meter.and_then(|meter| usize::try_from(meter.bytes_max).ok());
+        let bytes_max = quota.unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
+        let records = merge(&mut lanes, way, bounds.records_max, bytes_max);
         let is_over = lanes.iter().all(|lane| lane.is_over && lane.found.is_empty());
         let mut cursor = cursor.clone();
         for lane in &lanes {
@@ -205,8 +276,11 @@ impl Service {
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Step, CallError> {
-        let Piece { records, next, is_lost, .. } =
-            self.retry_until_leader(|| self.piece(cursor, partition, from, bounds.step)).await?;
+        let Piece { records, next, is_lost, .. } = self
+            .retry_until_leader(|| {
+                self.piece(cursor, partition, from, bounds.step, PIECE_BYTES_MAX)
+            })
+            .await?;
         Ok(Step {
             looked_at: records.len() as u64,
             // Behind the last record there may be offsets without one: then there is another step.
@@ -232,7 +306,9 @@ impl Service {
         while at < end {
             let from = LogPosition { offset: at, epoch: None };
             let piece = self
-                .retry_until_leader(|| self.piece(cursor, partition, from, bounds.step))
+                .retry_until_leader(|| {
+                    self.piece(cursor, partition, from, bounds.step, PIECE_BYTES_MAX)
+                })
                 .await?;
             if piece.is_lost {
                 log_start = piece.next.offset;

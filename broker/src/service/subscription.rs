@@ -18,16 +18,17 @@ use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::accounts::Limit;
 use super::credit::Credits;
 use super::decode::{Acquired, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
 use super::nearest::{LOOK_PAUSE, MISSES_MAX};
-use super::{Charge, FaultPoint, Service, wire_offset};
+use super::throttle::Credit;
+use super::{FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
 use crate::error::BrokerError;
-use crate::net::{Pause, rested};
 use crate::replica::{PartitionHandle, Source};
 
 /// About how many bytes go into one message.
@@ -154,8 +155,10 @@ pub(crate) struct Subscription {
     /// The question whether replicas here that do not lead are in sync, while it is on its way.
     looking: Option<BoxFuture<'static, Look>>,
     has_sent: bool,
-    /// Nothing more is sent until this is over: the caller has a quota.
-    resting: Pause,
+    /// The wait for the caller's quota. Heartbeats continue meanwhile.
+    awaiting_quota: Option<BoxFuture<'static, Option<Credit>>>,
+    /// The part of the quota that the next read, or the one in `reading`, may use.
+    quota: Option<Credit>,
 }
 
 /// Groups that were looked at, and those of them whose replica here is in sync.
@@ -208,7 +211,8 @@ impl Subscription {
             may_move: false,
             looking: None,
             has_sent: true,
-            resting: None,
+            awaiting_quota: None,
+            quota: None,
         })
     }
 
@@ -291,11 +295,13 @@ impl Subscription {
 
     /// Waits until there is something to do. Nothing is lost if the future is dropped.
     pub(crate) async fn due(&mut self) -> Due {
-        let is_resting = self.resting.is_some();
         let may_send = self.credits.allows()
             && !self.ready.is_empty()
-            && !is_resting
+            && self.awaiting_quota.is_none()
             && self.reading.is_none();
+        if !may_send && self.reading.is_none() {
+            self.quota = None;
+        }
         tokio::select! {
             biased;
             _ = self.heartbeats.tick() => self.beat(),
@@ -312,7 +318,9 @@ impl Subscription {
                 self.reading = None;
                 self.read_done(turn, outcome);
             }
-            () = rested(&mut self.resting), if is_resting => {}
+            quota = answer(&mut self.awaiting_quota) => {
+                (self.awaiting_quota, self.quota) = (None, quota);
+            }
             () = std::future::ready(()), if may_send => return Due::Read,
         }
         Due::Events
@@ -365,10 +373,18 @@ impl Subscription {
 
     /// Sends one message of the cursor whose turn it is, which then queues behind all others.
     async fn push_next(&mut self) {
+        let bytes_max = self.credits.bytes_to_read(MESSAGE_BYTES_MAX);
+        if self.quota.is_none() && self.service.rate(&self.caller, Limit::ConsumeBytes).is_some() {
+            let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
+            // It fails only after a revocation, which also ends the stream.
+            let credit = async move { service.read_credit(&caller, bytes_max).await.ok() };
+            self.awaiting_quota = Some(credit.boxed());
+            return;
+        }
         let Some(turn) = self.ready.pop_front() else { return };
         let Some(cursor) = self.cursors.get(&turn) else { return };
         let bounds = ReadBounds {
-            bytes_max: self.credits.bytes_to_read(MESSAGE_BYTES_MAX),
+            bytes_max: self.quota.as_ref().map_or(bytes_max, |quota| quota.cap(bytes_max)),
             records_max: self.credits.records_to_read(),
         };
         let name = &cursor.topic.name;
@@ -404,6 +420,7 @@ impl Subscription {
 
     /// Sends what a cursor has read, and queues the cursor again.
     fn read_done(&mut self, turn: Turn, outcome: Result<Chunk, BrokerError>) {
+        let quota = self.quota.take();
         let Some(cursor) = self.cursors.get(&turn) else { return };
         let chunk = match outcome {
             Ok(chunk) => chunk,
@@ -411,6 +428,14 @@ impl Subscription {
             Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(turn),
             Err(error) => return self.end(turn, error.into()),
         };
+        if let Some(quota) = quota {
+            let throttle = self.service.settle(quota, || chunk.bytes);
+            if !throttle.hold_time().is_zero() && chunk.memory.is_empty() {
+                let task = self.service.tasks.spawn(throttle.hold().map(|_| Ok(chunk)));
+                self.reading = Some((turn, AbortOnDropHandle::new(task)));
+                return;
+            }
+        }
         let high_watermark = cursor.handle.high_watermark();
         if chunk.next_offset > cursor.next_offset {
             self.push_chunk(turn, chunk, high_watermark);
@@ -438,8 +463,6 @@ impl Subscription {
             record_count: u32::try_from(chunk.record_count).unwrap_or(u32::MAX),
             has_gaps: chunk.has_gaps,
         };
-        let pause = self.service.charge(&self.caller, Charge::Consume, || chunk.bytes);
-        self.resting = (!pause.is_zero()).then(|| Box::pin(tokio::time::sleep(pause)));
         self.credits.spend(chunk.bytes, chunk.record_count);
         self.service.count_fetched(
             &cursor.topic.name,
@@ -586,9 +609,9 @@ async fn finished(reading: &mut Option<PendingRead>) -> (Turn, Result<Chunk, Bro
 }
 
 /// Waits for an answer; for ever if nothing was asked.
-async fn answer(looking: &mut Option<BoxFuture<'static, Look>>) -> Look {
-    match looking {
-        Some(looking) => looking.await,
+async fn answer<T>(asked: &mut Option<BoxFuture<'static, T>>) -> T {
+    match asked {
+        Some(asked) => asked.await,
         None => std::future::pending().await,
     }
 }

@@ -12,11 +12,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use highwater_proto::v1;
+use prost::Message;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cursor::{Cursor, Piece};
+use super::cursor::{Cursor, PIECE_BYTES_MAX, Piece};
 use super::error::CallError;
+use super::throttle::Credit;
 use super::{Service, SharedView};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -37,6 +39,15 @@ pub(crate) struct Tail {
     views: watch::Receiver<Arc<SharedView>>,
     ready: VecDeque<u32>,
     waiting: FuturesUnordered<BoxFuture<'static, u32>>,
+}
+
+/// Why a piece is read.
+#[derive(Clone, Copy)]
+enum Purpose {
+    /// For the client, within its quota.
+    Deliver,
+    /// To learn that there is one.
+    Probe,
 }
 
 impl Service {
@@ -66,7 +77,7 @@ impl Service {
         wait: Duration,
     ) -> Result<bool, CallError> {
         let mut tail = self.tail(principal, cursor.clone()).await?;
-        let arrival = tokio::time::timeout(wait, tail.next());
+        let arrival = tokio::time::timeout(wait, tail.read(Purpose::Probe));
         let topic = Resource::Topic(&cursor.topic);
         match self.while_authorized(principal, Right::Consume, topic, arrival).await? {
             Ok(piece) => piece.map(|_| true),
@@ -85,6 +96,10 @@ impl Tail {
     ///
     /// Poll the future to completion or drop it: it may queue for node-wide limits.
     pub(crate) async fn next(&mut self) -> Result<Piece, CallError> {
+        self.read(Purpose::Deliver).await
+    }
+
+    async fn read(&mut self, purpose: Purpose) -> Result<Piece, CallError> {
         loop {
             self.ready.extend(self.service.add_new_partitions(&mut self.cursor)?);
             while let Some(Some(partition)) = self.waiting.next().now_or_never() {
@@ -98,10 +113,18 @@ impl Tail {
                 }
                 continue;
             };
+            let (credit, records_max) = match purpose {
+                Purpose::Deliver => {
+                    (self.service.read_credit(&self.principal, PIECE_BYTES_MAX).await?, u32::MAX)
+                }
+                Purpose::Probe => (Credit::default(), 1),
+            };
             let topic = Resource::Topic(&self.cursor.topic);
             self.service.reauthorize(&self.principal, Right::Consume, topic)?;
             let position = self.cursor.position(partition);
-            let outcome = self.service.piece(&self.cursor, partition, position, u32::MAX).await;
+            let bytes_max = credit.cap(PIECE_BYTES_MAX);
+            let outcome =
+                self.service.piece(&self.cursor, partition, position, records_max, bytes_max).await;
             self.ready.pop_front();
             let piece = match outcome {
                 Ok(piece) => piece,
@@ -111,6 +134,8 @@ impl Tail {
                 }
                 Err(error) => return Err(error),
             };
+            let bytes = || piece.records.iter().map(|it| it.encoded_len() as u64).sum();
+            self.service.settle(credit, bytes);
             self.cursor.set(partition, piece.next);
             match piece.has_more {
                 true => self.ready.push_back(partition),

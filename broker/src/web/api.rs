@@ -12,11 +12,11 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_proto::v1;
-use prost::Message;
 use serde::Deserialize;
 
 use super::Web;
 use super::ask::{ASK, ask};
+use super::body::declared_bytes;
 use super::caller::{Caller, Named};
 use super::cloud_events::{self, Brought};
 use super::json;
@@ -26,7 +26,7 @@ use super::refusal::Refusal;
 use super::route::{get, post};
 use super::shapes::{LostShape, PageShape, PlacedShape, RecordShape};
 use crate::quantity::Quantity;
-use crate::service::{Charge, Cursor, PageBounds, Way};
+use crate::service::{Cursor, PageBounds, Way};
 
 /// The events of a topic.
 const EVENTS: &str = "/v1/topics/{topic}/events";
@@ -67,7 +67,8 @@ async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let permit = web.service.begin_publish(&caller.principal, &topic)?;
+    let bytes = declared_bytes(request.body());
+    let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PUBLISH_PARAMETERS)?;
     let partition = parameters.number("partition")?;
@@ -78,7 +79,6 @@ async fn publish(
         Brought::Several(records) => (records, false),
     };
     let placed = permit.publish(&caller.in_flight, partition, records).await?;
-    web.service.rest(&caller.principal, Charge::Publish, || body.bytes.len() as u64).await;
     let mut placed =
         placed.into_iter().map(|(partition, offset)| PlacedShape { partition, offset });
     let answer = match is_one {
@@ -187,8 +187,6 @@ async fn page(
     {
         page = service.page(principal, &page.cursor, Way::Onwards, bounds, &|_| true).await?;
     }
-    let bytes = || page.records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
-    web.service.rest(&caller.principal, Charge::Consume, bytes).await;
     let events = page.records.iter().map(|(at, record)| RecordShape::new(topic, *at, record));
     let lost = page.lost.iter().map(|&(partition, from, to)| LostShape { partition, from, to });
     let shape = PageShape {

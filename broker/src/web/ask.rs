@@ -11,18 +11,17 @@ use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use highwater_proto::v1;
-use prost::Message;
 use v1::answer::Outcome;
 use v1::ask_all_response::Message as Heard;
 
 use super::Web;
 use super::api::{query, time};
+use super::body::declared_bytes;
 use super::caller::{Caller, Named};
 use super::parameters::Parameters;
 use super::refusal::Refusal;
 use super::shapes::{SaidShape, SilentShape};
 use super::streams::written;
-use crate::service::Charge;
 
 /// Asks a service.
 pub(super) const ASK: &str = "/v1/services/{service}/ask";
@@ -40,27 +39,25 @@ pub(super) async fn ask(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let permit = web.service.begin_ask(&caller.principal, &service)?;
+    let bytes = declared_bytes(request.body());
+    let permit = web.service.begin_ask(&caller.principal, &service, bytes).await?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let timeout = time(&parameters, "timeout")?;
     let body = web.read(body).await?;
     let question = v1::AskRequest {
         service,
-        value: body.bytes.clone(),
+        value: body.into_bytes(),
         headers: passed_on(&head.headers),
         timeout_ms: timeout
             .map_or(0, |it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX).max(1)),
         idempotent: parameters.truth("idempotent")?,
     };
-    web.service.rest(&caller.principal, Charge::Publish, || body.bytes.len() as u64).await;
     if parameters.truth("all")? {
-        let answers = permit.ask_all(question, 0)?;
+        let answers = permit.ask_all(question, 0).await?;
         return web.stream(&caller, answers.map(|heard| event(&heard)));
     }
-    let said = permit.ask(question).await?;
-    web.service.rest(&caller.principal, Charge::Consume, || said.encoded_len() as u64).await;
-    answer(said)
+    answer(permit.ask(question).await?)
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<v1::Header> {

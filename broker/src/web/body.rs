@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -25,6 +25,25 @@ const BODY_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Read {
     pub(super) bytes: Bytes,
     _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Read {
+    /// The bytes, which keep their room until the last reference to them is dropped.
+    pub(super) fn into_bytes(self) -> Bytes {
+        Bytes::from_owner(self)
+    }
+}
+
+impl AsRef<[u8]> for Read {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// The size to charge before a body is read, if it is declared. A body that is too large is not
+/// charged, because it will be rejected.
+pub(super) fn declared_bytes(body: &Body) -> Option<u64> {
+    body.size_hint().exact().map(|bytes| if bytes > BODY_BYTES_MAX as u64 { 0 } else { bytes })
 }
 
 impl Web {

@@ -13,7 +13,6 @@ use super::refusal::Refusal;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
-use crate::service::Charge;
 
 /// Who asks.
 pub(super) struct Caller {
@@ -35,7 +34,7 @@ impl FromRequestParts<Arc<Web>> for Caller {
         let principal = web.service.identify_on(connection, shown, "HTTP").await?;
         // Also where nothing would be shown: browsers ask for a name and a password only when they are refused.
         web.service.check_proven(&principal)?;
-        web.service.rest(&principal, Charge::Requests, || 1).await;
+        web.service.throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
         Ok(Self { principal, in_flight })
     }

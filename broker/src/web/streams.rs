@@ -10,7 +10,6 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
-use prost::Message;
 
 use super::Web;
 use super::caller::Caller;
@@ -18,11 +17,10 @@ use super::json;
 use super::places::show;
 use super::refusal::Refusal;
 use super::shapes::{LostShape, RecordShape};
-use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::turned_on;
-use crate::service::{CallError, Charge, Cursor, LogPosition, Piece, Service, Tail, memory_bytes};
+use crate::service::{CallError, Cursor, LogPosition, Piece, Service, Tail, memory_bytes};
 
 /// The JSON of one record that needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
@@ -40,7 +38,6 @@ impl Web {
         let follower = Box::new(Follower {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
-            reader: caller.principal.clone(),
             sent: cursor,
             unsent: Unsent::default(),
             json_memory: Reservation::default(),
@@ -87,7 +84,6 @@ impl Web {
 /// The state of one stream. It renders an event only when the connection has room for one.
 struct Follower {
     service: Arc<Service>,
-    reader: Principal,
     tail: Tail,
     /// The position after the last event.
     sent: Cursor,
@@ -120,8 +116,6 @@ impl Follower {
                 let lost = LostShape { partition, from, to: next.offset };
                 return Ok(written(Event::default().event("reset").id(show(&self.sent)), &lost));
             }
-            let bytes = || records.iter().map(|record| record.encoded_len() as u64).sum();
-            self.service.rest(&self.reader, Charge::Consume, bytes).await;
             let records = records.into_iter();
             self.unsent = Unsent { partition, epoch: next.epoch, records, _memory: memory };
         }

@@ -15,6 +15,7 @@ mod harness;
 mod kafka;
 mod lessons;
 mod produce;
+mod quotas;
 mod tls;
 mod topic_acls;
 mod topics;

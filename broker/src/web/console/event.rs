@@ -10,12 +10,14 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_proto::v1;
 use maud::{Markup, html};
+use prost::Message;
 
 use super::Column::Text;
 use super::dead_letters::{self, Origin};
 use super::text::{escaped, excerpt, indented, moment, size, word};
 use super::{Shown, command, events, field, go_to, head, table};
 use crate::budget::Reservation;
+use crate::web::body::declared_bytes;
 use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
@@ -83,11 +85,12 @@ pub(super) async fn copy_all(
     topic: &str,
     records: Vec<v1::FetchedRecord>,
 ) -> Result<Vec<(u32, i64)>, Refusal> {
+    let bytes = records.iter().map(|record| record.encoded_len() as u64).sum();
     let records = records.into_iter().map(|record| {
         let v1::FetchedRecord { timestamp_ms, key, value, headers, .. } = record;
         v1::Record { key, value, headers, timestamp_ms: Some(timestamp_ms) }
     });
-    let permit = web.service.begin_publish(&caller.principal, topic)?;
+    let permit = web.service.begin_publish(&caller.principal, topic, Some(bytes)).await?;
     Ok(permit.publish(&caller.in_flight, None, records.collect()).await?)
 }
 
@@ -269,7 +272,8 @@ pub(super) async fn publish(
     request: Request,
 ) -> Result<Response, Refusal> {
     web.may_change()?;
-    let permit = web.service.begin_publish(&caller.principal, &topic)?;
+    let bytes = declared_bytes(request.body());
+    let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["key", "value", "headers", "partition"])?;
     let mut headers = Vec::new();

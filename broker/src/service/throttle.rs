@@ -1,0 +1,278 @@
+//! Delays requests to keep each user within its rate limits on this node.
+//!
+//! A request waits before it takes any memory or permit that users share, and before it has any
+//! effect. A write is charged its size. A read gets a [`Credit`], is cut to that size, and settles
+//! the difference.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use highwater_proto::v1::AuthState;
+use parking_lot::Mutex;
+use tokio::time::Sleep;
+
+use super::Service;
+use super::accounts::{Limit, SharedBucket};
+use super::reauthorize::access_changed;
+use super::token_bucket::{Demand, Grant, Ticket};
+use crate::access::{Principal, Proof};
+use crate::error::BrokerError;
+
+/// A batch cannot be divided, so a large one puts its user ahead of the rate. If it does so by more
+/// than `LEAD_MAX`, it is delayed for the excess, up to `HOLD_MAX`.
+const LEAD_MAX: Duration = Duration::from_secs(2);
+const HOLD_MAX: Duration = Duration::from_secs(3);
+/// Charged in advance, at most, for a request body of unknown length.
+const DEPOSIT_BYTES_MAX: u64 = 1 << 20;
+
+/// How a quota has affected a request. The default is: not at all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Throttle {
+    /// How long the request was delayed.
+    pub(crate) waited: Duration,
+    /// How long the user's next request must wait at least.
+    pub(crate) remaining: Duration,
+}
+
+impl Throttle {
+    pub(crate) fn is_throttled(self) -> bool {
+        self != Self::default()
+    }
+
+    /// How much longer a large batch is to be delayed.
+    pub(super) fn hold_time(self) -> Duration {
+        self.remaining.saturating_sub(LEAD_MAX).min(HOLD_MAX)
+    }
+
+    /// Waits for [`Self::hold_time`]. The caller must not hold memory that users share.
+    pub(super) async fn hold(self) -> Self {
+        let time = self.hold_time();
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
+        }
+        Self { waited: self.waited + time, remaining: self.remaining - time }
+    }
+}
+
+/// An amount that has been charged in advance. Dropping it without [`Service::settle`] refunds it.
+/// The default is unlimited.
+#[derive(Debug, Default)]
+pub(super) struct Credit {
+    grant: Option<(SharedBucket, Grant)>,
+    waited: Duration,
+}
+
+impl Credit {
+    /// `None` if the user has no limit.
+    pub(super) fn amount(&self) -> Option<u64> {
+        self.grant.as_ref().map(|(_, grant)| grant.amount)
+    }
+
+    /// The part of `wanted` that this credit covers.
+    pub(super) fn cap(&self, wanted: u64) -> u64 {
+        self.amount().map_or(wanted, |amount| amount.min(wanted))
+    }
+}
+
+impl Drop for Credit {
+    fn drop(&mut self) {
+        if let Some((bucket, grant)) = self.grant.take() {
+            bucket.lock().refund(grant);
+        }
+    }
+}
+
+/// Keeps a connection's position in the queue between reads that gave up waiting. Without it, a
+/// client that must get a response every second would never overtake one that waits longer.
+#[derive(Debug, Default)]
+pub(crate) struct QueuePosition(Mutex<Option<Ticket>>);
+
+/// A request in a bucket's queue; dropping it leaves the queue.
+struct Queued<'a> {
+    bucket: &'a SharedBucket,
+    ticket: Ticket,
+    /// Set once the request has had to wait.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        if self.timer.is_some() {
+            self.bucket.lock().cancel(self.ticket);
+        }
+    }
+}
+
+impl Service {
+    /// Waits until `principal` may send another request. A request that keeps a session alive has a
+    /// `wait_max`, after which it proceeds free of charge.
+    pub(crate) async fn throttle_request(
+        &self,
+        principal: &Principal,
+        wait_max: Option<Duration>,
+    ) -> Result<Throttle, BrokerError> {
+        if self.rate(principal, Limit::Requests).is_none() {
+            return Ok(Throttle::default());
+        }
+        let paying = self.pay(principal, Limit::Requests, 1);
+        let Some(wait_max) = wait_max else { return paying.await };
+        let free = Throttle { waited: wait_max, remaining: Duration::ZERO };
+        tokio::time::timeout(wait_max, paying).await.unwrap_or(Ok(free))
+    }
+
+    /// Waits until `principal` may publish `bytes`. Call it before [`Self::append`], with no batch
+    /// enqueued whose acknowledgement depends on the calling task: that would hold shared memory.
+    pub(crate) async fn throttle_publish(
+        &self,
+        principal: &Principal,
+        bytes: u64,
+    ) -> Result<Throttle, BrokerError> {
+        match self.rate(principal, Limit::PublishBytes) {
+            None => Ok(Throttle::default()),
+            // Boxed, so that publishers without a quota do not move the large future around.
+            Some(_) => Box::pin(self.pay(principal, Limit::PublishBytes, bytes)).await,
+        }
+    }
+
+    /// Waits until `principal` may send a body. If its size is unknown, the credit is a deposit to
+    /// settle once the body has been read; otherwise settling it does nothing.
+    pub(super) async fn prepay_body(
+        &self,
+        principal: &Principal,
+        bytes: Option<u64>,
+    ) -> Result<Credit, BrokerError> {
+        match bytes {
+            Some(bytes) => self.throttle_publish(principal, bytes).await.map(|_| Credit::default()),
+            None => {
+                let deposit = Demand::UpTo(DEPOSIT_BYTES_MAX);
+                self.acquire(principal, Limit::PublishBytes, deposit, None).await
+            }
+        }
+    }
+
+    /// Waits until `principal` may read. Do not wait for new records while holding the credit,
+    /// because it may be all that the user's other readers could get.
+    pub(super) async fn read_credit(
+        &self,
+        principal: &Principal,
+        bytes_max: u64,
+    ) -> Result<Credit, BrokerError> {
+        self.acquire(principal, Limit::ConsumeBytes, Demand::UpTo(bytes_max), None).await
+    }
+
+    /// Like [`Self::read_credit`], but returns `None` after `wait_max`.
+    pub(super) async fn read_credit_within(
+        &self,
+        principal: &Principal,
+        bytes_max: u64,
+        wait_max: Duration,
+        position: &QueuePosition,
+    ) -> Option<Credit> {
+        let ticket = *position.0.lock().get_or_insert_with(|| self.accounts.next_ticket());
+        let demand = Demand::UpTo(bytes_max);
+        let credit = self.acquire(principal, Limit::ConsumeBytes, demand, Some(ticket));
+        let credit = tokio::time::timeout(wait_max, credit).await.ok()?.ok()?;
+        *position.0.lock() = None;
+        Some(credit)
+    }
+
+    /// Waits for its turn and charges an amount that is known.
+    pub(super) async fn pay(
+        &self,
+        principal: &Principal,
+        limit: Limit,
+        amount: u64,
+    ) -> Result<Throttle, BrokerError> {
+        let credit = self.acquire(principal, limit, Demand::Exactly(amount), None).await?;
+        Ok(self.settle(credit, || amount).hold().await)
+    }
+
+    /// Corrects a credit to what was used.
+    pub(super) fn settle(&self, mut credit: Credit, used: impl FnOnce() -> u64) -> Throttle {
+        let waited = credit.waited;
+        let Some((bucket, grant)) = credit.grant.take() else {
+            return Throttle { waited, remaining: Duration::ZERO };
+        };
+        let (used, now) = (used(), self.clock.monotonic());
+        let mut bucket = bucket.lock();
+        let remaining = bucket.settle(now, grant, used);
+        self.metrics.throttled(remaining.min(bucket.cost(used)));
+        Throttle { waited, remaining }
+    }
+
+    /// Charges an amount without waiting. Returns how long the user's next request must wait.
+    pub(super) fn overdraw(&self, principal: &Principal, limit: Limit, used: u64) -> Duration {
+        let Some(rate) = self.rate(principal, limit) else { return Duration::ZERO };
+        let now = self.clock.monotonic();
+        let bucket = self.accounts.bucket(now, principal.name(), limit);
+        let mut bucket = bucket.lock();
+        bucket.set_rate(now, rate);
+        let remaining = bucket.overdraw(now, used);
+        self.metrics.throttled(remaining.min(bucket.cost(used)));
+        remaining
+    }
+
+    /// The principal's limit per second, if it has one.
+    pub(super) fn rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
+        let access = &self.node.shared_view().access;
+        let quota = access.quota_of(principal.name())?;
+        let is_exempt = match principal.proof() {
+            Proof::Socket => true,
+            // Every client is anonymous until it logs in, so a shared limit would delay logins.
+            Proof::Nothing => access.state() == AuthState::On,
+            _ => false,
+        };
+        let rate = match limit {
+            Limit::PublishBytes => quota.publish_bytes_per_s,
+            Limit::ConsumeBytes => quota.consume_bytes_per_s,
+            Limit::Requests => quota.requests_per_s,
+        };
+        (rate > 0 && !is_exempt).then_some(rate)
+    }
+
+    /// Queues for a grant. Fails if the principal's access is revoked meanwhile.
+    async fn acquire(
+        &self,
+        principal: &Principal,
+        limit: Limit,
+        demand: Demand,
+        ticket: Option<Ticket>,
+    ) -> Result<Credit, BrokerError> {
+        if self.rate(principal, limit).is_none() {
+            return Ok(Credit::default());
+        }
+        let began = self.clock.monotonic();
+        let bucket = self.accounts.bucket(began, principal.name(), limit);
+        let ticket = ticket.unwrap_or_else(|| self.accounts.next_ticket());
+        let mut queued = Queued { bucket: &bucket, ticket, timer: None };
+        let granted = poll_fn(|context| {
+            let Some(rate) = self.rate(principal, limit) else { return Poll::Ready(None) };
+            let now = self.clock.monotonic();
+            let mut locked = bucket.lock();
+            locked.set_rate(now, rate);
+            let wait = match locked.poll(now, ticket, demand, context.waker()) {
+                Ok(grant) => return Poll::Ready(Some(grant)),
+                Err(wait) => wait,
+            };
+            drop(locked);
+            let timer = queued.timer.insert(Box::pin(tokio::time::sleep(wait)));
+            if timer.as_mut().poll(context).is_ready() {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        });
+        let grant = tokio::select! {
+            biased;
+            grant = granted => grant,
+            () = self.proof_ended(principal) => return Err(access_changed()),
+        };
+        let waited = match queued.timer {
+            Some(_) => self.clock.monotonic().saturating_sub(began),
+            None => Duration::ZERO,
+        };
+        drop(queued);
+        Ok(Credit { grant: grant.map(|grant| (bucket, grant)), waited })
+    }
+}

@@ -1,0 +1,396 @@
+//! Every protocol is wired to the rate limiter, whose accuracy is tested on a simulated clock.
+//!
+//! A limit of one byte per second turns one event into hours of debt. A request that completes
+//! despite that debt, or does not complete once the limit is lifted, is thus no matter of timing.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::join_all;
+use highwater_client::ask::{Payload, ServiceError};
+use highwater_client::{Auth, NewTopic, Quota, Start};
+use highwater_proto::v1;
+use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use uuid::Uuid;
+
+use crate::access::Guarded;
+use crate::data_access::{http, kafka_as, new_key, with_key};
+use crate::harness::*;
+use crate::kafka::versions::{offered, request};
+use crate::kafka::{Wire, produce};
+use crate::web;
+
+const EVENTS: &str = "/v1/topics/orders/events";
+const ASK: &str = "/v1/services/pricing/ask";
+const EVENT_BYTES: usize = 10_000;
+/// How long requests get to slip through. A slow machine can only hide a failure.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// A broker with the topic `orders`, and a key of the user `shop`.
+async fn setup() -> (Guarded, String) {
+    let guarded = Guarded::start().await;
+    let rights = ["publish topic orders", "consume topic orders", "consume group pricing"];
+    guarded.user("shop", &rights).await;
+    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let key = new_key(&guarded, "shop").await;
+    (guarded, key)
+}
+
+async fn set_quota(guarded: &Guarded, user: &str, limit: impl FnOnce(&mut Quota)) {
+    let mut quota = Quota::new(user);
+    limit(&mut quota);
+    guarded.local.admin().set_quota(&quota).await.unwrap();
+}
+
+fn value() -> String {
+    "x".repeat(EVENT_BYTES)
+}
+
+/// Publishes events, each in a batch of its own.
+async fn fill(guarded: &Guarded, events: usize) {
+    let mut wire = kafka_as(guarded, "ada").await;
+    guarded.local.producer("orders").build().send(value()).await.unwrap().await.unwrap();
+    for _ in 1..events {
+        assert_eq!(wire.produce("orders", 1, batch(&[&value()])).await.0, 0);
+    }
+}
+
+fn fetch_request(format: v1::FetchFormat) -> v1::FetchRequest {
+    v1::FetchRequest { topic: "orders".into(), format: format.into(), ..Default::default() }
+}
+
+async fn high_watermark(guarded: &Guarded) -> i64 {
+    let response = kafka_as(guarded, "ada").await.fetch("orders", 0, 0).await;
+    response.responses[0].partitions[0].high_watermark
+}
+
+type Request<'a> = (&'static str, futures::future::LocalBoxFuture<'a, ()>);
+
+fn named<'a>(name: &'static str, request: impl Future<Output = ()> + 'a) -> Request<'a> {
+    (name, Box::pin(request))
+}
+
+/// Asserts that no request completes before `release` has run, and that all do afterwards.
+async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce()) {
+    let (names, mut requests): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+    let first = futures::future::select_all(requests.iter_mut());
+    if let Ok(((), index, _)) = tokio::time::timeout(GRACE, first).await {
+        panic!("{} was not throttled", names[index]);
+    }
+    release().await;
+    soon("the end of the throttling", join_all(requests)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
+    let (guarded, key) = setup().await;
+    let echo = |asked: Payload| async move { Ok::<_, ServiceError>(asked) };
+    let _pricing = guarded.local.service("pricing").answer_raw(echo).await.unwrap();
+    let (client, _) = guarded.with_key("shop").await;
+    let (mut wire, clients) = (kafka_as(&guarded, "shop").await, guarded.broker.clients());
+    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    let response = wire.ask(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
+    assert!(matches!(response, ResponseKind::Produce(it) if it.throttle_time_ms == 1_000));
+
+    let requests = vec![
+        named("Kafka", async { assert_eq!(wire.produce("orders", 1, batch(&["a"])).await.0, 0) }),
+        named("HTTP", async {
+            assert_eq!(http(&guarded, &key, "POST", EVENTS, "a").await.code, 201);
+        }),
+        named("the console", async {
+            let path = "/topics/orders/publish";
+            assert_eq!(http(&guarded, &key, "POST", path, "value=a").await.code, 303);
+        }),
+        named("Produce", async {
+            let (topic, records) = ("orders".to_owned(), vec![record("a")]);
+            let request = v1::ProduceRequest { topic, records, ..Default::default() };
+            clients.producer().produce(with_key(&key, request)).await.unwrap();
+        }),
+        named("ProduceStream", async {
+            client.producer("orders").build().send("a").await.unwrap().await.unwrap();
+        }),
+        named("Ask", async {
+            let request = v1::AskRequest { service: "pricing".into(), ..Default::default() };
+            clients.questions().ask(with_key(&key, request)).await.unwrap();
+        }),
+        named("a question over HTTP", async {
+            assert_eq!(http(&guarded, &key, "POST", ASK, "a").await.code, 200);
+        }),
+    ];
+    assert_held_until(requests, async || {
+        assert_eq!(high_watermark(&guarded).await, 1);
+        set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1 << 30)).await;
+    })
+    .await;
+    assert_eq!(high_watermark(&guarded).await, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_waits_until_the_quota_is_removed() {
+    let (guarded, key) = setup().await;
+    fill(&guarded, 2).await;
+    let echo = |asked: Payload| async move { Ok::<_, ServiceError>(asked) };
+    let _pricing = guarded.local.service("pricing").answer_raw(echo).await.unwrap();
+    let (client, _) = guarded.with_key("shop").await;
+    let (mut wire, clients) = (kafka_as(&guarded, "shop").await, guarded.broker.clients());
+    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(1)).await;
+    // A search is charged for what it reads, even if it finds nothing.
+    assert_eq!(http(&guarded, &key, "GET", "/topics/orders?search=none", "").await.code, 200);
+
+    // Kafka's clients get an empty response in time.
+    let response = wire.fetch("orders", 0, 60_000).await;
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!((response.throttle_time_ms, partition.error_code), (1_000, 0));
+    assert_eq!((partition.records.as_deref(), partition.high_watermark), (Some(&[][..]), 2));
+
+    let get = async |path| assert_eq!(http(&guarded, &key, "GET", path, "").await.code, 200);
+    let requests = vec![
+        named("a page", get(EVENTS)),
+        named("the console's topic page", get("/topics/orders")),
+        named("the console's download", get("/topics/orders/0/0/value")),
+        named("Fetch", async {
+            let request = with_key(&key, fetch_request(v1::FetchFormat::Records));
+            assert!(!clients.consumer().fetch(request).await.unwrap().get_ref().records.is_empty());
+        }),
+        named("Subscribe", async {
+            let events = client.consumer("orders").start(Start::Earliest).subscribe().await;
+            events.unwrap().next().await.unwrap().unwrap();
+        }),
+        named("an answer", async {
+            assert_eq!(http(&guarded, &key, "POST", ASK, "a").await.code, 200);
+        }),
+        named("the answers of all instances", async {
+            let path = format!("{ASK}?all=true");
+            assert_eq!(http(&guarded, &key, "POST", &path, "a").await.code, 200);
+        }),
+    ];
+    assert_held_until(requests, async || set_quota(&guarded, "shop", |_| {}).await).await;
+    let response = wire.fetch("orders", 0, 0).await;
+    assert_eq!(response.throttle_time_ms, 0);
+    assert!(response.responses[0].partitions[0].records.as_ref().unwrap().len() > 2 * EVENT_BYTES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_stream_stops_at_the_quota() {
+    let (guarded, _) = setup().await;
+    fill(&guarded, 2).await;
+    guarded.local.admin().set_auth(Auth::Open).await.unwrap();
+    set_quota(&guarded, "*", |it| it.consume_bytes_per_s = Some(1)).await;
+    let address = guarded.broker.broker.web_addr().unwrap();
+    let mut stream = web::follow(address, &format!("{EVENTS}?from=start"), "").await;
+    stream.event().await;
+    let second = named("the second event", async { drop(stream.event().await) });
+    assert_held_until(vec![second], async || set_quota(&guarded, "*", |_| {}).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_are_cut_to_the_quota() {
+    const RATE: usize = 10 * EVENT_BYTES;
+    let (guarded, key) = setup().await;
+    fill(&guarded, 50).await;
+    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+    let assert_cut = |name: &str, events: usize| {
+        assert!((1..=3 * RATE / 2 / EVENT_BYTES).contains(&events), "{name}: {events} events");
+    };
+    let response = kafka_as(&guarded, "shop").await.fetch("orders", 0, 0).await;
+    let records = response.responses[0].partitions[0].records.as_ref().unwrap();
+    assert_cut("Kafka", records.len() / EVENT_BYTES);
+    for format in [v1::FetchFormat::Records, v1::FetchFormat::Batches] {
+        let request = with_key(&key, fetch_request(format));
+        let response = guarded.broker.clients().consumer().fetch(request).await.unwrap();
+        assert_cut("Fetch", response.get_ref().records.len() + response.get_ref().batches.len());
+    }
+    // Short pages skip nothing.
+    let (mut from, mut offsets) = ("start".to_owned(), Vec::new());
+    while offsets.len() < 20 {
+        let page = http(&guarded, &key, "GET", &format!("{EVENTS}?from={from}"), "").await.json();
+        let events = page["events"].as_array().unwrap();
+        assert_cut("a page", events.len());
+        offsets.extend(events.iter().map(|event| event["offset"].as_u64().unwrap()));
+        from = page["next"].as_str().unwrap().to_owned();
+    }
+    assert!(offsets.iter().copied().eq(0..offsets.len() as u64), "{offsets:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_long_polls_leave_the_quota_to_other_readers() {
+    let (guarded, key) = setup().await;
+    fill(&guarded, 1).await;
+    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(1 << 20)).await;
+    let mut wire = kafka_as(&guarded, "shop").await;
+    let mut consumer = guarded.broker.clients().consumer();
+    let request = v1::FetchRequest {
+        position: position(v1::position::At::Offset(1)),
+        wait_ms_max: 60_000,
+        ..fetch_request(v1::FetchFormat::Records)
+    };
+    let path = format!("{EVENTS}?from=1&wait=60s");
+    let (kafka, grpc, page, ()) = tokio::join!(
+        async {
+            loop {
+                let mut response = wire.fetch("orders", 1, 60_000).await;
+                let records = response.responses.remove(0).partitions.remove(0).records.unwrap();
+                if !records.is_empty() {
+                    break records;
+                }
+            }
+        },
+        consumer.fetch(with_key(&key, request)),
+        http(&guarded, &key, "GET", &path, ""),
+        async {
+            http(&guarded, &key, "GET", &format!("{EVENTS}?from=1&wait=200ms"), "").await;
+            assert_eq!(
+                http(&guarded, &key, "GET", EVENTS, "").await.json()["events"][0]["offset"],
+                0
+            );
+            assert_eq!(http(&guarded, &key, "POST", EVENTS, "news").await.code, 201);
+        }
+    );
+    assert!(kafka.windows(4).any(|bytes| bytes == b"news"));
+    assert_eq!(values(&grpc.unwrap().into_inner().records), ["news"]);
+    assert_eq!(page.json()["events"][0]["value"], "news");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn throttled_uploads_hold_no_memory_that_other_users_need() {
+    let (guarded, key) = setup().await;
+    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    let body = "x".repeat(100_000);
+    assert_eq!(http(&guarded, &key, "POST", EVENTS, &body).await.code, 201);
+    let head = format!("POST {EVENTS} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key}");
+    let declared = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let chunked = format!(
+        "{head}\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n",
+        body.len()
+    );
+    let mut uploads = Vec::new();
+    for request in [declared, chunked].iter().cycle().take(20).cloned() {
+        let mut socket =
+            TcpStream::connect(guarded.broker.broker.web_addr().unwrap()).await.unwrap();
+        // The write may block, because the broker does not read the body.
+        _ = tokio::time::timeout(GRACE, socket.write_all(request.as_bytes())).await;
+        uploads.push(socket);
+    }
+    let other = new_key(&guarded, "ada").await;
+    assert_eq!(http(&guarded, &other, "POST", EVENTS, &body).await.code, 201);
+    assert_eq!(high_watermark(&guarded).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_for_its_quota_ends_with_its_key() {
+    let (guarded, _) = setup().await;
+    let key = guarded.local.admin().create_key("shop", None).await.unwrap();
+    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    assert_eq!(http(&guarded, &key.key, "POST", EVENTS, &value()).await.code, 201);
+    let request = named("HTTP", async {
+        let response = http(&guarded, &key.key, "POST", EVENTS, "a").await;
+        assert!([401, 503].contains(&response.code), "{response:?}");
+    });
+    let revoke = async || guarded.local.admin().revoke_key("shop", &key.id).await.unwrap();
+    assert_held_until(vec![request], revoke).await;
+    assert_eq!(high_watermark(&guarded).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_producer_outlasts_its_timeouts() {
+    let (guarded, _) = setup().await;
+    let (client, _) = guarded.with_key("shop").await;
+    let timeout = Duration::from_secs(6);
+    let producer = client.producer("orders").delivery_timeout(timeout).build();
+    producer.send("opens the stream").await.unwrap().await.unwrap();
+    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    producer.send("is acknowledged with a pause").await.unwrap().await.unwrap();
+    let mut ticket = producer.send("waits").await.unwrap();
+    assert!(tokio::time::timeout(timeout + GRACE, &mut ticket).await.is_err());
+    set_quota(&guarded, "shop", |_| {}).await;
+    assert_eq!(soon("the acknowledgement", ticket).await.unwrap().offset, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
+    let (guarded, key) = setup().await;
+    let (mut heartbeats, mut wire) =
+        (kafka_as(&guarded, "shop").await, kafka_as(&guarded, "shop").await);
+    let clients = guarded.broker.clients();
+    set_quota(&guarded, "shop", |it| it.requests_per_s = Some(1)).await;
+    let list = async || {
+        let request = with_key(&key, v1::TopicServiceListRequest::default());
+        clients.topics().list(request).await.map(drop)
+    };
+    let mut backlog = Box::pin(join_all((0..90).map(|_| list())));
+    let (topic_id, port) = (Uuid::nil(), guarded.broker.broker.http_addr());
+    let scenario = async {
+        until("a backlog", || async {
+            let (_, metrics) = http_get(port, "/metrics").await;
+            let line = metrics.lines().find(|it| it.starts_with("highwater_throttled_seconds"));
+            line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 1.5
+        })
+        .await;
+        let response =
+            heartbeats.ask(ApiKey::Heartbeat, 3, request(ApiKey::Heartbeat, 3, topic_id)).await;
+        assert!(matches!(response, ResponseKind::Heartbeat(it) if it.throttle_time_ms > 0));
+        let requests = vec![
+            named("gRPC", async { list().await.unwrap() }),
+            named("HTTP", async { drop(http(&guarded, &key, "GET", EVENTS, "").await) }),
+            named("Kafka", async {
+                wire.ask(ApiKey::Metadata, 9, request(ApiKey::Metadata, 9, topic_id)).await;
+            }),
+        ];
+        assert_held_until(requests, async || set_quota(&guarded, "shop", |_| {}).await).await;
+    };
+    let (listed, ()) = tokio::join!(&mut backlog, scenario);
+    assert!(listed.iter().all(Result::is_ok), "{listed:?}");
+}
+
+/// Decodes with an independent implementation, so a value in the wrong place shows.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_kafka_response_reports_the_request_quota() {
+    let guarded = Guarded::start().await;
+    let topic = guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let id = Uuid::parse_str(&topic.id).unwrap();
+    guarded.local.admin().set_auth(Auth::Open).await.unwrap();
+    let mut wire = Wire::to(&guarded.broker).await;
+    let is_login = |key| matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+    let mut offered = offered(&mut wire).await;
+    offered.retain(|(key, _)| !is_login(*key));
+    set_quota(&guarded, "*", |it| it.requests_per_s = Some(20)).await;
+    for (key, version) in offered {
+        let reported = async {
+            loop {
+                let response = wire.ask(key, version, request(key, version, id)).await;
+                let is_zero = format!("{response:?}").contains("throttle_time_ms: 0");
+                if !is_zero || version < first_version_with_throttle_time(key) {
+                    break;
+                }
+                drain_bucket(&mut wire).await;
+            }
+        };
+        soon(&format!("a throttle time in {key:?} {version}"), reported).await;
+    }
+}
+
+async fn drain_bucket(wire: &mut Wire) {
+    let ask = async |wire: &mut Wire| {
+        let request = RequestKind::ApiVersions(Default::default());
+        wire.ask(ApiKey::ApiVersions, 2, request).await
+    };
+    soon("an empty bucket", async {
+        while matches!(ask(wire).await, ResponseKind::ApiVersions(it) if it.throttle_time_ms == 0) {
+        }
+    })
+    .await;
+}
+
+/// From the message definitions in Kafka's sources.
+fn first_version_with_throttle_time(key: ApiKey) -> i16 {
+    use ApiKey::*;
+    match key {
+        Metadata | OffsetCommit | OffsetFetch => 3,
+        ListOffsets | JoinGroup => 2,
+        FindCoordinator | Heartbeat | LeaveGroup | SyncGroup | DescribeGroups | ListGroups
+        | ApiVersions => 1,
+        _ => 0,
+    }
+}

@@ -4,6 +4,9 @@
 //! Owns: the cases and what one operation of each is. Never: measures time, or counts by itself; what is counted is what
 //! happens inside of [`measured`]. The figures stand in docs/performance/instructions.tsv.
 
+#[path = "instructions/publishing.rs"]
+mod publishing;
+
 use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +17,7 @@ use highwater_proto::batch::{
     BatchBuilder, BatchLimits, Compression, ValidateDepth, stamped_prefix, validate,
 };
 use highwater_storage::{Disk, EntryMeta, Log, LogOptions, LogStart, RealDisk};
+use publishing::{Protocol, publish};
 
 // As in the broker.
 #[global_allocator]
@@ -37,6 +41,14 @@ const CASES: &[(&str, &str, Run)] = &[
     ("propose-3", "the same with three replicas, the work of all", |dir| propose(dir, 3)),
 ];
 
+/// Cases that are compared with each other instead of with the record.
+const AUTHORIZATION_CASES: &[(&str, Run)] = &[
+    ("grpc-open", |dir| publish(dir, Protocol::Grpc, false)),
+    ("grpc-auth", |dir| publish(dir, Protocol::Grpc, true)),
+    ("kafka-open", |dir| publish(dir, Protocol::Kafka, false)),
+    ("kafka-auth", |dir| publish(dir, Protocol::Kafka, true)),
+];
+
 fn main() -> Outcome<()> {
     let mut arguments = std::env::args().skip(1);
     match (arguments.next().as_deref(), arguments.next()) {
@@ -47,8 +59,10 @@ fn main() -> Outcome<()> {
             Ok(())
         }
         (Some(wanted), Some(dir)) => {
-            let case = CASES.iter().find(|(name, ..)| *name == wanted);
-            let (_, _, run) = case.ok_or("there is no such case; see --list")?;
+            let recorded = CASES.iter().map(|&(name, _, run)| (name, run));
+            let mut cases = recorded.chain(AUTHORIZATION_CASES.iter().copied());
+            let case = cases.find(|(name, _)| *name == wanted);
+            let (_, run) = case.ok_or("there is no such case; see --list")?;
             println!("operations {}", run(Path::new(&dir))?);
             Ok(())
         }

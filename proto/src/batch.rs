@@ -31,6 +31,7 @@ mod builder;
 mod checksum;
 mod codec;
 mod compact;
+mod excerpt;
 mod header;
 mod record;
 mod returned;

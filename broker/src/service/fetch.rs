@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use highwater_proto::batch::BatchHeader;
 use highwater_proto::v1;
 use prost::Message;
 
 use super::accounts::Limit;
 use super::decode::{self, Acquired, Attempt, Decoder};
 use super::error::{CallError, from_peer};
+use super::excerpt::excerpt;
 use super::fault_hook::FaultPoint;
 use super::{FETCH_BYTES_MAX, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
@@ -61,6 +63,18 @@ pub(crate) struct Chunk {
     pub(crate) has_gaps: bool,
     /// Covers the decompressed records. Keep it until they are sent.
     pub(crate) memory: Reservation,
+}
+
+impl Chunk {
+    /// Reduces a chunk of batches that was read at `from` to an excerpt of its first batch, if that
+    /// one exceeds `bytes_max` or begins earlier.
+    pub(super) fn cut_to(&mut self, from: u64, bytes_max: u64) {
+        let Some(first) = self.batches.first() else { return };
+        let Some((part, end)) = excerpt(first, from, bytes_max) else { return };
+        let Ok(header) = BatchHeader::read(&part) else { return };
+        let stored = (end - u64::from(header.offset_span()), end, part);
+        *self = as_batches(from, [stored].into_iter(), ReadBounds { bytes_max, records_max: 1 });
+    }
 }
 
 /// A response, and the reservation that covers its records. Keep that until they are sent.

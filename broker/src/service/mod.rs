@@ -25,6 +25,7 @@ mod deletion;
 mod describe;
 mod epochs;
 pub(crate) mod error;
+mod excerpt;
 mod fault_hook;
 mod fetch;
 mod figures;

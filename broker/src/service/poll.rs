@@ -11,6 +11,7 @@ use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
 use super::accounts::Limit;
+use super::excerpt::excerpt;
 use super::positions::{check_epoch, fence_recovered};
 use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
@@ -91,6 +92,8 @@ struct Poll {
     bytes_max: u64,
     /// Waiting cannot help: there is an error to report, or more data than the response takes.
     is_complete: bool,
+    /// Whether the first batch is cut to `bytes_max`, where that is possible.
+    cuts_batches: bool,
 }
 
 impl Service {
@@ -128,7 +131,13 @@ impl Service {
         });
         join_all(validations).await;
         let is_complete = partitions.is_empty();
-        let poll = Poll { partitions, bytes: 0, bytes_max: bounds.bytes_max, is_complete };
+        let poll = Poll {
+            partitions,
+            bytes: 0,
+            bytes_max: bounds.bytes_max,
+            is_complete,
+            cuts_batches: false,
+        };
         let access = self.access();
         let (mut poll, throttle) = match self.rate(principal, Limit::ConsumeBytes) {
             None => (self.fill(poll, bounds.bytes_min, deadline).await, Throttle::default()),
@@ -180,6 +189,7 @@ impl Service {
                 return (poll, Throttle { waited: QUOTA_WAIT_MAX, remaining });
             };
             poll.bytes_max = before + credit.cap(room);
+            poll.cuts_batches = credit.amount().is_some();
             poll = self.read_all(poll).await;
             let throttle = self.settle(credit, || poll.bytes.saturating_sub(before));
             let left = deadline.saturating_sub(self.clock.monotonic());
@@ -273,7 +283,7 @@ impl Service {
         self.run_blocking("reading partitions", move || Ok(read())).await.unwrap_or_else(|error| {
             let failed = || Err(BrokerError::Internal(error.to_string()));
             let partitions = std::iter::repeat_with(failed).take(count).collect();
-            Poll { partitions, bytes: 0, bytes_max: 0, is_complete: true }
+            Poll { partitions, bytes: 0, bytes_max: 0, is_complete: true, cuts_batches: false }
         })
     }
 
@@ -327,7 +337,8 @@ impl Poll {
     fn read(&mut self, index: usize) {
         let partition = &mut self.partitions[index];
         if let Ok(reading) = partition {
-            match reading.read(self.bytes_max.saturating_sub(self.bytes), self.bytes == 0) {
+            let room = self.bytes_max.saturating_sub(self.bytes);
+            match reading.read(room, self.bytes == 0, self.cuts_batches) {
                 Ok(bytes) => self.bytes += bytes,
                 Err(error) => *partition = Err(error),
             }
@@ -361,7 +372,12 @@ impl Reading {
 
     /// Adds what is readable now and returns its size. `room` is what the response still takes; its
     /// first batch may exceed that, or the client could never get past it.
-    fn read(&mut self, room: u64, is_response_empty: bool) -> Result<u64, BrokerError> {
+    fn read(
+        &mut self,
+        room: u64,
+        is_response_empty: bool,
+        may_cut: bool,
+    ) -> Result<u64, BrokerError> {
         // Taken before the records, so that a read that ends below it was cut short.
         self.note_offsets();
         let wanted = room.min(self.bytes_left);
@@ -375,6 +391,15 @@ impl Reading {
         }
         let Stored { entries, next_offset } =
             self.handle.read(self.next_offset, wanted, self.source)?;
+        if let Some(first) = entries.first().filter(|_| may_cut && is_response_empty)
+            && let Some((part, next_offset)) = excerpt(&first.payload, self.next_offset, room)
+        {
+            let bytes = part.len() as u64;
+            self.next_offset = next_offset;
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            self.polled.batches.push(part);
+            return Ok(bytes);
+        }
         let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
         if bytes > allowed {
             // Proof that there is more, even if it arrived after the high watermark was taken.

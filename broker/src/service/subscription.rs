@@ -422,13 +422,16 @@ impl Subscription {
     fn read_done(&mut self, turn: Turn, outcome: Result<Chunk, BrokerError>) {
         let quota = self.quota.take();
         let Some(cursor) = self.cursors.get(&turn) else { return };
-        let chunk = match outcome {
+        let mut chunk = match outcome {
             Ok(chunk) => chunk,
             // No memory became free. The stream's other partitions get a turn before the retry.
             Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(turn),
             Err(error) => return self.end(turn, error.into()),
         };
         if let Some(quota) = quota {
+            if let Some(bytes_max) = quota.amount() {
+                chunk.cut_to(cursor.next_offset, bytes_max);
+            }
             let throttle = self.service.settle(quota, || chunk.bytes);
             if !throttle.hold_time().is_zero() && chunk.memory.is_empty() {
                 let task = self.service.tasks.spawn(throttle.hold().map(|_| Ok(chunk)));

@@ -11,6 +11,7 @@ use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::{Auth, NewTopic, Quota, Start};
 use highwater_proto::v1;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use kafka_protocol::records::RecordBatchDecoder;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use uuid::Uuid;
@@ -212,6 +213,36 @@ async fn responses_are_cut_to_the_quota() {
         from = page["next"].as_str().unwrap().to_owned();
     }
     assert!(offsets.iter().copied().eq(0..offsets.len() as u64), "{offsets:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_larger_than_the_quota_is_delivered_in_parts() {
+    const RATE: usize = 200_000;
+    let (guarded, _) = setup().await;
+    fill(&guarded, 1).await;
+    let sent: Vec<String> = (0..500).map(|number| format!("{number:01000}")).collect();
+    let whole = batch(&sent.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!(kafka_as(&guarded, "ada").await.produce("orders", 1, whole).await, (0, 1));
+    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+
+    let (mut wire, mut received) = (kafka_as(&guarded, "shop").await, Vec::new());
+    while received.len() < sent.len() {
+        let offset = i64::try_from(1 + received.len()).unwrap();
+        let mut response = wire.fetch("orders", offset, 0).await;
+        let mut bytes = response.responses.remove(0).partitions.remove(0).records.unwrap();
+        assert!(bytes.len() <= 3 * RATE / 2, "{}", bytes.len());
+        let batches = RecordBatchDecoder::decode_all(&mut bytes).unwrap();
+        for (record, offset) in batches.into_iter().flat_map(|it| it.records).zip(offset..) {
+            assert_eq!(record.offset, offset);
+            received.push(record.value.unwrap());
+        }
+    }
+    assert_eq!(received, sent);
+
+    let (client, _) = guarded.with_key("shop").await;
+    let events = client.consumer("orders").start(Start::Offset(1)).subscribe().await.unwrap();
+    let values = events.map(|event| event.unwrap().value_str().unwrap().to_owned());
+    assert_eq!(soon("all events", values.take(sent.len()).collect::<Vec<_>>()).await, sent);
 }
 
 #[tokio::test(flavor = "multi_thread")]

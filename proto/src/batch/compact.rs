@@ -136,19 +136,19 @@ impl BatchView {
 }
 
 /// A record and where its bytes are.
-struct RawRecord<'a> {
-    seen: CompactRecord<'a>,
-    timestamp_delta: i64,
+pub(super) struct RawRecord<'a> {
+    pub(super) seen: CompactRecord<'a>,
+    pub(super) timestamp_delta: i64,
     attributes: u8,
-    offset_delta: i32,
+    pub(super) offset_delta: i32,
     /// All of it, its length included.
-    whole: &'a [u8],
+    pub(super) whole: &'a [u8],
     /// From its key on.
     payload: &'a [u8],
 }
 
 impl RawRecord<'_> {
-    fn write_with_timestamp(&self, delta: i64, out: &mut Vec<u8>) {
+    pub(super) fn write_with_timestamp(&self, delta: i64, out: &mut Vec<u8>) {
         let offset_delta = i64::from(self.offset_delta);
         let body = 1
             + varint::encoded_bytes(delta)
@@ -166,7 +166,7 @@ impl RawRecord<'_> {
 }
 
 /// Walks decompressed records. Ends after the first error.
-struct RawRecords<'a> {
+pub(super) struct RawRecords<'a> {
     header: BatchHeader,
     cursor: Cursor<'a>,
     index: u32,
@@ -175,7 +175,7 @@ struct RawRecords<'a> {
 }
 
 impl<'a> RawRecords<'a> {
-    fn new(header: &BatchHeader, data: &'a [u8]) -> Self {
+    pub(super) fn new(header: &BatchHeader, data: &'a [u8]) -> Self {
         let cursor = Cursor::new(data);
         Self { header: *header, cursor, index: 0, last_offset_delta: -1, ended: false }
     }

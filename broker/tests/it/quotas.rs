@@ -333,6 +333,7 @@ async fn a_throttled_producer_outlasts_its_timeouts() {
     producer.send("opens the stream").await.unwrap().await.unwrap();
     set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
     producer.send("is acknowledged with a pause").await.unwrap().await.unwrap();
+    assert!(producer.is_throttled());
     let mut ticket = producer.send("waits").await.unwrap();
     assert!(tokio::time::timeout(timeout + GRACE, &mut ticket).await.is_err());
     set_quota(&guarded, "shop", |_| {}).await;

@@ -172,8 +172,11 @@ impl Publishing<'_> {
                     }
                 },
                 () = &mut stalled, if is_waiting => {
-                    self.stall();
-                    return Ok(());
+                    if !(first.is_throttled() || others.is_throttled()) {
+                        self.stall();
+                        return Ok(());
+                    }
+                    stalled.as_mut().reset(self.next_stall());
                 }
                 else => break,
             }

@@ -78,8 +78,6 @@ pub(crate) struct Driver {
     idle_since: Option<Instant>,
     /// When it was said last that a quota slows it down.
     slowed_at: Option<Instant>,
-    /// Nothing times out before this: the broker is working through the backlog at the user's quota.
-    throttled_until: Option<Instant>,
     refresher: Refresher,
     heard_in: mpsc::UnboundedSender<(u64, Heard)>,
     heard: mpsc::UnboundedReceiver<(u64, Heard)>,
@@ -121,7 +119,6 @@ impl Driver {
             ending: None,
             idle_since: None,
             slowed_at: None,
-            throttled_until: None,
             refresher,
             heard_in,
             heard,
@@ -221,7 +218,7 @@ impl Driver {
             self.refresher.want();
             return None;
         };
-        let throttled_until = self.throttled_until.filter(|until| *until > now);
+        let throttled_until = self.shared.throttled_until(now);
         if throttled_until.is_none() {
             partition.expire(now, after);
         }
@@ -526,7 +523,7 @@ impl Driver {
             self.say_slowed(ack.throttled_ms);
             let pause = Duration::from_millis(ack.throttled_ms.into());
             let until = self.shared.client.shared.env.now() + pause + self.try_max();
-            self.throttled_until = Some(until);
+            self.shared.set_throttled_until(until);
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         partition.on_ack(

@@ -296,6 +296,11 @@ impl Producer {
         self.handle.0.unacked_bytes()
     }
 
+    /// Whether the user's quota is slowing this producer down. Its timeouts do not expire meanwhile.
+    pub fn is_throttled(&self) -> bool {
+        self.handle.0.now().is_throttled()
+    }
+
     /// The topic.
     pub fn topic(&self) -> &str {
         &self.handle.0.settings().topic

@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     /// Somebody has heard of that.
     is_told: AtomicBool,
     failures: Arc<Failures>,
+    /// Nothing times out before this: the broker works through the backlog at the user's quota.
+    throttled_until: Mutex<Option<Instant>>,
 }
 
 impl Shared {
@@ -63,6 +65,7 @@ impl Shared {
         Self {
             client,
             wake: Notify::new(),
+            throttled_until: Mutex::default(),
             lanes: RwLock::default(),
             topic_id: Mutex::default(),
             is_wanted: AtomicBool::new(false),
@@ -154,6 +157,19 @@ impl Shared {
         cost.min(self.settings.unacked_bytes_max.max(1)).min(u32::MAX as usize)
     }
 
+    /// The time until which timeouts are suspended, if that is after `now`.
+    pub(crate) fn throttled_until(&self, now: Instant) -> Option<Instant> {
+        self.throttled_until.lock().filter(|until| *until > now)
+    }
+
+    pub(crate) fn set_throttled_until(&self, until: Instant) {
+        *self.throttled_until.lock() = Some(until);
+    }
+
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.throttled_until(self.client.shared.env.now()).is_some()
+    }
+
     /// Takes `cost` from the bound, waiting as long as an event may take to be delivered.
     pub(crate) async fn reserve(&self, cost: usize) -> Result<(), SendError> {
         match self.try_reserve(cost) {
@@ -162,7 +178,14 @@ impl Shared {
         }
         let after = self.settings.delivery_timeout;
         let permits = u32::try_from(cost).unwrap_or(u32::MAX);
-        match tokio::time::timeout(after, self.bound.acquire_many(permits)).await {
+        let mut acquire = std::pin::pin!(self.bound.acquire_many(permits));
+        let acquired = loop {
+            match tokio::time::timeout(after, &mut acquire).await {
+                Err(_late) if self.is_throttled() => {}
+                acquired => break acquired,
+            }
+        };
+        match acquired {
             Ok(Ok(permit)) => {
                 permit.forget();
                 Ok(())

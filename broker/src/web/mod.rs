@@ -18,6 +18,7 @@ mod route;
 mod serve;
 mod shapes;
 mod streams;
+mod topic_locks;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
 pub(crate) use serve::{HEAD_MAX, serve_http1};
+use topic_locks::TopicLocks;
 
 /// Streams of events on this node: each holds its place in a topic.
 const STREAMS_MAX: usize = 1_000;
@@ -46,8 +48,8 @@ struct Web {
     bodies: ByteBudget,
     closing: watch::Receiver<bool>,
     rates: console::Rates,
-    /// Held while dead letters go back.
-    returning: tokio::sync::Mutex<()>,
+    /// Held while a topic's dead letters go back.
+    returning: TopicLocks,
     /// Whether other machines can reach it without a certificate.
     is_exposed: bool,
 }
@@ -67,7 +69,7 @@ pub(crate) async fn serve(
         bodies: ByteBudget::new(BODIES_BYTES_MAX),
         closing: closing.clone(),
         rates: console::Rates::default(),
-        returning: tokio::sync::Mutex::default(),
+        returning: TopicLocks::default(),
         is_exposed: service.config.is_web_exposed(),
         service,
     });

@@ -138,7 +138,7 @@ pub(super) async fn put_all_back(
     web.may_change()?;
     let group = returns_of(&topic);
     // Of two who press at the same time, the second finds nothing left.
-    let _alone = web.returning.lock().await;
+    let _alone = web.returning.lock(&topic).await;
     let mut cursor = web
         .service
         .cursor_of_group(&caller.principal, &group, &topic, None, places::start())

@@ -38,6 +38,7 @@ impl Service {
             outcome = work => Ok(outcome),
             () = self.proof_ended(principal) => Err(access_changed()),
         };
+        self.check_credential(principal)?;
         self.reauthorize(principal, right, resource)?;
         outcome
     }

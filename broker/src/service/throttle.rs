@@ -273,6 +273,10 @@ impl Service {
             None => Duration::ZERO,
         };
         drop(queued);
-        Ok(Credit { grant: grant.map(|grant| (bucket, grant)), waited })
+        let credit = Credit { grant: grant.map(|grant| (bucket, grant)), waited };
+        if !waited.is_zero() {
+            self.check_credential(principal)?;
+        }
+        Ok(credit)
     }
 }

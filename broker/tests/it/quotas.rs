@@ -310,7 +310,7 @@ async fn throttled_uploads_hold_no_memory_that_other_users_need() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_waits_for_its_quota_ends_with_its_key() {
+async fn a_throttled_request_has_no_effect_once_its_key_is_revoked() {
     let (guarded, _) = setup().await;
     let key = guarded.local.admin().create_key("shop", None).await.unwrap();
     set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
@@ -319,7 +319,10 @@ async fn a_request_that_waits_for_its_quota_ends_with_its_key() {
         let response = http(&guarded, &key.key, "POST", EVENTS, "a").await;
         assert!([401, 503].contains(&response.code), "{response:?}");
     });
-    let revoke = async || guarded.local.admin().revoke_key("shop", &key.id).await.unwrap();
+    let revoke = async || {
+        guarded.local.admin().revoke_key("shop", &key.id).await.unwrap();
+        set_quota(&guarded, "shop", |_| {}).await;
+    };
     assert_held_until(vec![request], revoke).await;
     assert_eq!(high_watermark(&guarded).await, 1);
 }

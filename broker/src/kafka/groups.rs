@@ -17,7 +17,7 @@ const GROUP: i8 = 0;
 /// Where a coordinator is, or why not.
 struct Place {
     key: String,
-    node: i32,
+    node_id: i32,
     host: String,
     port: i32,
     code: i16,
@@ -44,7 +44,7 @@ impl Kafka {
         if version >= 4 {
             out.list(places, |out, it| {
                 out.string(&it.key);
-                out.i32(it.node);
+                out.i32(it.node_id);
                 out.string(&it.host);
                 out.i32(it.port);
                 out.i16(it.code);
@@ -56,7 +56,7 @@ impl Kafka {
             if version >= 1 {
                 out.nullable_string(it.why.as_deref());
             }
-            out.i32(it.node);
+            out.i32(it.node_id);
             out.string(&it.host);
             out.i32(it.port);
         }
@@ -66,7 +66,7 @@ impl Kafka {
     async fn coordinator(&self, kind: i8, key: String) -> Place {
         let refused = |key, code, why: String| Place {
             key,
-            node: -1,
+            node_id: -1,
             host: String::new(),
             port: -1,
             code,
@@ -89,8 +89,8 @@ impl Kafka {
         };
         let address = node.and_then(|node| self.address_of(&node));
         match (wire_id(found), address) {
-            (Some(node), Some((host, port))) => {
-                Place { key, node, host, port, code: errors::NONE, why: None }
+            (Some(node_id), Some((host, port))) => {
+                Place { key, node_id, host, port, code: errors::NONE, why: None }
             }
             _ => {
                 let why = format!(

@@ -14,6 +14,7 @@ mod groups;
 mod harness;
 mod kafka;
 mod lessons;
+mod passwords;
 mod produce;
 mod quotas;
 mod tls;

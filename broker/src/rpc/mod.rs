@@ -70,8 +70,8 @@ const NODE_BYTES_MIN: u64 = 16 << 20;
 const IN_FLIGHT_PART: u64 = 4;
 /// Largest HTTP/2 frame accepted: one that holds a batch of the usual size is not put together again.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
-/// Largest header block accepted.
-const HEADER_BYTES_MAX: u32 = 16 << 10;
+/// Largest header block accepted. It has room for the largest token of an identity provider.
+const HEADER_BYTES_MAX: u32 = 64 << 10;
 /// Largest message on a client listener, either way.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Largest message between nodes.

@@ -132,7 +132,7 @@ impl Broker {
             .validate()
             .map_err(|error| StartError::Config { key: "configuration", why: error.to_string() })?;
         let tls = certificates(&mut config)?;
-        let provider = Provider::open(&config.auth.oidc)?;
+        let provider = Provider::open(&config)?;
         let traces = Traces::new(config.traces.otlp.as_deref(), Arc::clone(&options.clock))?;
         let traces = Arc::new(traces);
         let (sockets, http_socket) = Sockets::bind(&config).await?;
@@ -206,7 +206,7 @@ impl Broker {
     /// Reads the files that the configuration names, as a start would, and says what is wrong with them.
     pub fn check_files(config: &Config) -> Result<(), StartError> {
         certificates(&mut config.clone())?;
-        Provider::open(&config.auth.oidc).map(|_| ())
+        Provider::open(config).map(|_| ())
     }
 
     /// Starts what goes on beside the doors. Here and in [`Broker::serve`] no task is written as a block: the compiler would prove for each

@@ -211,6 +211,16 @@ pub struct OidcSection {
     pub ca_file: Option<PathBuf>,
 }
 
+/// The keys of `auth.oidc.*` that [`OidcSection`] does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OidcOptions {
+    /// The claim that must contain [`OidcSection::audience`].
+    pub audience_claim: String,
+    /// A file with the bearer token with which the broker fetches the provider's keys.
+    pub token_file: Option<PathBuf>,
+}
+
 /// `tls.*`: the client listeners. Certificate and key go together; without them clients are served in plain text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSection {
@@ -370,6 +380,8 @@ pub struct Config {
     pub web: WebSection,
     /// Users and rights.
     pub auth: AuthSection,
+    /// Further settings of the identity provider.
+    pub oidc: OidcOptions,
     /// TLS for clients.
     pub tls: TlsSection,
     /// TLS between nodes.

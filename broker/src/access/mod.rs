@@ -97,14 +97,39 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Longest name of a user.
-pub(crate) const NAME_BYTES_MAX: usize = 128;
+/// Longest name of a user. That of a Kubernetes service account has up to 339 bytes.
+const NAME_BYTES_MAX: usize = 512;
 
-/// Whether a user can be called that. The broker itself has two words for callers.
-pub(crate) fn is_user_name(name: &str) -> bool {
-    let is_legal = |c: char| !c.is_control() && !c.is_whitespace() && !"*:,='\"".contains(c);
-    let is_taken = ["anonymous", "local"].contains(&name);
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_legal) && !is_taken
+/// Why a text cannot be the name of a user.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidUserName {
+    #[error("a name has 1 to {NAME_BYTES_MAX} bytes, without spaces, quotes, '*', ',' and '='")]
+    Malformed,
+    #[error("'anonymous', 'local' and names that begin with 'User:' are reserved")]
+    Reserved,
+    #[error(
+        "a name with ':' cannot have a password, because HTTP Basic authentication ends the name \
+         at the first colon; use an API key, a token or a certificate"
+    )]
+    ColonWithPassword,
+}
+
+/// Checks the name of a user.
+pub(crate) fn check_user_name(name: &str) -> Result<(), InvalidUserName> {
+    let is_legal = |c: char| !c.is_control() && !c.is_whitespace() && !"*,='\"".contains(c);
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.chars().all(is_legal) {
+        return Err(InvalidUserName::Malformed);
+    }
+    if ["anonymous", "local"].contains(&name) || name.starts_with("User:") {
+        return Err(InvalidUserName::Reserved);
+    }
+    Ok(())
+}
+
+/// Checks the name of a user that gets a password.
+pub(crate) fn check_password_user_name(name: &str) -> Result<(), InvalidUserName> {
+    check_user_name(name)?;
+    if name.contains(':') { Err(InvalidUserName::ColonWithPassword) } else { Ok(()) }
 }
 
 /// What somebody wants to do with something.

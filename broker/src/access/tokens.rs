@@ -1,53 +1,97 @@
-//! Tokens of an identity provider (JWT): whom they name, and whether that is true.
+//! JSON Web Tokens of an identity provider: its key set, signatures and claims.
 //!
-//! Owns: the provider's keys as it publishes them, signatures, and every claim that counts. Never: a clock, or where keys come from. A token says itself
-//! how it is signed, so only what is in the list here is believed, and only by a key that is for it.
+//! A token names its own algorithm, so only the asymmetric ones of [`ALGORITHMS`] are accepted, and
+//! each only with a key of its type.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+use highwater_proto::typed::excerpt;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Value};
 
-use super::is_user_name;
+use super::{InvalidUserName, check_user_name};
 
 /// By how much the clocks of provider and broker may differ.
 const SKEW_MS: i64 = 60_000;
-/// Longest token that is looked at.
-const TOKEN_BYTES_MAX: usize = 16 << 10;
+/// Longest token. The header limits of gRPC and HTTP leave room for it.
+const TOKEN_BYTES_MAX: usize = 32 << 10;
+/// Kafka's name for a client without credentials, which imported ACLs may use.
+const KAFKA_ANONYMOUS: &str = "ANONYMOUS";
 
-/// What a token must say to count here.
+/// The accepted values of `alg` (RFC 7518, 3.1, and RFC 8037).
+static ALGORITHMS: [(&str, Algorithm); 9] = [
+    ("RS256", Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256)),
+    ("RS384", Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384)),
+    ("RS512", Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512)),
+    ("PS256", Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA256)),
+    ("PS384", Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA384)),
+    ("PS512", Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA512)),
+    ("ES256", Algorithm::P256),
+    ("ES384", Algorithm::P384),
+    ("EdDSA", Algorithm::Ed25519),
+];
+
+#[derive(Clone, Copy)]
+enum Algorithm {
+    Rsa(&'static RsaParameters),
+    P256,
+    P384,
+    Ed25519,
+}
+
+/// The claims that a token must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expected {
     pub(crate) issuer: String,
     pub(crate) audience: String,
+    /// The claim that must contain the audience.
+    pub(crate) audience_claim: String,
     /// The claim that holds the user's name.
     pub(crate) name_claim: String,
 }
 
-/// Whom a token names, and until when that holds.
+/// The user of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct Identity {
     pub(crate) user: String,
-    pub(crate) ends_ms: i64,
+    pub(crate) expires_at_ms: i64,
 }
 
-/// Why a token does not count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Doubt {
-    /// It may be a new one.
+/// Why a token is not accepted. Texts from the token are shortened and free of control characters.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TokenError {
+    #[error("the token has {0} bytes, and at most {TOKEN_BYTES_MAX} are accepted")]
+    TooLong(usize),
+    #[error("the credential is neither an API key nor a JSON Web Token")]
+    Malformed,
+    #[error("the token requires an extension ('crit') that is not supported")]
+    Extension,
+    #[error("the token's algorithm is '{0}'; supported are {names}", names = algorithm_names())]
+    Algorithm(String),
+    /// The provider may have a new key.
     #[error("the token is signed with a key that the identity provider has not published")]
     UnknownKey,
-    #[error("{0}")]
-    Wrong(&'static str),
+    #[error("the token's signature is wrong")]
+    Signature,
+    #[error("the token's claim '{claim}' is {found}; expected {expected}")]
+    Claim { claim: String, found: String, expected: String },
+    #[error("the token has expired: its claim 'exp' is {0}")]
+    Expired(i64),
+    #[error("the token is not yet valid: its claim 'nbf' is {0}")]
+    NotYetValid(i64),
+}
+
+fn algorithm_names() -> String {
+    ALGORITHMS.map(|(name, _)| name).join(", ")
 }
 
 /// The public keys of a provider.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct KeySet(Vec<Key>);
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
     /// The one algorithm that it is for, if it says so.
@@ -55,7 +99,7 @@ struct Key {
     public: Public,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 enum Public {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
@@ -82,25 +126,17 @@ struct Written {
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// What one must understand to read the token: nothing is understood.
+    /// Extensions that a reader must support. None is supported.
     crit: Option<Value>,
 }
 
-#[derive(Deserialize)]
-struct Claims {
-    iss: String,
-    aud: Audience,
-    exp: Number,
-    nbf: Option<Number>,
-    #[serde(flatten)]
-    others: Map<String, Value>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Audience {
-    One(String),
-    Several(Vec<String>),
+/// A well-formed token of the expected issuer whose signature has not been checked yet.
+pub(crate) struct Token<'a> {
+    header: Header,
+    algorithm: Algorithm,
+    claims: Map<String, Value>,
+    signed: &'a str,
+    signature: Vec<u8>,
 }
 
 fn decoded(text: &str) -> Option<Vec<u8>> {
@@ -111,10 +147,14 @@ fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
     serde_json::from_slice(&decoded(part)?).ok()
 }
 
-/// A time of a token, in milliseconds. What is no plain number of seconds is none.
-fn time_ms(seconds: &Number) -> Option<i64> {
-    let whole = seconds.to_string().split('.').next()?.parse::<i64>().ok()?;
-    whole.checked_mul(1_000)
+/// The claim at `path`, whose dots lead into nested objects. Keys may contain dots themselves:
+/// `kubernetes.io.namespace` finds `namespace` in `kubernetes.io`.
+fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.rmatch_indices('.').find_map(|(dot, _)| {
+            find_claim(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..])
+        })
+    })
 }
 
 impl Written {
@@ -144,22 +184,21 @@ impl Written {
 }
 
 impl Key {
-    fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
-        if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
+    fn has_signed(&self, token: &Token<'_>) -> bool {
+        if self.algorithm.as_ref().is_some_and(|own| *own != token.header.alg) {
             return false;
         }
+        let (text, signature) = (token.signed.as_bytes(), &token.signature);
         let by = |how: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(how, key).verify(text, signature).is_ok()
         };
-        let by_rsa = |how: &'static signature::RsaParameters, n: &[u8], e: &[u8]| {
-            RsaPublicKeyComponents { n, e }.verify(how, text, signature).is_ok()
-        };
-        match (algorithm, &self.public) {
-            ("RS256", Public::Rsa { n, e }) => by_rsa(&signature::RSA_PKCS1_2048_8192_SHA256, n, e),
-            ("PS256", Public::Rsa { n, e }) => by_rsa(&signature::RSA_PSS_2048_8192_SHA256, n, e),
-            ("ES256", Public::P256(key)) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            ("ES384", Public::P384(key)) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            ("EdDSA", Public::Ed25519(key)) => by(&signature::ED25519, key),
+        match (token.algorithm, &self.public) {
+            (Algorithm::Rsa(parameters), Public::Rsa { n, e }) => {
+                RsaPublicKeyComponents { n, e }.verify(parameters, text, signature).is_ok()
+            }
+            (Algorithm::P256, Public::P256(key)) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
+            (Algorithm::P384, Public::P384(key)) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
+            (Algorithm::Ed25519, Public::Ed25519(key)) => by(&signature::ED25519, key),
             _ => false,
         }
     }
@@ -183,66 +222,107 @@ impl KeySet {
             false => Ok(Self(keys)),
         }
     }
-
-    /// Whom the token names, if everything about it is right.
-    pub(crate) fn check(
-        &self,
-        token: &str,
-        expected: &Expected,
-        now_ms: i64,
-    ) -> Result<Named, Doubt> {
-        if token.len() > TOKEN_BYTES_MAX {
-            return Err(Doubt::Wrong("the token is too long"));
-        }
-        let no_token = || Doubt::Wrong("what is shown is neither an API key nor a token");
-        let (signed, signature) = token.rsplit_once('.').ok_or_else(no_token)?;
-        let (header, claims) = signed.split_once('.').ok_or_else(no_token)?;
-        let header: Header = read(header).ok_or_else(no_token)?;
-        if header.crit.is_some() {
-            return Err(Doubt::Wrong("the token has an extension that is not known here"));
-        }
-        let signature = decoded(signature).ok_or_else(no_token)?;
-        let is_meant = |key: &&Key| header.kid.is_none() || header.kid == key.id;
-        let mut meant = self.0.iter().filter(is_meant).peekable();
-        if meant.peek().is_none() {
-            return Err(Doubt::UnknownKey);
-        }
-        if !meant.any(|key| key.has_signed(&header.alg, signed.as_bytes(), &signature)) {
-            return Err(Doubt::Wrong("the token's signature is wrong"));
-        }
-        // Nothing that a token says is looked at before.
-        let claims: Claims = read(claims).ok_or(Doubt::Wrong(
-            "the token lacks 'iss', 'aud' or 'exp', or says them in another form",
-        ))?;
-        claims.name(expected, now_ms)
-    }
 }
 
-impl Claims {
-    fn name(self, expected: &Expected, now_ms: i64) -> Result<Named, Doubt> {
-        let is_for_us = match &self.aud {
-            Audience::One(audience) => *audience == expected.audience,
-            Audience::Several(all) => all.contains(&expected.audience),
-        };
-        if self.iss != expected.issuer || !is_for_us {
-            return Err(Doubt::Wrong("the token is of another issuer, or for somebody else"));
+impl<'a> Token<'a> {
+    /// Decodes a token, and rejects it if no key of the provider could make it valid.
+    pub(crate) fn parse(token: &'a str, expected: &Expected) -> Result<Self, TokenError> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(TokenError::TooLong(token.len()));
         }
-        let no_time = Doubt::Wrong("the token's times are no numbers of seconds");
-        let ends_ms = time_ms(&self.exp).ok_or(no_time)?.saturating_add(SKEW_MS);
-        let begins_ms = match &self.nbf {
-            Some(time) => time_ms(time).ok_or(no_time)?.saturating_sub(SKEW_MS),
-            None => i64::MIN,
+        let decode = || {
+            let (signed, signature) = token.rsplit_once('.')?;
+            let (header, claims) = signed.split_once('.')?;
+            Some((read::<Header>(header)?, read(claims)?, signed, decoded(signature)?))
         };
-        if now_ms >= ends_ms || now_ms < begins_ms {
-            return Err(Doubt::Wrong("the token has ended, or is not valid yet"));
+        let (header, claims, signed, signature) = decode().ok_or(TokenError::Malformed)?;
+        if header.crit.is_some() {
+            return Err(TokenError::Extension);
         }
-        let user = self.others.get(&expected.name_claim).and_then(Value::as_str);
-        match user.filter(|user| is_user_name(user)) {
-            Some(user) => Ok(Named { user: user.to_owned(), ends_ms }),
-            None => Err(Doubt::Wrong(
-                "the token names nobody that could be a user here (auth.oidc.name_claim)",
+        let Some(&(_, algorithm)) = ALGORITHMS.iter().find(|(name, _)| *name == header.alg) else {
+            return Err(TokenError::Algorithm(excerpt(&header.alg)));
+        };
+        let token = Self { header, algorithm, claims, signed, signature };
+        // Checked before the signature: another issuer's token would only get "unknown key".
+        if token.claims.get("iss").and_then(Value::as_str) != Some(&expected.issuer) {
+            return Err(
+                token.wrong_claim("iss", format!("{:?} (auth.oidc.issuer)", expected.issuer))
+            );
+        }
+        Ok(token)
+    }
+
+    /// Checks the signature, then the claims.
+    pub(crate) fn verify(
+        &self,
+        keys: &KeySet,
+        expected: &Expected,
+        now_ms: i64,
+    ) -> Result<Identity, TokenError> {
+        let id = &self.header.kid;
+        let mut candidates = keys.0.iter().filter(|key| id.is_none() || *id == key.id).peekable();
+        let is_known = id.is_some() && candidates.peek().is_some();
+        if !candidates.any(|key| key.has_signed(self)) {
+            return Err(if is_known { TokenError::Signature } else { TokenError::UnknownKey });
+        }
+        self.check_audience(expected)?;
+        let expires_at_ms = self.check_times(now_ms)?;
+        Ok(Identity { user: self.user(&expected.name_claim)?, expires_at_ms })
+    }
+
+    fn check_audience(&self, expected: &Expected) -> Result<(), TokenError> {
+        let Expected { audience, audience_claim, .. } = expected;
+        match find_claim(&self.claims, audience_claim) {
+            Some(Value::String(one)) if one == audience => Ok(()),
+            Some(Value::Array(all)) if all.iter().any(|one| one == audience) => Ok(()),
+            _ => Err(self.wrong_claim(
+                audience_claim,
+                format!("{audience:?} (auth.oidc.audience, auth.oidc.audience_claim)"),
             )),
         }
+    }
+
+    /// Returns the time at which the token stops being accepted.
+    fn check_times(&self, now_ms: i64) -> Result<i64, TokenError> {
+        let exp = self.seconds("exp")?;
+        let expires_at_ms = exp.saturating_mul(1_000).saturating_add(SKEW_MS);
+        if now_ms >= expires_at_ms {
+            return Err(TokenError::Expired(exp));
+        }
+        if self.claims.get("nbf").is_some_and(|it| !it.is_null()) {
+            let nbf = self.seconds("nbf")?;
+            if now_ms < nbf.saturating_mul(1_000).saturating_sub(SKEW_MS) {
+                return Err(TokenError::NotYetValid(nbf));
+            }
+        }
+        Ok(expires_at_ms)
+    }
+
+    /// A time claim in whole seconds.
+    fn seconds(&self, claim: &str) -> Result<i64, TokenError> {
+        let number = self.claims.get(claim).and_then(Value::as_number);
+        let whole = number.and_then(|it| it.to_string().split('.').next()?.parse().ok());
+        whole.ok_or_else(|| self.wrong_claim(claim, "a number of seconds".to_owned()))
+    }
+
+    fn user(&self, claim: &str) -> Result<String, TokenError> {
+        let invalid = |detail: &dyn std::fmt::Display| {
+            self.wrong_claim(claim, format!("a user name (auth.oidc.name_claim){detail}"))
+        };
+        let name = find_claim(&self.claims, claim).and_then(Value::as_str);
+        let name = name.ok_or_else(|| invalid(&""))?;
+        let checked = match name {
+            KAFKA_ANONYMOUS => Err(InvalidUserName::Reserved),
+            name => check_user_name(name),
+        };
+        checked.map_err(|error| invalid(&format_args!(": {error}")))?;
+        Ok(name.to_owned())
+    }
+
+    fn wrong_claim(&self, claim: &str, expected: String) -> TokenError {
+        let found = find_claim(&self.claims, claim);
+        let found = found.map_or_else(|| "missing".to_owned(), |it| excerpt(&it.to_string()));
+        TokenError::Claim { claim: claim.to_owned(), found, expected }
     }
 }
 
@@ -264,8 +344,13 @@ mod tests {
         Expected {
             issuer: "https://id.example".into(),
             audience: "highwater".into(),
+            audience_claim: "aud".into(),
             name_claim: "sub".into(),
         }
+    }
+
+    fn check(keys: &KeySet, token: &str, expected: &Expected) -> Result<Identity, TokenError> {
+        Token::parse(token, expected)?.verify(keys, expected, NOW_MS)
     }
 
     fn claims() -> Value {
@@ -294,8 +379,8 @@ mod tests {
             format!("{signed}.{}", text(self.pair.sign(signed.as_bytes())))
         }
 
-        fn check(&self, header: &Value, claims: &Value) -> Result<Named, Doubt> {
-            self.keys().check(&self.token(header, claims), &expected(), NOW_MS)
+        fn check(&self, header: &Value, claims: &Value) -> Result<Identity, TokenError> {
+            check(&self.keys(), &self.token(header, claims), &expected())
         }
     }
 
@@ -304,10 +389,10 @@ mod tests {
         let provider = Provider::new();
         for header in [json!({"alg": "EdDSA", "kid": "one"}), json!({"alg": "EdDSA"})] {
             let named = provider.check(&header, &claims()).unwrap();
-            assert_eq!(named, Named { user: "shop".into(), ends_ms: 1_800_000_160_000 });
+            assert_eq!(named, Identity { user: "shop".into(), expires_at_ms: 1_800_000_160_000 });
         }
         let unknown = provider.check(&json!({"alg": "EdDSA", "kid": "two"}), &claims());
-        assert_eq!(unknown, Err(Doubt::UnknownKey));
+        assert_eq!(unknown, Err(TokenError::UnknownKey));
     }
 
     #[test]
@@ -327,10 +412,10 @@ mod tests {
         let token = provider.token(&right, &claims());
         let (signed, _) = token.rsplit_once('.').unwrap();
         for wrong in [format!("{signed}."), signed.to_owned(), String::new(), "...".to_owned()] {
-            assert!(provider.keys().check(&wrong, &expected(), NOW_MS).is_err(), "{wrong}");
+            assert!(check(&provider.keys(), &wrong, &expected()).is_err(), "{wrong}");
         }
         let other = Provider::new().token(&right, &claims());
-        assert!(provider.keys().check(&other, &expected(), NOW_MS).is_err(), "another's signature");
+        assert!(check(&provider.keys(), &other, &expected()).is_err(), "another's signature");
         for (claim, value) in [
             ("iss", json!("https://id.example.net")),
             ("iss", Value::Null),
@@ -343,12 +428,79 @@ mod tests {
             ("nbf", json!("soon")),
             ("sub", json!("")),
             ("sub", json!("local")),
+            ("sub", json!("anonymous")),
+            ("sub", json!("ANONYMOUS")),
+            ("sub", json!("*")),
             ("sub", json!("User:ada")),
             ("sub", json!(["shop"])),
         ] {
             let mut changed = claims();
             changed[claim] = value;
             assert!(provider.check(&right, &changed).is_err(), "{changed}");
+        }
+    }
+
+    #[test]
+    fn names_may_have_colons_and_claims_may_be_nested() {
+        let provider = Provider::new();
+        let claims = json!({
+            "iss": "https://id.example",
+            "exp": 1_800_000_100,
+            "client_id": "highwater",
+            "sub": "system:serviceaccount:shop:billing",
+            "kubernetes.io": {"serviceaccount": {"name": "billing"}},
+            "https://example.com/id": "spiffe://example.com/ns/shop",
+        });
+        let token = provider.token(&json!({"alg": "EdDSA"}), &claims);
+        for (name_claim, user) in [
+            ("sub", "system:serviceaccount:shop:billing"),
+            ("kubernetes.io.serviceaccount.name", "billing"),
+            ("https://example.com/id", "spiffe://example.com/ns/shop"),
+        ] {
+            let (name_claim, audience_claim) = (name_claim.into(), "client_id".into());
+            let expected = Expected { name_claim, audience_claim, ..expected() };
+            assert_eq!(check(&provider.keys(), &token, &expected).unwrap().user, user);
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_claim_and_its_value() {
+        let provider = Provider::new();
+        for (claim, value, message) in [
+            (
+                "iss",
+                json!("https://id.example/"),
+                r#"'iss' is "https://id.example/"; expected "https://id.example" "#,
+            ),
+            ("aud", json!(["account"]), r#"'aud' is ["account"]; expected "highwater""#),
+            ("exp", json!(1_700_000_000), "has expired: its claim 'exp' is 1700000000"),
+            ("nbf", json!(1_900_000_000), "not yet valid: its claim 'nbf' is 1900000000"),
+            ("sub", json!("a\u{1b}b"), r#"'sub' is "a\u001bb"; expected a user name"#),
+            ("sub", json!("x".repeat(9_000)), "xxx...; expected a user name"),
+        ] {
+            let mut changed = claims();
+            changed[claim] = value;
+            let error = provider.check(&json!({"alg": "EdDSA"}), &changed).unwrap_err().to_string();
+            assert!(error.contains(message), "{error}");
+        }
+        let error = provider.check(&json!({"alg": "HS256"}), &claims()).unwrap_err();
+        assert!(error.to_string().contains("'HS256'; supported are RS256, RS384"), "{error}");
+    }
+
+    #[test]
+    fn every_rsa_algorithm_is_verified_with_its_own_hash() {
+        let keys = KeySet::read(include_bytes!("../../tests/fixtures/jwt/keys.json")).unwrap();
+        let tokens: Vec<&str> =
+            include_str!("../../tests/fixtures/jwt/tokens.txt").lines().collect();
+        assert_eq!(tokens.len(), 6, "RS256 to RS512 and PS256 to PS512, signed by OpenSSL");
+        for (token, other) in tokens.iter().zip(tokens.iter().cycle().skip(1)) {
+            assert_eq!(check(&keys, token, &expected()).unwrap().user, "shop");
+            let (signed, other) =
+                (token.rsplit_once('.').unwrap().0, other.rsplit_once('.').unwrap().1);
+            assert_eq!(
+                check(&keys, &format!("{signed}.{other}"), &expected()),
+                Err(TokenError::Signature)
+            );
         }
     }
 
@@ -364,7 +516,7 @@ mod tests {
         let signed = format!("{}.{}", text(r#"{"alg":"ES256"}"#), text(claims().to_string()));
         let signature = pair.sign(&random, signed.as_bytes()).unwrap();
         let token = format!("{signed}.{}", text(signature));
-        assert_eq!(keys.check(&token, &expected(), NOW_MS).unwrap().user, "shop");
+        assert_eq!(check(&keys, &token, &expected()).unwrap().user, "shop");
         for nothing in [r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#, "[]", ""] {
             assert!(KeySet::read(nothing.as_bytes()).is_err(), "{nothing}");
         }

@@ -12,7 +12,7 @@ use litemap::LiteMap;
 use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
-    NamedListener, NodeSection, OidcSection, RaftSection, StorageSection, TlsSection,
+    NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, StorageSection, TlsSection,
     TopicsSection, TracesSection, WebSection, web,
 };
 use crate::cluster::ConfirmationPolicy;
@@ -272,7 +272,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "auth.oidc.issuer",
-        values: "an https:// address, or nothing",
+        values: "an https:// address (any text with auth.oidc.jwks_file), or nothing",
         set: |config, text| {
             config.auth.oidc.issuer = parse_text(text);
             Ok(())
@@ -289,6 +289,16 @@ pub(super) const KEYS: &[Key] = &[
         get: |config| config.auth.oidc.audience.clone().unwrap_or_default(),
     },
     Key {
+        name: "auth.oidc.audience_claim",
+        values: "the name of a claim",
+        set: |config, text| {
+            let name = parse_text(text).ok_or("takes the name of a claim, for example aud")?;
+            config.oidc.audience_claim = name;
+            Ok(())
+        },
+        get: |config| config.oidc.audience_claim.clone(),
+    },
+    Key {
         name: "auth.oidc.name_claim",
         values: "the name of a claim",
         set: |config, text| {
@@ -300,6 +310,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     file!("auth.oidc.jwks_file", auth.oidc.jwks_file, "a file with a JWKS document, or nothing"),
     file!("auth.oidc.ca_file", auth.oidc.ca_file),
+    file!("auth.oidc.token_file", oidc.token_file, "a file with a bearer token, or nothing"),
     file!("tls.cert_file", tls.cert_file),
     file!("tls.key_file", tls.key_file),
     file!("tls.client_ca_file", tls.client_ca_file),
@@ -428,6 +439,7 @@ pub(super) fn defaults() -> Config {
                 ca_file: None,
             },
         },
+        oidc: OidcOptions { audience_claim: "aud".to_owned(), token_file: None },
         web: WebSection::default(),
         tls: TlsSection {
             cert_file: None,

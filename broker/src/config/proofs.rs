@@ -40,11 +40,19 @@ impl Config {
         let conflict = |key: &str, why: &str| {
             Err(ConfigError::Conflict { key: key.to_owned(), why: why.to_owned() })
         };
-        let OidcSection { issuer, audience, .. } = &self.auth.oidc;
+        let OidcSection { issuer, audience, jwks_file, .. } = &self.auth.oidc;
+        if self.oidc.token_file.is_some() && (issuer.is_none() || jwks_file.is_some()) {
+            return conflict(
+                "auth.oidc.token_file",
+                "is only used to fetch keys: set auth.oidc.issuer, and no auth.oidc.jwks_file",
+            );
+        }
         match (issuer, audience) {
-            // A name is enough where the keys are in a file, but then nobody could tell a mistake from a decision.
-            (Some(issuer), _) if !issuer.starts_with("https://") => {
-                conflict("auth.oidc.issuer", "takes the https:// address that tokens have in 'iss'")
+            (Some(issuer), _) if !issuer.starts_with("https://") && jwks_file.is_none() => {
+                conflict(
+                    "auth.oidc.issuer",
+                    "must be an https:// address, because keys are fetched from it; for another issuer set auth.oidc.jwks_file",
+                )
             }
             (Some(_), None) => conflict(
                 "auth.oidc.audience",

@@ -1,12 +1,13 @@
-//! Requests that the broker itself makes: for a document, or with one.
+//! HTTP requests that the broker sends, bounded in time and size.
 //!
-//! Owns: how long, how much, and whose certificate is believed. Never: follows a redirect: who answers could send the broker anywhere.
+//! Redirects are not followed: they would let a server send the broker to any address.
 
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Uri, header};
+use http::request::Builder;
+use http::{HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -15,14 +16,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls};
 
+use super::proxy::Proxy;
 use super::tls::{Unusable, trusting};
 
-/// Longest time for an answer.
+/// Longest time for a response.
 const TIME_MAX: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 256 << 10;
+/// Web application firewalls reject requests without one.
+pub(super) const USER_AGENT: &str = concat!("highwater/", env!("CARGO_PKG_VERSION"));
+/// Kubernetes serves its keys only as the second type (RFC 7517, 8.5).
+const ACCEPT: &str = "application/json, application/jwk-set+json";
 
-/// See the module. Without a connector it speaks to servers without TLS, and to no others.
-pub(crate) struct Fetcher(Option<TlsConnector>);
+/// An HTTP/1.1 client, for either `https://` or `http://` URLs.
+pub(crate) struct Fetcher {
+    tls: Option<TlsConnector>,
+    proxy: Option<Proxy>,
+}
 
 /// A connection, encrypted or not.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -30,68 +39,98 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Fetcher {
-    /// Believes servers by the authorities in this file, which the key names; without one by those of the system.
+    /// A client that trusts the CAs in the file of configuration key `key`, or else the system's.
     pub(crate) fn new(key: &'static str, authorities: Option<&Path>) -> Result<Self, Unusable> {
-        trusting(key, authorities).map(|connector| Self(Some(connector)))
+        Ok(Self { tls: Some(trusting(key, authorities)?), proxy: None })
     }
 
-    /// For servers nearby that have no certificate.
+    /// A client for servers without TLS.
     pub(crate) fn plain() -> Self {
-        Self(None)
+        Self { tls: None, proxy: None }
     }
 
-    /// The document at this address.
-    pub(crate) async fn get(&self, address: &str) -> Result<Bytes, String> {
-        self.ask(Method::GET, address, Bytes::new()).await
+    /// Connects through the proxy of `HTTPS_PROXY`, except to the hosts of `NO_PROXY`.
+    pub(crate) fn with_proxy_from_env(self) -> Self {
+        Self { proxy: Proxy::from_env(), ..self }
     }
 
-    /// Hands a JSON document to this address.
+    /// Fetches a JSON document.
+    pub(crate) async fn get(
+        &self,
+        address: &str,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Bytes, String> {
+        let mut request = Request::builder().method(Method::GET);
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        self.send(request, address, Bytes::new()).await
+    }
+
+    /// Sends a JSON document.
     pub(crate) async fn post(&self, address: &str, document: String) -> Result<Bytes, String> {
-        self.ask(Method::POST, address, document.into()).await
+        let request = Request::builder().method(Method::POST);
+        let request = request.header(header::CONTENT_TYPE, "application/json");
+        self.send(request, address, document.into()).await
     }
 
-    async fn ask(&self, method: Method, address: &str, body: Bytes) -> Result<Bytes, String> {
-        let answer = tokio::time::timeout(TIME_MAX, self.exchange(method, address, body)).await;
+    async fn send(&self, request: Builder, address: &str, body: Bytes) -> Result<Bytes, String> {
+        let answer = tokio::time::timeout(TIME_MAX, self.exchange(request, address, body)).await;
         let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {TIME_MAX:?}")));
         answer.map_err(|why| format!("{address}: {why}"))
     }
 
-    async fn exchange(&self, method: Method, address: &str, body: Bytes) -> Result<Bytes, String> {
-        let uri: Uri = address.parse().map_err(|_| "is no address".to_owned())?;
-        let (scheme, port) = if self.0.is_some() { ("https", 443) } else { ("http", 80) };
-        let authority = uri.authority().filter(|_| uri.scheme_str() == Some(scheme));
-        let authority = authority.ok_or_else(|| format!("is no {scheme}:// address"))?;
-        let text = |error: &dyn std::error::Error| error.to_string();
-        let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        let port = authority.port_u16().unwrap_or(port);
-        let stream = TcpStream::connect((host, port)).await.map_err(|error| text(&error))?;
-        let stream: Box<dyn Stream> = match &self.0 {
-            Some(connector) => {
-                let name = ServerName::try_from(host.to_owned()).map_err(|error| text(&error))?;
-                Box::new(connector.connect(name, stream).await.map_err(|error| text(&error))?)
-            }
-            None => Box::new(stream),
+    /// `host` is written as in a URL.
+    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
+        let name = unbracketed(host);
+        let stream = match self.proxy.as_ref().filter(|proxy| proxy.applies_to(name, port)) {
+            Some(proxy) => proxy.connect(&format!("{host}:{port}")).await?,
+            None => TcpStream::connect((name, port)).await.map_err(text)?,
         };
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let name = ServerName::try_from(name.to_owned()).map_err(text)?;
+        Ok(Box::new(tls.connect(name, stream).await.map_err(text)?))
+    }
+
+    async fn exchange(
+        &self,
+        request: Builder,
+        address: &str,
+        body: Bytes,
+    ) -> Result<Bytes, String> {
+        let uri: Uri = address.parse().map_err(|_| "is not a valid URL".to_owned())?;
+        let (scheme, port) = if self.tls.is_some() { ("https", 443) } else { ("http", 80) };
+        let authority = uri.authority().filter(|_| uri.scheme_str() == Some(scheme));
+        let authority = authority.ok_or_else(|| format!("is not an {scheme}:// URL"))?;
+        let stream = self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
         let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| text(&error))?;
-        let request = Request::builder()
-            .method(method)
+            http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+        let request = request
             .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
             .header(header::HOST, authority.as_str())
-            .header(header::ACCEPT, "application/json")
-            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::USER_AGENT, USER_AGENT)
+            .header(header::ACCEPT, ACCEPT)
             .body(Full::new(body))
-            .map_err(|error| text(&error))?;
+            .map_err(text)?;
         let answer = async move {
-            let answer = sender.send_request(request).await.map_err(|error| text(&error))?;
+            let answer = sender.send_request(request).await.map_err(text)?;
             if !answer.status().is_success() {
                 return Err(format!("answers with status {}", answer.status()));
             }
             let body = Limited::new(answer.into_body(), BYTES_MAX).collect().await;
-            body.map(|body| body.to_bytes()).map_err(|error| error.to_string())
+            body.map(|body| body.to_bytes()).map_err(text)
         };
-        // The connection moves as long as somebody waits for its answer.
+        // The connection makes progress only while it is polled.
         let (answer, _) = tokio::join!(answer, connection);
         answer
     }
+}
+
+/// A host without the brackets that an IPv6 address has in a URL.
+pub(super) fn unbracketed(host: &str) -> &str {
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
 }

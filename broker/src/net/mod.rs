@@ -9,6 +9,7 @@ mod in_flight;
 mod incoming;
 mod log_throttle;
 mod names;
+mod proxy;
 mod seats;
 mod seldom;
 mod serving;

@@ -134,14 +134,16 @@ impl Service {
         }
     }
 
-    /// A user by a token of the identity provider.
+    /// Authenticates a token of the identity provider.
     pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, BrokerError> {
         let Some(provider) = &self.provider else {
-            return self.unproven("tokens are not taken here: auth.oidc.issuer names nobody");
+            return self.unproven("tokens are not accepted: auth.oidc.issuer is not set");
         };
-        match provider.check(token, self.clock.wall_ms()) {
-            Ok(named) => Ok(Principal::proved(&named.user, Proof::Token(named.ends_ms))),
-            Err(why) => self.unproven(&why),
+        match provider.check(token, &*self.clock).await {
+            Ok(Ok(it)) => Ok(Principal::proved(&it.user, Proof::Token(it.expires_at_ms))),
+            Ok(Err(error)) => self.unproven(&error.to_string()),
+            Err(outage) if self.access().state() == AuthState::On => Err(outage),
+            Err(outage) => self.unproven(&outage.to_string()),
         }
     }
 

@@ -1,167 +1,269 @@
-//! The identity provider whose tokens are taken.
+//! The OpenID Connect provider: keeps its signing keys current, and checks tokens against them.
 //!
-//! Owns: its keys, and asking for them again. Never: opens an address that neither the configuration nor the provider itself names.
+//! A token is rejected for an unknown key only after a refresh that began after the token arrived.
+//! Without such a refresh the error is retriable, because the token may be valid.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use highwater_proto::bounded;
+use highwater_proto::typed::excerpt;
+use http::HeaderValue;
 use parking_lot::Mutex;
 use ring::digest;
 use serde::Deserialize;
 use tokio::sync::{Notify, watch};
 
 use super::Service;
-use crate::access::tokens::{Doubt, Expected, KeySet, Named};
+use crate::access::tokens::{Expected, Identity, KeySet, Token, TokenError};
 use crate::cluster::StartError;
-use crate::config::OidcSection;
+use crate::config::{Config, OidcSection};
+use crate::env::Clock;
+use crate::error::BrokerError;
 use crate::net::{Fetcher, turned_on};
 
-/// Where the key stands that names the file.
-const FILE_KEY: &str = "auth.oidc.jwks_file";
-/// How old the keys may become. Providers publish new ones well before they use them.
-const AGE_MAX: Duration = Duration::from_secs(300);
-/// Shortest time between two looks, whatever tokens are shown.
-const PAUSE_MIN: Duration = Duration::from_secs(60);
-/// How soon it is looked again while nothing is known, and always at a file.
-const PAUSE_SHORT: Duration = Duration::from_secs(5);
-/// Tokens that are remembered as right; with more all are forgotten.
-const REMEMBERED_MAX: usize = 10_000;
+/// Interval between refreshes while every token has a known key.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// Interval between refreshes after a failure, and always for a file.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Shortest interval between refreshes, however many unknown keys tokens name.
+const INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Longest time that a login waits for a refresh.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Verified tokens that are cached; one more clears the cache.
+const CACHED_MAX: usize = 10_000;
 
-/// See the module.
+/// The identity provider of `auth.oidc.*`.
 pub(crate) struct Provider {
     expected: Expected,
     source: Source,
-    known: Mutex<Known>,
-    /// A token is signed with a key that is not known.
-    wanted: Notify,
+    state: watch::Sender<State>,
+    refreshes_begun: AtomicU64,
+    refresh_wanted: Notify,
 }
 
-#[derive(Default)]
-struct Known {
-    keys: Option<Arc<KeySet>>,
-    /// Tokens whose signatures are right, by their hashes: each call shows one.
-    checked: HashMap<Vec<u8>, Named>,
+#[derive(Clone, Default)]
+struct State {
+    /// The keys of the last refresh that succeeded.
+    keys: Option<Arc<Keys>>,
+    refreshes_ended: u64,
+    has_refresh_failed: bool,
+}
+
+struct Keys {
+    set: KeySet,
+    /// Tokens that these keys have verified, by hash. A client sends its token with every request.
+    verified: Mutex<HashMap<Vec<u8>, Identity>>,
 }
 
 enum Source {
     File(PathBuf),
-    /// The issuer says where its keys are.
-    Issuer(Fetcher),
+    /// The issuer's discovery document names the address of the keys.
+    Discovery {
+        fetcher: Fetcher,
+        token_file: Option<PathBuf>,
+    },
 }
 
 impl Provider {
-    /// The one that the configuration names, if it names one. A file of keys must be there.
-    pub(crate) fn open(section: &OidcSection) -> Result<Option<Self>, StartError> {
-        let OidcSection { issuer, audience, name_claim, jwks_file, ca_file } = section;
+    /// The configured provider, if there is one. The files that it needs must be readable.
+    pub(crate) fn open(config: &Config) -> Result<Option<Self>, StartError> {
+        let OidcSection { issuer, audience, name_claim, jwks_file, ca_file } = &config.auth.oidc;
         let Some(issuer) = issuer.clone() else { return Ok(None) };
-        let mut known = Known::default();
+        let invalid = |key| move |why| StartError::Config { key, why };
+        let mut state = State::default();
         let source = match jwks_file {
             Some(path) => {
-                let keys =
-                    read_file(path).map_err(|why| StartError::Config { key: FILE_KEY, why })?;
-                known.keys = Some(Arc::new(keys));
+                state.set_keys(read_keys(path).map_err(invalid("auth.oidc.jwks_file"))?);
                 Source::File(path.clone())
             }
-            None => Source::Issuer(Fetcher::new("auth.oidc.ca_file", ca_file.as_deref())?),
+            None => {
+                let token_file = config.oidc.token_file.clone();
+                if let Some(path) = &token_file {
+                    read_token(path).map_err(invalid("auth.oidc.token_file"))?;
+                }
+                let fetcher = Fetcher::new("auth.oidc.ca_file", ca_file.as_deref())?;
+                Source::Discovery { fetcher: fetcher.with_proxy_from_env(), token_file }
+            }
         };
-        let audience = audience.clone().unwrap_or_default();
-        let expected = Expected { issuer, audience, name_claim: name_claim.clone() };
-        Ok(Some(Self { expected, source, known: Mutex::new(known), wanted: Notify::new() }))
+        let expected = Expected {
+            issuer,
+            audience: audience.clone().unwrap_or_default(),
+            audience_claim: config.oidc.audience_claim.clone(),
+            name_claim: name_claim.clone(),
+        };
+        Ok(Some(Self {
+            expected,
+            source,
+            state: watch::Sender::new(state),
+            refreshes_begun: AtomicU64::new(0),
+            refresh_wanted: Notify::new(),
+        }))
     }
 
-    /// Whom a token names. The error says why it does not count.
-    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<Named, String> {
-        let hash = digest::digest(&digest::SHA256, token.as_bytes()).as_ref().to_vec();
-        let keys = {
-            let known = self.known.lock();
-            let checked = known.checked.get(&hash).filter(|named| now_ms < named.ends_ms);
-            if let Some(named) = checked {
-                return Ok(named.clone());
-            }
-            known.keys.clone()
-        };
-        let Some(keys) = keys else {
-            return Err(format!(
-                "the keys of {} are not known yet, so no token can be checked; the broker's log says why",
-                self.expected.issuer
-            ));
-        };
-        let named = keys.check(token, &self.expected, now_ms).map_err(|doubt| {
-            if doubt == Doubt::UnknownKey {
-                self.wanted.notify_one();
-            }
-            doubt.to_string()
-        })?;
-        let mut known = self.known.lock();
-        if known.checked.len() >= REMEMBERED_MAX {
-            known.checked.clear();
+    /// Checks a token. The outer error means that this cannot be decided at the moment.
+    pub(super) async fn check(
+        &self,
+        token: &str,
+        clock: &dyn Clock,
+    ) -> Result<Result<Identity, TokenError>, BrokerError> {
+        let keys = self.state.borrow().keys.clone();
+        match self.verify(token, keys.as_deref(), clock) {
+            Err(TokenError::UnknownKey) => {}
+            decided => return Ok(decided),
         }
-        known.checked.insert(hash, named.clone());
-        Ok(named)
+        let mut states = self.state.subscribe();
+        let begun_before = self.refreshes_begun.load(Ordering::SeqCst);
+        self.refresh_wanted.notify_one();
+        let wait = async {
+            loop {
+                let state = states.borrow_and_update().clone();
+                match self.verify(token, state.keys.as_deref(), clock) {
+                    Err(TokenError::UnknownKey) if state.refreshes_ended <= begun_before => {}
+                    Err(TokenError::UnknownKey) if state.has_refresh_failed => return None,
+                    decided => return Some(decided),
+                }
+                states.changed().await.ok()?;
+            }
+        };
+        let decided = tokio::time::timeout(WAIT_MAX, wait).await.ok().flatten();
+        decided.ok_or_else(|| BrokerError::NotReady {
+            why: format!(
+                "the token's signing key is not known yet, and the keys of {} cannot be loaded; \
+                 see the broker's log",
+                self.expected.issuer
+            ),
+        })
+    }
+
+    fn verify(
+        &self,
+        token: &str,
+        keys: Option<&Keys>,
+        clock: &dyn Clock,
+    ) -> Result<Identity, TokenError> {
+        let now_ms = clock.wall_ms();
+        let hash = digest::digest(&digest::SHA256, token.as_bytes());
+        let cached = keys.and_then(|keys| keys.verified.lock().get(hash.as_ref()).cloned());
+        if let Some(identity) = cached.filter(|it| now_ms < it.expires_at_ms) {
+            return Ok(identity);
+        }
+        let token = Token::parse(token, &self.expected)?;
+        let keys = keys.ok_or(TokenError::UnknownKey)?;
+        let identity = token.verify(&keys.set, &self.expected, now_ms)?;
+        let mut verified = keys.verified.lock();
+        if verified.len() >= CACHED_MAX {
+            verified.clear();
+        }
+        verified.insert(hash.as_ref().to_vec(), identity.clone());
+        Ok(identity)
+    }
+
+    /// Loads the keys, and wakes the logins that wait for them. A failure keeps the old keys.
+    async fn refresh(&self) -> Result<(), String> {
+        self.refreshes_begun.fetch_add(1, Ordering::SeqCst);
+        let loaded = self.load().await;
+        let mut outcome = Ok(());
+        self.state.send_modify(|state| {
+            outcome = loaded.map(|keys| state.set_keys(keys));
+            state.refreshes_ended += 1;
+            state.has_refresh_failed = outcome.is_err();
+        });
+        outcome
     }
 
     async fn load(&self) -> Result<KeySet, String> {
-        let fetcher = match &self.source {
-            Source::File(path) => return read_file(path),
-            Source::Issuer(fetcher) => fetcher,
-        };
         #[derive(Deserialize)]
-        struct Description {
+        struct Discovery {
             issuer: String,
             jwks_uri: String,
         }
+        let (fetcher, token_file) = match &self.source {
+            Source::File(path) => return read_keys(path),
+            Source::Discovery { fetcher, token_file } => (fetcher, token_file),
+        };
+        // Kubernetes rotates the token in its file.
+        let authorization = token_file.as_deref().map(read_token).transpose()?;
         let issuer = &self.expected.issuer;
-        let place = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let described = fetcher.get(&place).await?;
-        let description: Description = serde_json::from_slice(&described)
-            .map_err(|_| format!("{place}: names no issuer with a jwks_uri"))?;
-        if description.issuer != *issuer {
-            return Err(format!("{place}: is about another issuer, '{}'", description.issuer));
+        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let document = fetcher.get(&url, authorization.as_ref()).await?;
+        let discovery: Discovery = serde_json::from_slice(&document)
+            .map_err(|_| format!("{url}: is not a JSON object with 'issuer' and 'jwks_uri'"))?;
+        if discovery.issuer != *issuer {
+            let found = excerpt(&discovery.issuer);
+            return Err(format!("{url}: names the issuer '{found}', not auth.oidc.issuer"));
         }
-        let document = fetcher.get(&description.jwks_uri).await?;
-        KeySet::read(&document).map_err(|why| format!("{} {why}", description.jwks_uri))
+        let document = fetcher.get(&discovery.jwks_uri, authorization.as_ref()).await?;
+        KeySet::read(&document).map_err(|why| format!("{} {why}", discovery.jwks_uri))
     }
 
-    /// Takes in other keys: what was signed with those of before is checked anew.
-    fn learn(&self, keys: KeySet) {
-        *self.known.lock() = Known { keys: Some(Arc::new(keys)), checked: HashMap::new() };
+    /// Completes when the next refresh is due.
+    async fn next_refresh(&self) {
+        let is_soon =
+            matches!(self.source, Source::File(_)) || self.state.borrow().has_refresh_failed;
+        let interval = if is_soon { RETRY_INTERVAL } else { REFRESH_INTERVAL };
+        tokio::time::sleep(INTERVAL_MIN).await;
+        let _ = tokio::time::timeout(interval - INTERVAL_MIN, self.refresh_wanted.notified()).await;
     }
 
-    /// Completes when the keys are to be looked at again.
-    async fn is_due(&self) {
-        if matches!(self.source, Source::File(_)) || self.known.lock().keys.is_none() {
-            return tokio::time::sleep(PAUSE_SHORT).await;
+    async fn keep_refreshing(&self) {
+        let mut last = Ok(());
+        loop {
+            let outcome = self.refresh().await;
+            match &outcome {
+                _ if outcome == last => {}
+                Ok(()) => tracing::info!("loaded the identity provider's keys"),
+                Err(why) => tracing::warn!(
+                    why,
+                    "cannot load the identity provider's keys; known keys remain valid"
+                ),
+            }
+            last = outcome;
+            self.next_refresh().await;
         }
-        tokio::time::sleep(PAUSE_MIN).await;
-        let _ = tokio::time::timeout(AGE_MAX - PAUSE_MIN, self.wanted.notified()).await;
     }
 }
 
-fn read_file(path: &std::path::Path) -> Result<KeySet, String> {
-    let named = path.display();
-    let document = std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
-    let document = document.map_err(|error| format!("{named}: {error}"))?;
-    KeySet::read(&document).map_err(|why| format!("{named} {why}"))
+impl State {
+    /// Other keys start with an empty cache, so that the tokens of a withdrawn key stop working.
+    fn set_keys(&mut self, set: KeySet) {
+        if self.keys.as_ref().is_none_or(|keys| keys.set != set) {
+            self.keys = Some(Arc::new(Keys { set, verified: Mutex::default() }));
+        }
+    }
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let content = std::fs::File::open(path).and_then(bounded::read_config);
+    content.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn read_keys(path: &Path) -> Result<KeySet, String> {
+    KeySet::read(&read_file(path)?).map_err(|why| format!("{} {why}", path.display()))
+}
+
+/// The `Authorization` header for the bearer token in a file.
+fn read_token(path: &Path) -> Result<HeaderValue, String> {
+    let content = read_file(path)?;
+    let token = content.trim_ascii();
+    let header = HeaderValue::from_bytes(&[b"Bearer ", token].concat()).ok();
+    let mut header = header
+        .filter(|_| !token.is_empty())
+        .ok_or_else(|| format!("{} must hold one token on one line", path.display()))?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 impl Service {
-    /// Keeps the identity provider's keys up to date, until closing.
+    /// Keeps the identity provider's keys current, until closing.
     pub(crate) async fn keep_provider(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         let Some(provider) = &self.provider else { return };
-        loop {
-            match provider.load().await {
-                Ok(keys) => provider.learn(keys),
-                Err(why) => tracing::warn!(
-                    why,
-                    "the identity provider's keys cannot be had; those that are known go on counting"
-                ),
-            }
-            tokio::select! {
-                () = provider.is_due() => {}
-                () = turned_on(&mut closing) => return,
-            }
+        tokio::select! {
+            () = provider.keep_refreshing() => {}
+            () = turned_on(&mut closing) => {}
         }
     }
 }

@@ -12,7 +12,9 @@ use highwater_proto::v1::{self, AuthState};
 use super::Service;
 use super::permissions::rules_of;
 use crate::access::rights::{self, Operation};
-use crate::access::{Access, NAME_BYTES_MAX, Principal, Resource, Right, is_user_name, secrets};
+use crate::access::{
+    Access, Principal, Resource, Right, check_password_user_name, check_user_name, secrets,
+};
 use crate::cluster::Node;
 use crate::error::BrokerError;
 
@@ -88,8 +90,9 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
         let v1::PutUserRequest { name, password, rights, is_new } = request;
-        check_user_name("user", &name)?;
         let has_password = !password.is_empty();
+        let check_name = if has_password { check_password_user_name } else { check_user_name };
+        check_name(&name).or_else(|error| invalid("user", error.to_string()))?;
         if has_password && !PASSWORD_BYTES.contains(&password.len()) {
             return invalid("password", "takes 8 to 1024 bytes");
         }
@@ -126,7 +129,8 @@ impl Service {
         deleted_bits: Vec<u32>,
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
-        check_user_name(INVALID_CREDENTIAL, name)?;
+        check_password_user_name(name)
+            .or_else(|error| invalid(INVALID_CREDENTIAL, error.to_string()))?;
         if !set.iter().all(|it| ITERATIONS.contains(&it.iterations) && !it.salt.is_empty()) {
             return invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations");
         }
@@ -227,19 +231,6 @@ impl Service {
         };
         Ok(names.into_iter().map(with_credentials).collect())
     }
-}
-
-fn check_user_name(field: &str, name: &str) -> Result<(), BrokerError> {
-    if is_user_name(name) {
-        return Ok(());
-    }
-    invalid(
-        field,
-        format!(
-            "a name has 1 to {NAME_BYTES_MAX} bytes, without spaces, quotes, '*', ':', ',' and \
-             '='; 'anonymous' and 'local' are reserved"
-        ),
-    )
 }
 
 fn describe(access: &Access, name: &str) -> v1::User {

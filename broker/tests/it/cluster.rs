@@ -26,7 +26,7 @@ mod nodes;
 mod on_processes;
 mod operated;
 mod operators;
-mod processes;
+pub(crate) mod processes;
 mod quiesce;
 mod repair;
 mod replaced;

@@ -4,7 +4,6 @@
 //! it proved its leadership. The confirmation dates from before the request, by this node's clock,
 //! so a slow response only shortens its validity.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_proto::internal::GetMembersRequest;
@@ -22,43 +21,6 @@ const RENEWALS: u32 = 10;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest interval between background attempts while they fail.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
-
-/// When a node must stop serving clients.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ConfirmationPolicy {
-    /// `auth.metadata_age_ms_max`.
-    pub(crate) age_max: Duration,
-    /// Without it, a cluster of several nodes rejects `auth on`.
-    pub(crate) has_internal_tls: bool,
-}
-
-impl ConfirmationPolicy {
-    /// The default: far longer than an election or the restart of a node.
-    pub(crate) const AGE_MS_MAX: u64 = 60_000;
-}
-
-impl Default for ConfirmationPolicy {
-    fn default() -> Self {
-        Self { age_max: Duration::from_millis(Self::AGE_MS_MAX), has_internal_tls: false }
-    }
-}
-
-/// A node's latest confirmation.
-pub(super) struct Confirmation {
-    policy: ConfirmationPolicy,
-    /// By the monotonic clock; 0 until the first confirmation since the start.
-    expires_at_ms: AtomicU64,
-}
-
-impl Confirmation {
-    pub(super) fn new(policy: ConfirmationPolicy) -> Self {
-        Self { policy, expires_at_ms: AtomicU64::new(0) }
-    }
-
-    fn expires_at(&self) -> Duration {
-        Duration::from_millis(self.expires_at_ms.load(Ordering::Acquire))
-    }
-}
 
 impl Node {
     /// Fails, retriably, if this node's users and permissions may be too old to serve clients.
@@ -105,12 +67,9 @@ impl Node {
 
     /// Records that the view holds every change that was acknowledged before `asked_at`.
     pub(super) fn note_confirmed(&self, asked_at: Duration) {
-        if self.has_abandoned_metadata() {
-            return;
+        if !self.has_abandoned_metadata() {
+            self.inner.confirmation.renew(asked_at);
         }
-        let Confirmation { policy, expires_at_ms } = &self.inner.confirmation;
-        let until_ms = u64::try_from((asked_at + policy.age_max).as_millis()).unwrap_or(u64::MAX);
-        expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
     }
 
     /// Waits until the view holds every change that was acknowledged before this call.

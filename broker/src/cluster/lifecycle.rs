@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
-use super::confirmation::{Confirmation, ConfirmationPolicy};
+use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
 use super::founding::{self, Founder, Round};
 use super::full_disk::FullDisk;

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
-use super::confirmation::Confirmation;
+use super::confirmation_state::Confirmation;
 use super::fences::Fences;
 use super::full_disk::FullDisk;
 use super::leadership::Leadership;

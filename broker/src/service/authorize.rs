@@ -35,7 +35,7 @@ pub(crate) struct Allowed {
 
 impl Service {
     /// Checks the permission to publish to `topic`, using and filling a stream's cache.
-    pub(crate) fn authorize_batch(
+    pub(super) fn authorize_batch(
         &self,
         allowed: &mut Allowed,
         principal: &Principal,
@@ -66,7 +66,7 @@ impl Service {
 
     /// Fails unless `principal` has `right` on `resource`. Denials and administrative requests are
     /// audited. Under `auth observe` a denial is logged and the request proceeds.
-    pub(crate) fn authorize(
+    pub(super) fn authorize(
         &self,
         principal: &Principal,
         right: Right,
@@ -77,7 +77,7 @@ impl Service {
 
     /// Like [`Self::authorize`], for one of Kafka's operations. `right` is the permission that
     /// grants it, which the error suggests.
-    pub(crate) fn authorize_operation(
+    pub(super) fn authorize_operation(
         &self,
         principal: &Principal,
         operation: Operation,
@@ -124,7 +124,7 @@ impl Service {
 
     /// Whether `principal` has a permission. Unlike [`Self::authorize`] it records nothing, so it
     /// suits filters and the first of two permissions of which either suffices.
-    pub(crate) fn is_allowed(
+    pub(super) fn is_allowed(
         &self,
         principal: &Principal,
         operation: Operation,
@@ -148,7 +148,7 @@ impl Service {
 
     /// Whether a resource may appear in a response to `principal`. Under `auth observe` it may, and
     /// the audit log records what `auth on` would omit.
-    pub(crate) fn may_see(&self, principal: &Principal, resource: Resource<'_>) -> bool {
+    pub(super) fn may_see(&self, principal: &Principal, resource: Resource<'_>) -> bool {
         let (access, operation) = (&self.node.shared_view().access, Operation::DESCRIBE);
         let state = access.state();
         if state == AuthState::Open || decide(access, principal, operation, resource).is_ok() {

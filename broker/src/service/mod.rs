@@ -143,13 +143,13 @@ const LEADER_WAIT_STEP: Duration = Duration::from_millis(100);
 
 /// What all doors of a broker stand on, and the rules that hold for each of them.
 pub(crate) struct Service {
-    pub(crate) node: Node,
-    pub(crate) calls: Arc<dyn PeerCalls>,
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tasks: Tasks,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) config: Config,
-    pub(crate) groups: Groups,
+    groups: Groups,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,

@@ -86,7 +86,7 @@ pub(crate) fn files(endings: &[&str]) -> Vec<File> {
 }
 
 /// The part of a source file before its test module.
-fn before_tests(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(crate) fn before_tests(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut lines = text.lines().enumerate().peekable();
     std::iter::from_fn(move || {
         let (number, line) = lines.next()?;
@@ -102,7 +102,7 @@ fn before_tests(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// The code of a line: without its comment, and empty within a line that is only a comment or text of one.
-fn code(line: &str) -> &str {
+pub(crate) fn code(line: &str) -> &str {
     line.split("//").next().unwrap_or_default()
 }
 
@@ -125,7 +125,7 @@ fn names_crate(line: &str, name: &str) -> bool {
     }) || code.trim() == format!("use {name};")
 }
 
-fn is_test_file(path: &str) -> bool {
+pub(crate) fn is_test_file(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("tests.rs") || path.contains("/benches/")
 }
 
@@ -195,7 +195,9 @@ fn broker_layers(file: &File) -> Vec<String> {
         };
         let names = |name| names_crate(line, name);
         let within = |module: &str| code(line).contains(&format!("crate::{module}"));
-        forbid(names("tonic") && !path.starts_with("rpc/"), "only rpc/ names tonic");
+        // The instruction benchmark is a client of the broker that it starts.
+        let speaks_grpc = path.starts_with("rpc/") || path.starts_with("bin/instructions/");
+        forbid(names("tonic") && !speaks_grpc, "only rpc/ names tonic");
         let is_http = path == "http.rs" || path.starts_with("web/");
         forbid(names("axum") && !is_http, "only http.rs and web/ name axum");
         let is_grpc = path.starts_with("rpc/") && !path.starts_with("rpc/peers/");

@@ -1,6 +1,7 @@
 //! The example programs, and the house rules of the whole repository, in one binary.
 
 mod architecture;
+mod authorization;
 mod dev_certs;
 mod docs;
 mod imports;

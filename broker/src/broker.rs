@@ -133,7 +133,11 @@ impl Broker {
             .map_err(|error| StartError::Config { key: "configuration", why: error.to_string() })?;
         let tls = certificates(&mut config)?;
         let provider = Provider::open(&config)?;
-        let traces = Traces::new(config.traces.otlp.as_deref(), Arc::clone(&options.clock))?;
+        let traces = Traces::new(
+            config.traces.otlp.as_deref(),
+            config.traces_headers.clone(),
+            Arc::clone(&options.clock),
+        )?;
         let traces = Arc::new(traces);
         let (sockets, http_socket) = Sockets::bind(&config).await?;
         let addresses = sockets.addresses()?;
@@ -222,6 +226,8 @@ impl Broker {
         self.tasks.spawn(Arc::clone(service).keep_audit(closing.clone()));
         self.tasks.spawn(Arc::clone(service).keep_provider(closing.clone()));
         self.tasks.spawn(Arc::clone(service).keep_traces(closing.clone()));
+        let warnings = Arc::clone(service).warn_about_listeners(ready.subscribe());
+        self.tasks.spawn(until(closing.clone(), warnings));
         let (node, servers) = (self.node.clone(), self.servers.clone());
         self.tasks.spawn(watch_ready(node, servers, ready, closing.clone()));
     }

@@ -9,6 +9,8 @@ mod proofs;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod traces;
+mod warnings;
 mod web;
 
 use std::collections::BTreeMap;
@@ -406,6 +408,8 @@ pub struct Config {
     pub log: LogSection,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
     pub auth_metadata_age_ms_max: u64,
+    /// `traces.headers`: sent with every request to the collector.
+    pub(crate) traces_headers: http::HeaderMap,
     origins: LiteMap<String, Origin>,
 }
 
@@ -497,7 +501,10 @@ impl Config {
                 let why = format!("the file must hold what the key takes: {values}");
                 Err(ConfigError::InvalidValue { key, value, place: origin, why })
             }
-            Err(why) => Err(ConfigError::InvalidValue { key, value, place: origin, why }),
+            Err(why) => {
+                let value = traces::without_secrets(&key, value);
+                Err(ConfigError::InvalidValue { key, value, place: origin, why })
+            }
         }
     }
 
@@ -696,36 +703,6 @@ impl Config {
             (key, bind, Some("web.advertise".to_owned()), advertise)
         }));
         all
-    }
-
-    /// What is allowed but should be known, one line each.
-    pub fn warnings(&self) -> Vec<String> {
-        let warning = |key: &str, bind: &str| {
-            let listener = match keys::listener_key(key) {
-                Some((keys::ListenerDoor::Kafka, name, _)) => format!("{KAFKA_PREFIX}{name}"),
-                Some((keys::ListenerDoor::Grpc, name, _)) => name.to_owned(),
-                None => DEFAULT_LISTENER.to_owned(),
-            };
-            let lacks = match key {
-                "listen.http" => "TLS or authentication",
-                "listen.internal" if self.internal_tls.cert_file.is_none() => {
-                    "TLS or authentication"
-                }
-                "listen.internal" => return None,
-                _ if self.is_plain(&listener) => "TLS or authentication",
-                // Whoever has no certificate does not get in.
-                _ if self.tls.client_ca_file.is_some() => return None,
-                _ => "authentication (tls.client_ca_file)",
-            };
-            Some(format!(
-                "{key} = {bind} is reachable from other machines without {lacks}: keep it in a trusted network"
-            ))
-        };
-        let bindings = self.bindings().into_iter();
-        bindings
-            .filter(|(_, bind, ..)| split_address(bind).is_ok_and(|(host, _)| !is_loopback(host)))
-            .filter_map(|(key, bind, ..)| warning(&key, &bind))
-            .collect()
     }
 
     /// What the node needs of it, with the addresses that were really bound.

@@ -83,9 +83,6 @@ fn print(config: &Config) -> ExitCode {
 fn run(config: Config) -> ExitCode {
     start_logging(&config);
     open_files::raise_limit();
-    for warning in config.warnings() {
-        tracing::warn!("{warning}");
-    }
     if let Err(error) = highwater_storage::exit_on_read_fault() {
         tracing::warn!(%error, "a failed read of a log will end this process without a word");
     }

@@ -17,6 +17,9 @@ use export::Exporter;
 
 /// The header that says which trace a call belongs to (W3C trace context).
 const TRACEPARENT: &str = "traceparent";
+const TRACESTATE: &str = "tracestate";
+/// The length of `tracestate` that the W3C asks to propagate. A longer one is dropped.
+const TRACESTATE_BYTES_MAX: usize = 512;
 /// Spans that wait to be sent; further ones are dropped.
 const WAITING_MAX: usize = 4_096;
 /// Spans of one message.
@@ -50,6 +53,7 @@ pub(crate) struct Traces {
 /// A call under way.
 pub(crate) struct Call {
     trace: Trace,
+    trace_state: String,
     began_ns: i64,
     moments: Arc<Mutex<Vec<Moment>>>,
 }
@@ -95,7 +99,11 @@ impl Trace {
 
 impl Traces {
     /// To the collector at this address, if there is one.
-    pub(crate) fn new(address: Option<&str>, clock: Arc<dyn Clock>) -> Result<Self, Unusable> {
+    pub(crate) fn new(
+        address: Option<&str>,
+        headers: HeaderMap,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, Unusable> {
         let lost = Seldom::new(Arc::clone(&clock));
         let Some(address) = address else {
             return Ok(Self { clock, out: None, waiting: Mutex::default(), lost });
@@ -105,7 +113,7 @@ impl Traces {
             false => Fetcher::plain(),
         };
         let (out, waiting) = mpsc::channel(WAITING_MAX);
-        let out = Some((Exporter::new(fetcher, address), out));
+        let out = Some((Exporter::new(fetcher, address, headers), out));
         Ok(Self { clock, out, waiting: Mutex::new(Some(waiting)), lost })
     }
 
@@ -113,7 +121,10 @@ impl Traces {
     pub(crate) fn begin(&self, headers: &HeaderMap) -> Option<Call> {
         self.out.as_ref()?;
         let trace = Trace::sampled(headers.get(TRACEPARENT)?.to_str().ok()?)?;
-        Some(Call { trace, began_ns: self.clock.wall_ns(), moments: Arc::default() })
+        let trace_state = headers.get(TRACESTATE).filter(|it| it.len() <= TRACESTATE_BYTES_MAX);
+        let trace_state =
+            trace_state.and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned();
+        Some(Call { trace, trace_state, began_ns: self.clock.wall_ns(), moments: Arc::default() })
     }
 
     /// The call is over; `code` is a word of gRPC's for how it went.
@@ -163,7 +174,7 @@ impl Traces {
                 self.lost.say(|times| {
                     tracing::warn!(
                         times,
-                        why,
+                        %why,
                         "spans are dropped: the collector does not take them"
                     );
                 });

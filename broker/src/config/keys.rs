@@ -13,10 +13,11 @@ use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
     NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, StorageSection, TlsSection,
-    TopicsSection, TracesSection, WebSection, web,
+    TopicsSection, TracesSection, WebSection, traces, web,
 };
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
+use crate::net::url::redacted;
 use crate::quantity::Quantity;
 
 /// One key of the configuration.
@@ -366,7 +367,16 @@ pub(super) const KEYS: &[Key] = &[
             config.traces.otlp = address;
             Ok(())
         },
-        get: |config| config.traces.otlp.clone().unwrap_or_default(),
+        get: |config| config.traces.otlp.as_deref().map(redacted).unwrap_or_default(),
+    },
+    Key {
+        name: "traces.headers",
+        values: "NAME=VALUE,... or nothing",
+        set: |config, text| {
+            config.traces_headers = traces::parse_headers(text)?;
+            Ok(())
+        },
+        get: |config| traces::show_headers(&config.traces_headers),
     },
     Key {
         name: "log.format",
@@ -484,6 +494,7 @@ pub(super) fn defaults() -> Config {
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
         auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
+        traces_headers: http::HeaderMap::new(),
         origins: LiteMap::new(),
     }
 }

@@ -337,6 +337,37 @@ fn anything_but_loopback_is_warned_about() {
 }
 
 #[test]
+fn listener_that_requires_credentials_is_not_reported_as_open() {
+    let exposed = ["listen.client=0.0.0.0:7420", "listen.advertise=h:7420", "auth.initial=on"];
+    let plain = load_set(&exposed).unwrap();
+    assert!(plain.warnings()[0].contains("without TLS:"), "{:?}", plain.warnings());
+    let tls = ["tls.cert_file=/c.pem", "tls.key_file=/k.pem"];
+    let encrypted = load_set(&[&exposed[..], &tls].concat()).unwrap();
+    assert!(encrypted.warnings().is_empty(), "{:?}", encrypted.warnings());
+    // `auth.initial` does not close a cluster that began open.
+    assert!(encrypted.listener_warnings(false)[0].contains("without authentication"));
+}
+
+#[test]
+fn collector_credentials_are_neither_printed_nor_repeated_in_errors() {
+    let config = load_set(&[
+        "traces.otlp=https://user:hunter2@otel:4318/in?key=hunter2",
+        "traces.headers=x-api-key=hunter2, authorization=Bearer%20hunter2",
+    ])
+    .unwrap();
+    assert_eq!(config.traces_headers["authorization"], "Bearer hunter2");
+    assert!(config.lines().iter().all(|line| !line.value.contains("hunter2")));
+    for wrong in [
+        "traces.otlp=grpc://user:hunter2@otel",
+        "traces.otlp=user:hunter2@otel",
+        "traces.headers=Bearer hunter2",
+        "traces.headers=host=hunter2",
+    ] {
+        assert!(!error_text(&[wrong]).contains("hunter2"), "{wrong}");
+    }
+}
+
+#[test]
 fn a_plain_listener_beside_tls_is_warned_about() {
     let encrypted = [
         "tls.cert_file=/c.pem",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Builder;
-use http::{HeaderValue, Method, Request, Uri, header};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -18,6 +18,7 @@ use tokio_rustls::{TlsConnector, rustls};
 
 use super::proxy::Proxy;
 use super::tls::{Unusable, trusting};
+use super::url::redacted;
 
 /// Longest time for a response.
 const TIME_MAX: Duration = Duration::from_secs(5);
@@ -31,6 +32,23 @@ const ACCEPT: &str = "application/json, application/jwk-set+json";
 pub(crate) struct Fetcher {
     tls: Option<TlsConnector>,
     proxy: Option<Proxy>,
+}
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
+pub(crate) struct FetchError {
+    why: String,
+    /// `None` if no response arrived.
+    pub(crate) status: Option<StatusCode>,
+    /// The response's `Retry-After`, if it gives seconds.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl From<String> for FetchError {
+    fn from(why: String) -> Self {
+        Self { why, status: None, retry_after: None }
+    }
 }
 
 /// A connection, encrypted or not.
@@ -64,20 +82,34 @@ impl Fetcher {
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        self.send(request, address, Bytes::new()).await
+        self.send(request, address, Bytes::new()).await.map_err(text)
     }
 
     /// Sends a JSON document.
-    pub(crate) async fn post(&self, address: &str, document: String) -> Result<Bytes, String> {
-        let request = Request::builder().method(Method::POST);
-        let request = request.header(header::CONTENT_TYPE, "application/json");
-        self.send(request, address, document.into()).await
+    pub(crate) async fn post(
+        &self,
+        address: &str,
+        headers: &HeaderMap,
+        document: Bytes,
+    ) -> Result<Bytes, FetchError> {
+        let request = Request::builder()
+            .method(Method::POST)
+            .header(header::CONTENT_TYPE, "application/json");
+        let request = headers.iter().fold(request, |request, (name, it)| request.header(name, it));
+        self.send(request, address, document).await
     }
 
-    async fn send(&self, request: Builder, address: &str, body: Bytes) -> Result<Bytes, String> {
+    async fn send(
+        &self,
+        request: Builder,
+        address: &str,
+        body: Bytes,
+    ) -> Result<Bytes, FetchError> {
         let answer = tokio::time::timeout(TIME_MAX, self.exchange(request, address, body)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {TIME_MAX:?}")));
-        answer.map_err(|why| format!("{address}: {why}"))
+        let answer =
+            answer.unwrap_or_else(|_| Err(format!("no answer within {TIME_MAX:?}").into()));
+        answer
+            .map_err(|error| FetchError { why: format!("{}: {error}", redacted(address)), ..error })
     }
 
     /// `host` is written as in a URL.
@@ -97,17 +129,18 @@ impl Fetcher {
         request: Builder,
         address: &str,
         body: Bytes,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, FetchError> {
         let uri: Uri = address.parse().map_err(|_| "is not a valid URL".to_owned())?;
         let (scheme, port) = if self.tls.is_some() { ("https", 443) } else { ("http", 80) };
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some(scheme));
         let authority = authority.ok_or_else(|| format!("is not an {scheme}:// URL"))?;
+        let host_and_port = authority.as_str().rsplit('@').next().unwrap_or_default();
         let stream = self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
         let request = request
             .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
-            .header(header::HOST, authority.as_str())
+            .header(header::HOST, host_and_port)
             .header(header::USER_AGENT, USER_AGENT)
             .header(header::ACCEPT, ACCEPT)
             .body(Full::new(body))
@@ -115,10 +148,16 @@ impl Fetcher {
         let answer = async move {
             let answer = sender.send_request(request).await.map_err(text)?;
             if !answer.status().is_success() {
-                return Err(format!("answers with status {}", answer.status()));
+                let seconds = answer.headers().get(header::RETRY_AFTER);
+                let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
+                return Err(FetchError {
+                    why: format!("answers with status {}", answer.status()),
+                    status: Some(answer.status()),
+                    retry_after: seconds.map(Duration::from_secs),
+                });
             }
             let body = Limited::new(answer.into_body(), BYTES_MAX).collect().await;
-            body.map(|body| body.to_bytes()).map_err(text)
+            Ok(body.map_err(text)?.to_bytes())
         };
         // The connection makes progress only while it is polled.
         let (answer, _) = tokio::join!(answer, connection);

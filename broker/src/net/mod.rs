@@ -14,9 +14,10 @@ mod seats;
 mod seldom;
 mod serving;
 mod tls;
+pub(crate) mod url;
 mod wire;
 
-pub(crate) use fetch::Fetcher;
+pub(crate) use fetch::{FetchError, Fetcher};
 pub(crate) use in_flight::{ByteBudget, InFlight, InFlightPermit};
 pub(crate) use incoming::{
     Accepted, Caller, Connection, ConnectionLimits, Opening, Socket, from_administrators,

@@ -170,7 +170,7 @@ mod tests {
     fn a_call_is_counted_once_and_an_abandoned_one_as_cancelled() {
         let metrics = Arc::new(Metrics::new());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let traces = Arc::new(Traces::new(None, Arc::clone(&clock)).unwrap());
+        let traces = Arc::new(Traces::new(None, Default::default(), Arc::clone(&clock)).unwrap());
         let observer = Observer { metrics: Arc::clone(&metrics), clock, traces };
         let mut ended = Call::begin(observer.clone(), "/highwater.v1.TopicService/List");
         ended.end(Code::Ok);

@@ -2,6 +2,8 @@
 //!
 //! Nothing here depends on topics, groups or users, so nothing here takes a principal.
 
+use std::sync::Arc;
+
 use highwater_proto::v1;
 use tokio::sync::watch;
 
@@ -41,6 +43,16 @@ impl Service {
 
     pub(crate) fn ready_state(&self) -> ReadyState {
         self.node.ready_state()
+    }
+
+    /// Logs the unprotected listeners once the node is ready: only then does it know whether its
+    /// cluster requires authentication.
+    pub(crate) async fn warn_about_listeners(self: Arc<Self>, mut ready: watch::Receiver<bool>) {
+        if ready.wait_for(|is_ready| *is_ready).await.is_ok() {
+            for warning in self.config.listener_warnings(self.auth_state() == v1::AuthState::On) {
+                tracing::warn!("{warning}");
+            }
+        }
     }
 
     /// Becomes true when the node begins to shut down.

@@ -2,11 +2,22 @@
 //!
 //! Owns: how spans are written. Never: keeps any.
 
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, header};
 use serde_json::{Value, json};
 
 use super::Span;
-use crate::net::Fetcher;
+use crate::net::url::split_credentials;
+use crate::net::{FetchError, Fetcher};
 
+/// The backoff before each retry, unless the collector names one.
+const BACKOFFS: [Duration; 3] =
+    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
+/// The statuses that OTLP/HTTP defines as retriable.
+const RETRIABLE: [u16; 4] = [429, 502, 503, 504];
 /// Where collectors take spans, unless the address has a path.
 const PATH: &str = "/v1/traces";
 /// OTLP's numbers for "a server's side of a call" and "it failed".
@@ -17,21 +28,38 @@ const ERROR: u8 = 2;
 pub(super) struct Exporter {
     fetcher: Fetcher,
     address: String,
+    headers: HeaderMap,
 }
 
 impl Exporter {
-    pub(super) fn new(fetcher: Fetcher, address: &str) -> Self {
+    pub(super) fn new(fetcher: Fetcher, address: &str, mut headers: HeaderMap) -> Self {
+        let (address, credentials) = split_credentials(address);
+        if let Some(credentials) = credentials {
+            headers.entry(header::AUTHORIZATION).or_insert(credentials);
+        }
+        let address = address.as_str();
         let host = address.split_once("://").map_or(address, |(_, rest)| rest);
         let address = match host.split_once('/') {
             None => format!("{address}{PATH}"),
             Some((_, "")) => format!("{}{PATH}", address.trim_end_matches('/')),
             Some(_) => address.to_owned(),
         };
-        Self { fetcher, address }
+        Self { fetcher, address, headers }
     }
 
-    pub(super) async fn send(&self, node: u64, spans: &[Span]) -> Result<(), String> {
-        self.fetcher.post(&self.address, message(node, spans).to_string()).await.map(drop)
+    /// Sends spans, and retries while the collector is unreachable or overloaded.
+    pub(super) async fn send(&self, node: u64, spans: &[Span]) -> Result<(), FetchError> {
+        let body = Bytes::from(message(node, spans).to_string());
+        let mut backoffs = BACKOFFS.into_iter();
+        loop {
+            let Err(error) = self.fetcher.post(&self.address, &self.headers, body.clone()).await
+            else {
+                return Ok(());
+            };
+            let is_retriable = error.status.is_none_or(|it| RETRIABLE.contains(&it.as_u16()));
+            let Some(backoff) = backoffs.next().filter(|_| is_retriable) else { return Err(error) };
+            tokio::time::sleep(error.retry_after.unwrap_or(backoff).min(RETRY_AFTER_MAX)).await;
+        }
     }
 }
 
@@ -48,6 +76,7 @@ fn message(node: u64, spans: &[Span]) -> Value {
             attributes.extend(span.error.map(|code| text("error.type", code)));
             json!({
                 "traceId": span.call.trace.id,
+                "traceState": span.call.trace_state,
                 "spanId": format!("{:016x}", span.id),
                 "parentSpanId": span.call.trace.parent,
                 "name": span.name,
@@ -76,7 +105,7 @@ mod tests {
 
     #[test]
     fn spans_go_to_the_usual_path_unless_the_address_has_one() {
-        let address = |text: &str| Exporter::new(Fetcher::plain(), text).address;
+        let address = |text: &str| Exporter::new(Fetcher::plain(), text, HeaderMap::new()).address;
         assert_eq!(address("http://collector:4318"), "http://collector:4318/v1/traces");
         assert_eq!(address("http://collector:4318/"), "http://collector:4318/v1/traces");
         assert_eq!(address("https://otel.example.org/in"), "https://otel.example.org/in");

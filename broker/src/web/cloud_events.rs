@@ -38,7 +38,12 @@ pub(super) fn read(
 ) -> Result<Brought, Refusal> {
     let content_type = text(headers, header::CONTENT_TYPE.as_str())?.unwrap_or_default();
     let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let mut trace_context = Vec::new();
+    for name in ["traceparent", "tracestate"] {
+        trace_context.extend(text(headers, name)?.map(|value| header(name, value)));
+    }
     let keyed = |mut record: v1::Record| {
+        record.headers.extend(trace_context.iter().cloned());
         record.key = key.map(|key| Bytes::copy_from_slice(key.as_bytes())).or(record.key);
         record
     };
@@ -78,9 +83,6 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
         true => v1::Record { headers: content_header(content_type), ..Default::default() },
         false => record(attributes, content_type)?,
     };
-    for name in ["traceparent", "tracestate"] {
-        record.headers.extend(text(headers, name)?.map(|value| header(name, value)));
-    }
     record.value = Some(body);
     Ok(record)
 }
@@ -220,6 +222,17 @@ mod tests {
         ("ce-subject", "Caf%C3%A9 %22A%22"),
         ("ce-partitionkey", "o-1"),
     ];
+
+    #[test]
+    fn structured_event_keeps_the_trace_context_of_its_request() {
+        let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t"}"#;
+        let Ok(Brought::One(record)) =
+            brought(&[("content-type", ONE), ("traceparent", "00-a-b-01")], event)
+        else {
+            panic!("the event is valid");
+        };
+        assert!(record.headers.contains(&header("traceparent", "00-a-b-01".to_owned())));
+    }
 
     #[test]
     fn an_event_is_the_same_record_however_http_writes_it() {

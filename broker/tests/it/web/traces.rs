@@ -19,7 +19,7 @@ struct Collector {
 impl Collector {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
+        let address = format!("http://otel:secret@{}", listener.local_addr().unwrap());
         let spans = Arc::new(Mutex::new(Vec::new()));
         tokio::runtime::Handle::current().spawn(take(listener, Arc::clone(&spans)));
         Self { address, spans }
@@ -34,6 +34,7 @@ impl Collector {
 }
 
 async fn take(listener: TcpListener, spans: Arc<Mutex<Vec<Value>>>) {
+    let mut is_overloaded = true;
     loop {
         let (stream, _) = listener.accept().await.unwrap();
         let mut stream = BufReader::new(stream);
@@ -49,6 +50,15 @@ async fn take(listener: TcpListener, spans: Arc<Mutex<Vec<Value>>>) {
         assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await.unwrap();
+        assert!(head.contains("authorization: Basic b3RlbDpzZWNyZXQ=\r\n"), "{head}");
+        assert!(!head.contains("secret"), "{head}");
+        // The first request is rejected, so its spans arrive only if the broker retries.
+        if std::mem::take(&mut is_overloaded) {
+            let response =
+                b"HTTP/1.1 503 Unavailable\r\nretry-after: 0\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(response).await.unwrap();
+            continue;
+        }
         let message: Value = serde_json::from_slice(&body).unwrap();
         let resource = &message["resourceSpans"][0];
         assert_eq!(resource["resource"]["attributes"][0]["value"]["stringValue"], "highwater");
@@ -70,14 +80,16 @@ async fn a_recorded_trace_goes_on_in_the_broker() {
     let address = broker.broker.web_addr().unwrap();
     let site = Site { broker, address };
     let publish = async |topic: &str, flags: &str| {
-        let head =
-            format!("traceparent: 00-{TRACE}-{PARENT}-{flags}\r\ncontent-type: text/plain\r\n");
+        let head = format!(
+            "traceparent: 00-{TRACE}-{PARENT}-{flags}\r\ntracestate: a=1\r\ncontent-type: text/plain\r\n"
+        );
         site.ask("POST", &format!("/v1/topics/{topic}/events"), &head, "tea").await.code
     };
     assert_eq!(publish("orders", "00").await, 201, "somebody decided against recording this one");
     assert_eq!(publish("orders", "01").await, 201);
     let span = collector.span("http/publish").await;
     assert_eq!((&span["traceId"], &span["parentSpanId"]), (&json!(TRACE), &json!(PARENT)));
+    assert_eq!(span["traceState"], "a=1");
     let time = |value: &Value| value.as_str().unwrap().parse::<i64>().unwrap();
     let (began, ended) = (time(&span["startTimeUnixNano"]), time(&span["endTimeUnixNano"]));
     assert!(began < ended, "{span}");

@@ -1,0 +1,42 @@
+//! Warnings about listeners that other machines can reach without TLS or authentication.
+
+use super::keys::{self, ListenerDoor};
+use super::{Config, DEFAULT_LISTENER, KAFKA_PREFIX, is_loopback, split_address};
+
+impl Config {
+    /// Settings that are valid but unsafe, one line each. Assumes that authorization is as
+    /// `auth.initial` sets it; a running node logs them for its cluster's actual state.
+    pub fn warnings(&self) -> Vec<String> {
+        self.listener_warnings(self.auth.is_initially_on)
+    }
+
+    pub(crate) fn listener_warnings(&self, is_auth_on: bool) -> Vec<String> {
+        let is_exposed = |bind: &str| split_address(bind).is_ok_and(|(host, _)| !is_loopback(host));
+        let exposed = self.bindings().into_iter().filter(|(_, bind, ..)| is_exposed(bind));
+        exposed
+            .filter_map(|(key, bind, ..)| {
+                let lacks = self.missing_protection(&key, is_auth_on)?;
+                Some(format!(
+                    "{key} = {bind} is reachable from other machines {lacks}: keep it in a trusted \
+                     network"
+                ))
+            })
+            .collect()
+    }
+
+    fn missing_protection(&self, key: &str, is_auth_on: bool) -> Option<&'static str> {
+        let listener = match keys::listener_key(key) {
+            Some((ListenerDoor::Kafka, name, _)) => format!("{KAFKA_PREFIX}{name}"),
+            Some((ListenerDoor::Grpc, name, _)) => name.to_owned(),
+            None => DEFAULT_LISTENER.to_owned(),
+        };
+        let neither = "without TLS or authentication";
+        match key {
+            "listen.http" => Some("and serves health and metrics to any caller"),
+            "listen.internal" => self.internal_tls.cert_file.is_none().then_some(neither),
+            _ if self.is_plain(&listener) => Some(if is_auth_on { "without TLS" } else { neither }),
+            _ if is_auth_on || self.tls.client_ca_file.is_some() => None,
+            _ => Some("without authentication ('broker-cli auth on', or tls.client_ca_file)"),
+        }
+    }
+}

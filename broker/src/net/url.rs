@@ -1,0 +1,64 @@
+//! Credentials in URLs: they become a header, and never appear in a message.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use http::HeaderValue;
+use percent_encoding::percent_decode_str;
+
+/// What messages show in place of a secret.
+pub(crate) const REDACTED: &str = "***";
+
+/// `url` without user, password and query, which may hold a token. It need not be valid: a
+/// password with an unescaped `/` or `?` is still hidden.
+pub(crate) fn redacted(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let rest = match rest.rsplit_once('@') {
+        Some((_, after)) => format!("{REDACTED}@{after}"),
+        None => rest.to_owned(),
+    };
+    match rest.split_once('?') {
+        Some((before, _)) => format!("{scheme}{before}?{REDACTED}"),
+        None => format!("{scheme}{rest}"),
+    }
+}
+
+/// Splits `user:password@` off a URL, as the value of an `Authorization` header (RFC 7617).
+pub(crate) fn split_credentials(url: &str) -> (String, Option<HeaderValue>) {
+    let split = || {
+        let (scheme, rest) = url.split_once("://")?;
+        let at = rest.split(['/', '?', '#']).next()?.rfind('@')?;
+        let (user, password) = rest[..at].split_once(':').unwrap_or((&rest[..at], ""));
+        let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
+        let header = format!("Basic {}", BASE64_STANDARD.encode(pair));
+        let mut header = HeaderValue::try_from(header).ok()?;
+        header.set_sensitive(true);
+        Some((format!("{scheme}://{}", &rest[at + 1..]), Some(header)))
+    };
+    split().unwrap_or_else(|| (url.to_owned(), None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_secret_is_left_in_a_redacted_url() {
+        for (url, expected) in [
+            ("http://otel:4318/v1/traces", "http://otel:4318/v1/traces"),
+            ("https://user:secret@otel/in", "https://***@otel/in"),
+            ("https://user:s/e?c@ret@otel", "https://***@otel"),
+            ("user:secret@otel:4318", "***@otel:4318"),
+            ("https://otel/in?api_key=secret", "https://otel/in?***"),
+        ] {
+            assert_eq!(redacted(url), expected);
+        }
+    }
+
+    #[test]
+    fn credentials_become_a_basic_header() {
+        let (url, header) = split_credentials("https://Aladdin:open%20sesame@otel:4318/a@b");
+        assert_eq!(url, "https://otel:4318/a@b");
+        assert_eq!(header.unwrap(), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
+        assert_eq!(split_credentials("http://otel/a@b"), ("http://otel/a@b".to_owned(), None));
+    }
+}

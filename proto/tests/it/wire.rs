@@ -89,7 +89,7 @@ fn member() -> FoundingMember {
 }
 
 fn command(command: Command) -> MetadataCommand {
-    MetadataCommand { version: 1, command: Some(command) }
+    MetadataCommand { version: 1, command: Some(command), ..Default::default() }
 }
 
 fn members() -> RaftConfState {
@@ -113,8 +113,12 @@ fn commands() -> Vec<(&'static str, MetadataCommand)> {
         placements: vec![placement.clone()],
         config: config.clone(),
     };
-    let update =
-        UpdateTopic { name: topic.0.clone(), set: config, unset: vec!["segment.bytes".into()] };
+    let update = UpdateTopic {
+        name: topic.0.clone(),
+        set: config,
+        unset: vec!["segment.bytes".into()],
+        ..Default::default()
+    };
     let add = AddPartitions {
         name: topic.0.clone(),
         id: topic.1.clone(),
@@ -200,6 +204,7 @@ fn image() -> MetadataImage {
         id_floor: 0,
         node_id_floor: 0,
         log_history: None,
+        ..Default::default()
     }
 }
 
@@ -470,6 +475,7 @@ fn samples() -> Vec<Sample> {
         message: "exists".into(),
         first_producer_id: 1,
         applied_index: 77,
+        ..Default::default()
     };
     let replica = ReplicaState {
         group_id: 5,
@@ -570,7 +576,7 @@ fn what_a_newer_version_adds_is_passed_over() {
     }
     // A command that this version does not know is none, and never half of another one.
     let newer = MetadataCommand::decode(&[0x08, 0x01, 0xc2, 0x3e, 0x01, 0x00][..]).unwrap();
-    assert_eq!(newer, MetadataCommand { version: 1, command: None });
+    assert_eq!(newer, MetadataCommand { version: 1, command: None, ..Default::default() });
 }
 
 #[test]

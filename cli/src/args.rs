@@ -1,6 +1,6 @@
-//! The command line: every verb, flag and default.
+//! Defines the command line: subcommands, flags and defaults.
 //!
-//! Owns: names and help texts. Never: what a verb does.
+//! The doc comments on the clap types are the `--help` text.
 
 mod access;
 mod acl;
@@ -23,30 +23,32 @@ pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
 
-/// Administers a Highwater cluster, produces and consumes.
+/// Administer a Highwater cluster, and produce and consume records.
 ///
-/// Exit codes: 0 done, 1 error, 2 usage, 3 not found, 4 not allowed, 5 timed out, 6 there is something to do, 10 unhealthy.
+/// Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 not allowed, 5 timed out, 6
+/// changes pending, 10 unhealthy.
 #[derive(Debug, Parser)]
 #[command(name = "broker-cli", version, propagate_version = false, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
-    /// How to print data.
+    /// Output format.
     #[arg(short = 'o', long = "output", value_name = "FORMAT")]
     pub(crate) output: Option<Format>,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// What every verb takes; it stands apart in the help.
+/// Options that every subcommand accepts.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Addresses of one or more brokers. Without it: --profile, then HIGHWATER_SERVERS, then the profile in use, then
-    /// 127.0.0.1:7420. unix:DIR/admin.sock is a broker's own socket: who can read its data directory may do everything.
+    /// Broker addresses. Defaults to --profile, then HIGHWATER_SERVERS, then the default profile,
+    /// then 127.0.0.1:7420. Use unix:DIR/admin.sock for a broker's admin socket, which gives full
+    /// access to any user that can read the data directory.
     #[arg(long, alias = "servers", global = true, value_name = "HOST:PORT,...")]
     pub(crate) server: Option<String>,
-    /// A named set of addresses, see `broker-cli profile`.
+    /// Profile to connect with; see `broker-cli profile`.
     #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_PROFILE")]
     pub(crate) profile: Option<String>,
     #[command(flatten)]
@@ -61,45 +63,47 @@ pub(crate) struct Global {
     pub(crate) yes: bool,
 }
 
-/// What TLS is done with; any of them turns it on, as `https://` before the addresses does.
+/// TLS files. Setting any of them enables TLS, as does an `https://` address.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Tls {
     /// CA certificates to trust instead of the system's (PEM).
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CA_FILE", value_parser = file())]
     pub(crate) ca_file: Option<PathBuf>,
-    /// Client certificate (PEM); goes with --key-file.
+    /// Client certificate (PEM); requires --key-file.
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CERT_FILE", value_parser = file())]
     pub(crate) cert_file: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// Private key of the client certificate (PEM).
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_KEY_FILE", value_parser = file())]
     pub(crate) key_file: Option<PathBuf>,
 }
 
-/// What the brokers are shown where they ask who calls.
+/// The credentials that the CLI presents to brokers.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Proof {
-    /// A file with an API key. Without it: HIGHWATER_API_KEY.
+    /// File containing an API key. Defaults to the key in HIGHWATER_API_KEY.
     #[arg(long, global = true, value_name = "FILE", value_parser = file())]
     pub(crate) api_key_file: Option<PathBuf>,
-    /// Your user name; goes with --password-file.
+    /// User to authenticate as; requires --password-file.
     #[arg(long = "user", global = true, value_name = "NAME", conflicts_with = "api_key_file")]
     pub(crate) as_user: Option<String>,
-    /// A file with your password. In 'user add' and 'user password' without --user: that user's.
+    /// File containing your password. For 'user add' and 'user password' without --user, the
+    /// password to set.
     #[arg(long, global = true, value_name = "FILE", value_parser = file())]
     pub(crate) password_file: Option<PathBuf>,
 }
 
-/// Takes an empty path too, as variables of Compose are that nobody has set: it counts as none.
+/// Parses a path that may be empty. Docker Compose passes unset variables as empty strings, and an
+/// empty TLS path is treated as absent.
 fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
 
-/// `-o` behind the verb.
+/// The `-o` option after a subcommand.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Out {
-    /// How to print data.
+    /// Output format.
     #[arg(short = 'o', long = "output", value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
 }
@@ -109,11 +113,11 @@ pub(crate) enum Command {
     /// Create, inspect, change and delete topics.
     #[command(subcommand)]
     Topic(Topic),
-    /// Publish one record for each line of standard input, or copies of records (--input json).
+    /// Publish one record for each line of standard input.
     Produce(Produce),
     /// Print records.
     Consume(Consume),
-    /// Consumer groups: members, progress, lag.
+    /// Inspect consumer groups, and reset or delete their committed offsets.
     #[command(subcommand)]
     Group(Group),
     /// Inspect and manage the cluster.
@@ -122,7 +126,7 @@ pub(crate) enum Command {
     /// Turn authorization on or off, and check permissions.
     #[command(subcommand)]
     Auth(Auth),
-    /// Users, their rights and API keys.
+    /// Manage users, their permissions and API keys.
     #[command(subcommand)]
     User(User),
     /// Manage individual allow and deny rules, as Kafka's tools do.
@@ -131,7 +135,7 @@ pub(crate) enum Command {
     /// Manage per-user rate limits.
     #[command(subcommand)]
     Quota(Quota),
-    /// List the instances of services.
+    /// List, watch and call registered services.
     #[command(subcommand)]
     Service(Service),
     /// Create or update the topics, users, rules and quotas that files declare.
@@ -141,12 +145,12 @@ pub(crate) enum Command {
     /// Back up and restore topics and committed offsets.
     #[command(subcommand)]
     Backup(Backup),
-    /// Named sets of broker addresses.
+    /// Manage named connection profiles.
     #[command(subcommand)]
     Profile(Profile),
     /// Print a completion script for a shell.
     Completion {
-        /// The shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
     /// Print the version.
@@ -158,13 +162,13 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
-    /// Show what would change, and change nothing. Ends with exit code 6 if there is something to do.
+    /// Show the changes without applying them. Exits with 6 if there are any.
     #[arg(long)]
     pub(crate) plan: bool,
-    /// Also remove what the files do not name, among what their 'prune' covers.
+    /// Also remove resources that match the files' 'prune' patterns but are not declared in them.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Files, or folders of them, in YAML or JSON; - is standard input.
+    /// YAML or JSON files, or directories containing them; - reads standard input.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
@@ -173,27 +177,27 @@ pub(crate) struct Apply {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Service {
-    /// List the instances that are announced.
+    /// List the registered service instances.
     List {
-        /// Of this service only.
+        /// Only instances of this service.
         service: Option<String>,
         #[command(flatten)]
         out: Out,
     },
     /// Show one service's instances; fails if there are none.
     Describe {
-        /// The service.
+        /// Service name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// Ask a service and print its answer.
+    /// Send a request to a service and print the response.
     Ask(Ask),
-    /// Print a line for each instance of a service that is there, comes, changes or goes.
+    /// Print a service's current instances, then a line whenever one is added, changed or removed.
     Watch {
-        /// The service.
+        /// Service name.
         name: String,
-        /// End after so many lines.
+        /// Exit after this many lines.
         #[arg(short = 'n', long)]
         count: Option<u64>,
         #[command(flatten)]
@@ -203,14 +207,14 @@ pub(crate) enum Service {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ask {
-    /// The service.
+    /// Service name.
     pub(crate) name: String,
-    /// The question; standard input without it.
+    /// Request body. Default: standard input.
     pub(crate) question: Option<String>,
-    /// Ask all instances, and print a line for each answer.
+    /// Send the request to every instance, and print each response.
     #[arg(long)]
     pub(crate) all: bool,
-    /// Ask another instance if the first one goes away: handling the question twice does no harm.
+    /// Retry on another instance if the first one disconnects. The request may be handled twice.
     #[arg(long)]
     pub(crate) idempotent: bool,
     #[command(flatten)]
@@ -221,15 +225,15 @@ pub(crate) struct Ask {
 pub(crate) enum Topic {
     /// Create a topic and wait until its partitions have leaders.
     Create {
-        /// Letters, digits, '.', '_' and '-'; at most 249.
+        /// Topic name: up to 249 letters, digits, '.', '_' and '-'.
         name: String,
         /// Number of partitions.
         #[arg(short = 'p', long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         partitions: u32,
-        /// Replicas of each partition; the cluster's default without it.
+        /// Number of replicas per partition. Default: the cluster's setting.
         #[arg(short = 'r', long, value_parser = clap::value_parser!(u32).range(1..))]
         replication_factor: Option<u32>,
-        /// A configuration key, see `topic options`; may be repeated.
+        /// Set a configuration key (see `topic options`); may be repeated.
         #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair)]
         config: Vec<(String, String)>,
         #[command(flatten)]
@@ -237,7 +241,7 @@ pub(crate) enum Topic {
     },
     /// List the topics.
     List {
-        /// Include internal topics, whose names begin with two underscores.
+        /// Include internal topics, whose names start with two underscores.
         #[arg(long)]
         internal: bool,
         #[command(flatten)]
@@ -245,19 +249,19 @@ pub(crate) enum Topic {
     },
     /// Show a topic, its partitions and its configuration.
     Describe {
-        /// The topic.
+        /// Topic name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// Change a topic's configuration, or give it more partitions.
+    /// Change a topic's configuration, or add partitions.
     Alter {
-        /// The topic.
+        /// Topic name.
         name: String,
-        /// A key to set; may be repeated.
+        /// Set a configuration key; may be repeated.
         #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair, required_unless_present_any = ["unset", "partitions"])]
         config: Vec<(String, String)>,
-        /// A key to put back to its default; may be repeated.
+        /// Reset a configuration key to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         unset: Vec<String>,
         /// New number of partitions; it can only grow. Existing keys may then map to other partitions.
@@ -268,14 +272,14 @@ pub(crate) enum Topic {
     },
     /// Delete a topic and its data.
     Delete {
-        /// The topic.
+        /// Topic name.
         name: String,
     },
     /// Delete the records of a partition before an offset or a time.
     Trim {
-        /// The topic.
+        /// Topic name.
         name: String,
-        /// The partition.
+        /// Partition number.
         #[arg(short = 'p', long)]
         partition: u32,
         /// The first record to keep: start, end, an offset, or @TIME.
@@ -293,32 +297,33 @@ pub(crate) enum Topic {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// List the groups.
+    /// List the consumer groups.
     List {
         #[command(flatten)]
         out: Out,
     },
     /// Show a group's members and partitions and, for each partition that is not being read, the reason.
     Describe {
-        /// The group.
+        /// Group name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// Show how far a group is behind, in records and in time.
+    /// Show a group's lag, in records and in time.
     Lag {
-        /// The group.
+        /// Group name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// Show where a group's saved position would be moved; with --execute, move it. The group must have no members.
+    /// Preview a reset of a group's committed offsets, or apply it with --execute. The group must
+    /// have no members.
     ResetOffsets(Reset),
-    /// Delete a group without members, and its saved position.
+    /// Delete a group and its committed offsets. The group must have no members.
     Delete {
-        /// The group.
+        /// Group name.
         name: String,
-        /// Wait until the group has no members, at most --timeout.
+        /// Wait up to --timeout for the group to become empty.
         #[arg(long)]
         wait: bool,
     },
@@ -326,72 +331,74 @@ pub(crate) enum Group {
 
 #[derive(Debug, Args)]
 pub(crate) struct Reset {
-    /// The group.
+    /// Group name.
     pub(crate) name: String,
-    /// Where to: start, end, an offset, or @TIME.
+    /// New position: start, end, an offset, or @TIME.
     #[arg(long, value_name = "OFFSET|@TIME")]
     pub(crate) to: Position,
-    /// Only in this topic. Default: every topic that the group has read.
+    /// Only this topic. Default: every topic in which the group has committed offsets.
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only in this partition; may be repeated.
+    /// Only this partition; may be repeated.
     #[arg(short = 'p', long = "partition", value_delimiter = ',')]
     pub(crate) partitions: Vec<u32>,
-    /// Apply the change. Without this flag it is only shown.
+    /// Apply the reset instead of previewing it.
     #[arg(long)]
     pub(crate) execute: bool,
-    /// Wait until the group has no members, at most --timeout. A member that was killed counts for as long as its session lasts.
+    /// Wait up to --timeout for the group to become empty. A killed member stays in the group until
+    /// its session expires.
     #[arg(long)]
     pub(crate) wait: bool,
     #[command(flatten)]
     pub(crate) out: Out,
 }
 
-/// What standard input holds.
+/// The format of standard input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Input {
-    /// One value a line, or key and value with --key-separator.
+    /// One value per line, or a key and a value with --key-separator.
     #[default]
     Lines,
-    /// One JSON object a line, as `consume -o json` prints them.
+    /// One JSON object per line, as printed by `consume -o json`.
     Json,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Produce {
-    /// The topic.
+    /// Topic name.
     pub(crate) topic: String,
-    /// Where people write what they mean to publish: a mistake that deserves an answer.
+    /// Catches records passed as arguments, so that the error can point to standard input.
     #[arg(hide = true)]
     pub(crate) misplaced: Vec<String>,
-    /// The key of every record.
+    /// Key for every record.
     #[arg(short = 'k', long, conflicts_with = "key_separator")]
     pub(crate) key: Option<String>,
-    /// A header of every record; may be repeated.
+    /// Header to add to every record; may be repeated.
     #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = parse_pair)]
     pub(crate) headers: Vec<(String, String)>,
-    /// Split each line into key and value at this text. \t is a tab.
+    /// Split each line into key and value at the first occurrence of this text. \t is a tab.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
-    /// What the lines are. With json each is {"key", "value", "headers", "timestamp_ms"}, as `consume -o json` prints them, so that topics can be
-    /// copied. "value": null is a tombstone: it deletes the key from a compacted topic.
+    /// Input format. With json, each line is an object with "key", "value", "headers" and
+    /// "timestamp_ms", as printed by `consume -o json`, so topics can be copied. "value": null is a
+    /// tombstone, which deletes the key from a compacted topic.
     #[arg(long, value_name = "FORM", value_enum, default_value_t, conflicts_with_all = ["key", "key_separator"])]
     pub(crate) input: Input,
-    /// The partition of every record. Default: by key.
+    /// Partition for every record. Default: chosen by key.
     #[arg(short = 'p', long)]
     pub(crate) partition: Option<u32>,
-    /// How durable a record must be before it counts as published: quorum-fsync, quorum or leader.
+    /// Durability required before a record is acknowledged: quorum-fsync, quorum or leader.
     #[arg(long, default_value = "quorum-fsync")]
     pub(crate) acks: Acks,
-    /// none, gzip, snappy, lz4 or zstd.
+    /// Compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = parse_compression)]
     pub(crate) compression: Compression,
-    /// With json or yaml: print where each record went.
+    /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]
     pub(crate) out: Out,
 }
 
-/// Either of the two things that `-o` may say behind `consume`.
+/// A value of `consume -o`, which accepts both start positions and output formats.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum PositionOrFormat {
     Position(Position),
@@ -411,17 +418,18 @@ impl std::str::FromStr for PositionOrFormat {
 
 #[derive(Debug, Args)]
 pub(crate) struct Consume {
-    /// The topic.
+    /// Topic name.
     pub(crate) topic: String,
-    /// Read as a member of a consumer group: continue from the group's saved position (from -o if it has none), wait for new records,
-    /// and save the position after printing.
+    /// Join this consumer group: start at its committed offsets (or at -o if it has none), wait for
+    /// new records, and commit after printing.
     #[arg(short = 'g', long, conflicts_with = "partitions")]
     pub(crate) group: Option<String>,
     /// Only this partition; may be repeated.
     #[arg(short = 'p', long = "partition", value_delimiter = ',')]
     pub(crate) partitions: Vec<u32>,
-    /// Where to start: start (the default), end, an offset, -5 (the last five of each partition), or @TIME
-    /// (@2026-01-31T12:00:00Z, @-15m, @SECONDS). As everywhere it also takes table, json or yaml; give it twice for both.
+    /// Start position: start (the default), end, an offset, -5 (the last five of each partition),
+    /// or @TIME (@2026-01-31T12:00:00Z, @-15m, @SECONDS). Also accepts an output format: table,
+    /// json or yaml. Repeat it to set both.
     #[arg(
         short = 'o',
         long = "output",
@@ -436,31 +444,32 @@ pub(crate) struct Consume {
     /// Keep reading and wait for new records.
     #[arg(long)]
     pub(crate) follow: bool,
-    /// What kafka-console-consumer calls the default here.
+    /// Accepted for compatibility with kafka-console-consumer; this is already the default.
     #[arg(long, hide = true)]
     pub(crate) from_beginning: bool,
     /// Read from replicas in this rack (node.rack) where they are in sync, and from the leaders otherwise.
     #[arg(long, value_name = "RACK", default_value = "", hide_default_value = true)]
     pub(crate) rack: String,
-    /// One record: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T milliseconds since 1970, %% a
-    /// percent sign, \n, \t.
+    /// Template for each record: %t topic, %p partition, %o offset, %k key, %v value, %h headers,
+    /// %T milliseconds since 1970, %% a percent sign, \n, \t.
     #[arg(short = 'f', long, value_name = "TEMPLATE")]
     pub(crate) format: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Profile {
-    /// Store addresses under a name, with the files for TLS. The first profile becomes the default one.
+    /// Save broker addresses with the given TLS and credential options. The first profile becomes
+    /// the default.
     Create {
-        /// The profile's name.
+        /// Profile name.
         name: String,
-        /// The addresses, also as --server.
+        /// Broker addresses, as for --server.
         #[arg(value_name = "HOST:PORT,...")]
         servers: String,
     },
     /// Set the default profile.
     Use {
-        /// The profile's name.
+        /// Profile name.
         name: String,
     },
     /// List the profiles.
@@ -470,12 +479,13 @@ pub(crate) enum Profile {
     },
     /// Delete a profile.
     Delete {
-        /// The profile's name.
+        /// Profile name.
         name: String,
     },
 }
 
-/// Where profiles are kept: `HIGHWATER_CLI_CONFIG`, else `highwater/cli.toml` in the user's configuration folder.
+/// Returns the path of the profile file: `HIGHWATER_CLI_CONFIG`, or else `highwater/cli.toml` in
+/// the user's configuration directory.
 pub(crate) fn config_file() -> Option<PathBuf> {
     if let Some(file) = variable("HIGHWATER_CLI_CONFIG") {
         return Some(match (file.strip_prefix("~/"), variable("HOME")) {
@@ -489,12 +499,13 @@ pub(crate) fn config_file() -> Option<PathBuf> {
     Some(folder.join("highwater").join("cli.toml"))
 }
 
-/// What a variable says, if it says anything.
+/// Returns the value of an environment variable, or `None` if it is unset or empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().and_then(said)
 }
 
-/// A value without line ends and the quotes that `docker --env-file` keeps. Set and empty is the same as not set.
+/// Strips surrounding whitespace and the quotes that `docker --env-file` leaves in a value. Returns
+/// `None` if the result is empty.
 pub(crate) fn said(value: String) -> Option<String> {
     let text = value.trim();
     let inside = ['"', '\''].into_iter().find_map(|quote| {

@@ -13,15 +13,15 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 
-/// How to print data.
+/// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// A human-readable table.
     #[default]
     Table,
-    /// For programs; the keys are a contract.
+    /// JSON with stable keys, for scripts.
     Json,
-    /// The same as json, in YAML.
+    /// YAML with the same keys as json.
     Yaml,
 }
 

@@ -1,4 +1,4 @@
-//! The verbs about users and rights.
+//! The `auth`, `user` and `quota` subcommands.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,22 +13,23 @@ use crate::position::parse_since;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
-    /// Say whether rights count, and who the brokers take you for.
+    /// Show the authorization state and the user that you are authenticated as.
     Status {
         #[command(flatten)]
         out: Out,
     },
-    /// Let everybody who reaches a port do everything.
+    /// Turn authorization off: every client that can connect has full access.
     Open,
-    /// The same, but log what would be refused.
+    /// Allow every request, but log those that 'auth on' would deny.
     Observe,
-    /// Refuse what is not allowed.
+    /// Turn authorization on: deny requests that no rule allows.
     On,
     /// List the permissions that clients were denied and still lack, with commands to grant them.
     ///
     /// Reads the audit log, which all nodes write under 'auth observe' and 'auth on'.
     Missing {
-        /// Only since then: a duration such as 1h, or a time such as 2026-01-31T12:00:00Z.
+        /// Only denials since this time: a duration such as 1h, or a time such as
+        /// 2026-01-31T12:00:00Z.
         #[arg(long, value_name = "TIME", value_parser = parse_since)]
         since: Option<i64>,
         #[command(flatten)]
@@ -54,13 +55,14 @@ pub(crate) enum Auth {
 pub(crate) enum User {
     /// Add a user.
     Add {
-        /// Its name.
+        /// User name.
         name: String,
-        /// A file with its password, where --user and --password-file say who you are. Without a password it shows an API key or a
+        /// File containing the new user's password; use it when --user and --password-file are your
+        /// own credentials. A user without a password authenticates with an API key or a
         /// certificate.
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
-        /// What it may do, for example 'publish topic orders.*'; may be repeated.
+        /// Permission to grant, for example 'publish topic orders.*'; may be repeated.
         #[arg(long, value_name = "'WORD KIND NAME'")]
         may: Vec<Right>,
     },
@@ -69,52 +71,53 @@ pub(crate) enum User {
         #[command(flatten)]
         out: Out,
     },
-    /// Show a user's keys and rights.
+    /// Show a user's API keys and permissions.
     Describe {
-        /// The user.
+        /// User name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// Give a user another password.
+    /// Change a user's password.
     Password {
-        /// The user.
+        /// User name.
         name: String,
-        /// A file with the new password, where --user and --password-file say who you are.
+        /// File containing the new password; use it when --user and --password-file are your own
+        /// credentials.
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
     },
-    /// Remove a user with its keys and rights.
+    /// Remove a user with its API keys and permissions.
     Remove {
-        /// The user.
+        /// User name.
         name: String,
     },
-    /// Give a user a right.
+    /// Grant a permission to a user.
     May {
-        /// The user.
+        /// User name.
         name: String,
         #[command(flatten)]
         right: RightArgs,
     },
-    /// Take a right away.
+    /// Revoke a permission from a user.
     MayNot {
-        /// The user.
+        /// User name.
         name: String,
         #[command(flatten)]
         right: RightArgs,
     },
-    /// API keys.
+    /// Manage API keys.
     #[command(subcommand)]
     Key(Key),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Key {
-    /// Make an API key. It is shown this once.
+    /// Create an API key. The key is printed only once.
     Add {
-        /// The user.
+        /// User name.
         name: String,
-        /// How long it lasts, for example 90d. Default: until it is revoked.
+        /// Lifetime of the key, for example 90d. Default: valid until revoked.
         #[arg(long, value_name = "TIME", value_parser = parse_duration)]
         expires: Option<Duration>,
         #[command(flatten)]
@@ -122,27 +125,28 @@ pub(crate) enum Key {
     },
     /// List a user's API keys.
     List {
-        /// The user.
+        /// User name.
         name: String,
         #[command(flatten)]
         out: Out,
     },
-    /// End an API key.
+    /// Revoke an API key.
     Revoke {
-        /// The user.
+        /// User name.
         name: String,
-        /// The key's id, as 'user key list' shows it.
+        /// Key ID, as shown by 'user key list'.
         id: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quota {
-    /// Say how much a user may move in a second, on each node. Limits that are not named stay as they are.
+    /// Set a user's limits, which apply on each node. Limits that you omit are unchanged.
     Set {
-        /// The user; '*' for all that have no quota of their own.
+        /// User name, or '*' for all users without their own quota.
         user: String,
-        /// publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections, for example publish_bytes_per_s=10MiB; 0 is no limit.
+        /// publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections, for example
+        /// publish_bytes_per_s=10MiB; 0 means unlimited.
         #[arg(required = true, value_name = "LIMIT=NUMBER", value_parser = parse_pair)]
         limits: Vec<(String, String)>,
     },
@@ -151,21 +155,22 @@ pub(crate) enum Quota {
         #[command(flatten)]
         out: Out,
     },
-    /// Let a user move as much as it can.
+    /// Remove a user's quota.
     Unset {
-        /// The user.
+        /// User name.
         user: String,
     },
 }
 
-/// A right in three words, or two.
+/// A permission as arguments: an operation, a resource type and, except for the cluster, a name.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RightArgs {
-    /// see, publish, consume or admin.
+    /// Operation: see, publish, consume or admin.
     pub(crate) word: String,
-    /// topic, group or cluster.
+    /// Resource type: topic, group or cluster.
     pub(crate) kind: String,
-    /// The topic or group; 'orders.*' is a prefix. The cluster has no name.
+    /// Topic or group name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the
+    /// cluster.
     #[arg(value_name = "NAME")]
     pub(crate) what: Option<String>,
 }

@@ -17,10 +17,10 @@ pub(crate) enum Acl {
     },
     /// List rules, including those created by 'user may' and by Kafka's tools.
     List {
-        /// Only the rules that name exactly this principal.
+        /// Only rules for exactly this principal.
         #[arg(long)]
         principal: Option<String>,
-        /// Only the rules that name exactly this resource.
+        /// Only rules for exactly this resource.
         #[command(flatten)]
         resource: Resource,
         #[command(flatten)]
@@ -93,7 +93,7 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// The type and name, if one was given.
+    /// Returns the resource type and name, if one was given.
     pub(crate) fn get(&self) -> Option<(AclResourceType, &str)> {
         let options = [
             (AclResourceType::Topic, &self.topic),
@@ -108,7 +108,7 @@ impl Resource {
 }
 
 impl Rules {
-    /// The rules, sorted and without duplicates.
+    /// Returns the rules, sorted and without duplicates.
     pub(crate) fn to_acls(&self) -> Vec<client::Acl> {
         let (kind, name) = self.resource.get().expect("clap requires a resource");
         let principal = principal(&self.principal);

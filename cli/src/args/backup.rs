@@ -13,7 +13,7 @@ use crate::output::parse_duration;
 pub(crate) enum Backup {
     /// Save topics and committed offsets as a new run; only new data is written.
     Create {
-        /// The backup folder.
+        /// Backup directory.
         folder: PathBuf,
         /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
         #[arg(long = "topics", value_name = "NAME")]
@@ -21,16 +21,16 @@ pub(crate) enum Backup {
         #[command(flatten)]
         out: Out,
     },
-    /// List the runs in a backup folder.
+    /// List the runs in a backup directory.
     List {
-        /// The backup folder.
+        /// Backup directory.
         folder: PathBuf,
         #[command(flatten)]
         out: Out,
     },
-    /// Check every file of a backup and name the damaged ones.
+    /// Check every file of a backup and list the damaged ones.
     Verify {
-        /// The backup folder.
+        /// Backup directory.
         folder: PathBuf,
         /// Only this run: a number from 'backup list', or 'latest'. Default: all.
         #[arg(long)]
@@ -46,7 +46,7 @@ pub(crate) enum Backup {
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// The backup folder.
+    /// Backup directory.
     pub(crate) folder: PathBuf,
     /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
     #[arg(long = "topics", value_name = "NAME")]
@@ -77,7 +77,7 @@ pub(crate) struct Restore {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("policy").required(true).multiple(true)))]
 pub(crate) struct Prune {
-    /// The backup folder.
+    /// Backup directory.
     pub(crate) folder: PathBuf,
     /// Keep the newest N complete runs of each --topics selection.
     #[arg(long, value_name = "N", group = "policy", value_parser = clap::value_parser!(u32).range(1..))]

@@ -6,21 +6,22 @@ use super::Out;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Show the cluster's id, version and size.
+    /// Show the cluster's ID, version and size.
     Info {
         #[command(flatten)]
         out: Out,
     },
     /// Check the cluster's health. Exits with 10 if it is unhealthy.
     Health {
-        /// Wait until nothing is wrong and nothing on its way, so that the next step is safe; at most --timeout. Ends sooner, with 10, where
-        /// waiting is in vain.
+        /// Wait up to --timeout until the cluster is healthy and no change is in progress. Exits
+        /// early with 10 if a problem needs an operator.
         #[arg(long)]
         wait: bool,
-        /// Check whether this node may be stopped now. Exits with 10 if something depends on it, and says what.
+        /// Check whether this node can be stopped safely now. If not, lists the reasons and exits
+        /// with 10.
         #[arg(long, value_name = "NODE")]
         without: Option<u64>,
-        /// Ask this one node's HTTP port whether it is ready, instead of the cluster: for health checks of containers.
+        /// Query only this node's HTTP readiness endpoint, for container health checks.
         #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["wait", "without"])]
         readyz: Option<String>,
         #[command(flatten)]
@@ -31,76 +32,77 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         out: Out,
     },
-    /// Hand the leadership of a partition to another replica.
+    /// Transfer the leadership of a partition to another replica.
     TransferLeader {
-        /// The topic.
+        /// Topic name.
         topic: String,
-        /// The partition.
+        /// Partition number.
         #[arg(short = 'p', long)]
         partition: u32,
-        /// Id of the node that should lead; without it the most caught-up replica.
+        /// ID of the new leader. Default: the most caught-up replica.
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
         #[command(flatten)]
         out: Out,
     },
-    /// Give a partition other nodes; its data moves in the background.
+    /// Reassign a partition to other nodes. Its data moves in the background.
     Move {
-        /// The topic.
+        /// Topic name.
         topic: String,
-        /// The partition.
+        /// Partition number.
         #[arg(short = 'p', long)]
         partition: u32,
-        /// Ids of the nodes that are to hold a replica, the preferred leader first.
+        /// IDs of the nodes that should hold a replica, preferred leader first.
         #[arg(long, value_name = "NODE,...", value_delimiter = ',', required = true)]
         to: Vec<u64>,
     },
-    /// Put a new replica in the place of one that has lost its data; what is left of the old one is set aside.
+    /// Replace a replica that has lost its data. Its remaining files are set aside.
     ReplaceReplica {
-        /// The topic.
+        /// Topic name.
         topic: String,
-        /// The partition.
+        /// Partition number.
         #[arg(short = 'p', long)]
         partition: u32,
-        /// Id of the node whose replica is to be replaced.
+        /// ID of the node whose replica to replace.
         #[arg(long, value_name = "NODE")]
         node: u64,
     },
-    /// Keep a node that is draining, or let one that lost its data come back with an empty data directory. A new node needs no
-    /// command: it joins by itself.
+    /// Cancel a node's removal, or allow a node that lost its data to rejoin with an empty data
+    /// directory. New nodes join automatically and do not need this command.
     AddNode {
-        /// Id of the node.
+        /// Node ID.
         node: u64,
     },
-    /// Let a node leave, alive or dead: its replicas move to other nodes first. Its id is never used again.
+    /// Remove a live or dead node after moving its replicas to other nodes. Its ID cannot be
+    /// reused.
     RemoveNode {
-        /// Id of the node.
+        /// Node ID.
         node: u64,
-        /// Wait until it has left, at most --timeout.
+        /// Wait up to --timeout for the removal to finish.
         #[arg(long)]
         wait: bool,
     },
-    /// Bring back a partition, or the cluster's metadata, that has lost a majority of its replicas for good, from the best copy that is
-    /// left. Without --from it only shows the copies there are.
+    /// Recover a partition, or the cluster's metadata, from a surviving copy after a majority of
+    /// its replicas is permanently lost. Without --from, only lists the copies.
     Recover {
-        /// The topic.
+        /// Topic name.
         #[arg(required_unless_present = "metadata", requires = "partition")]
         topic: Option<String>,
-        /// The partition.
+        /// Partition number.
         #[arg(short = 'p', long)]
         partition: Option<u32>,
-        /// The cluster's metadata instead of a partition.
+        /// Recover the cluster's metadata instead of a partition.
         #[arg(long, conflicts_with_all = ["topic", "partition"])]
         metadata: bool,
-        /// Id of the node whose copy is to be the truth. What only the lost replicas had is gone.
+        /// ID of the node to recover from. Data that only the lost replicas had is discarded.
         #[arg(long, value_name = "NODE")]
         from: Option<u64>,
         #[command(flatten)]
         out: Out,
     },
-    /// Show what would spread replicas and leaders evenly.
+    /// Show the moves that would spread replicas and leaders evenly.
     Rebalance {
-        /// Do it, in the background; 'cluster health' shows what is on its way.
+        /// Start the moves in the background; 'cluster health' shows their progress.
         #[arg(long)]
         execute: bool,
         #[command(flatten)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::failure::Failure;
 use crate::shell::quote;
 
-/// Any host, or as a literal name every resource or user.
+/// Matches any host or, as a literal name, every resource or user.
 pub(crate) const WILDCARD: &str = "*";
 const USER_PREFIX: &str = "User:";
 
@@ -80,23 +80,23 @@ impl TryFrom<Fields> for AclEntry {
     }
 }
 
-/// Completes a bare user name to a principal. Text with a colon is taken to have a type already.
+/// Prefixes a bare user name with `User:`. Text with a colon is assumed to have a type already.
 pub(crate) fn principal(text: &str) -> String {
     if text.contains(':') { text.to_owned() } else { principal_of(text) }
 }
 
-/// The principal of a user.
+/// Returns the principal of a user.
 pub(crate) fn principal_of(user: &str) -> String {
     format!("{USER_PREFIX}{user}")
 }
 
-/// The user that a principal names; a principal of another type is returned whole.
+/// Returns the user name in a principal. A principal of another type is returned unchanged.
 pub(crate) fn user_of(principal: &str) -> &str {
     principal.strip_prefix(USER_PREFIX).unwrap_or(principal)
 }
 
-/// Whether every broker version accepts `name` in `user add`. Rules can name other users too, such
-/// as `CN=app,OU=x` or `*`.
+/// Whether every broker version accepts `name` in `user add`. Rules can also refer to other names,
+/// such as `CN=app,OU=x` or `*`.
 pub(crate) fn is_plain_user_name(name: &str) -> bool {
     let is_legal = |c: char| !c.is_control() && !c.is_whitespace() && !"*:,='\"".contains(c);
     (1..=128).contains(&name.len())
@@ -108,7 +108,7 @@ pub(crate) fn permission(acl: &Acl) -> &'static str {
     if acl.is_deny { "deny" } else { "allow" }
 }
 
-/// `topic orders`, or `cluster`.
+/// Formats a resource, such as `topic orders` or `cluster`.
 pub(crate) fn resource(resource_type: AclResourceType, name: &str) -> String {
     match (resource_type, name) {
         (AclResourceType::Cluster, Acl::CLUSTER_NAME) => resource_type.to_string(),
@@ -116,7 +116,7 @@ pub(crate) fn resource(resource_type: AclResourceType, name: &str) -> String {
     }
 }
 
-/// A rule without its principal: `deny read on topic prefix hr. from 10.0.0.7`.
+/// Formats a rule without its principal: `deny read on topic prefix hr. from 10.0.0.7`.
 pub(crate) fn describe(acl: &Acl) -> String {
     let target = match acl.is_prefix {
         true => format!("{} prefix {}", acl.resource_type, quote(&acl.name)),
@@ -129,9 +129,9 @@ pub(crate) fn describe(acl: &Acl) -> String {
     text
 }
 
-/// The `acl add` or `acl remove` command for exactly this rule.
+/// Returns the `acl add` or `acl remove` command for exactly this rule.
 pub(crate) fn command(verb: &str, acl: &Acl) -> String {
-    // With `=`, a value that starts with a dash is not taken for an option.
+    // With `=`, a value that starts with a dash is not mistaken for an option.
     let option = |name: &str, value: &str| match value.starts_with('-') {
         true => format!(" --{name}={}", quote(value)),
         false => format!(" --{name} {}", quote(value)),
@@ -164,7 +164,7 @@ pub(crate) fn failure(error: AdminError) -> Failure {
     if is_unsupported(&error) { unsupported() } else { error.into() }
 }
 
-/// The failure for a broker that predates the ACL service.
+/// Returns the error for a broker that predates the ACL service.
 pub(crate) fn unsupported() -> Failure {
     Failure::error("the broker's version does not support managing individual ACL rules")
         .mend("upgrade every node, or use Kafka's tools")

@@ -264,7 +264,8 @@ pub(crate) enum Topic {
         /// Reset a configuration key to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         unset: Vec<String>,
-        /// New number of partitions; it can only grow. Existing keys may then map to other partitions.
+        /// New number of partitions; it can only grow. Existing keys may then map to other
+        /// partitions.
         #[arg(short = 'p', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: Option<u32>,
         #[command(flatten)]
@@ -302,7 +303,8 @@ pub(crate) enum Group {
         #[command(flatten)]
         out: Out,
     },
-    /// Show a group's members and partitions and, for each partition that is not being read, the reason.
+    /// Show a group's members and partitions and, for each partition that is not being read, the
+    /// reason.
     Describe {
         /// Group name.
         name: String,
@@ -447,7 +449,8 @@ pub(crate) struct Consume {
     /// Accepted for compatibility with kafka-console-consumer; this is already the default.
     #[arg(long, hide = true)]
     pub(crate) from_beginning: bool,
-    /// Read from replicas in this rack (node.rack) where they are in sync, and from the leaders otherwise.
+    /// Read from replicas in this rack (node.rack) where they are in sync, and from the leaders
+    /// otherwise.
     #[arg(long, value_name = "RACK", default_value = "", hide_default_value = true)]
     pub(crate) rack: String,
     /// Template for each record: %t topic, %p partition, %o offset, %k key, %v value, %h headers,

@@ -65,7 +65,7 @@ fn sync_directory(path: &Path) -> Result<(), Failure> {
     File::open(path).and_then(|directory| directory.sync_all()).map_err(at(path))
 }
 
-/// The entries of a directory; none if it does not exist.
+/// Lists a directory. A missing directory is treated as empty.
 fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     match directory.read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

@@ -1,6 +1,4 @@
-//! The verbs: what each asks of the cluster and what it prints.
-//!
-//! Owns: dispatch and what all verbs share ([`Session`]). Never: parsing of flags, JSON shapes.
+//! Dispatches subcommands, and defines the [`Session`] that they share.
 
 mod access;
 mod acl;
@@ -34,29 +32,30 @@ use crate::output::{self, Format};
 use crate::profile::{self as profiles, Profile, Profiles, secret};
 use crate::shapes::VersionShape;
 
-/// Pause before a change is tried again.
+/// The backoff between attempts in [`Session::change_with_retry`].
 const CHANGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// What people write for [`SERVERS_VARIABLE`], after the option of that name. Another cluster than the one meant would be asked.
+/// A likely misspelling of [`SERVERS_VARIABLE`], since the flag is `--server`. Ignoring it silently
+/// would send commands to the wrong cluster.
 const MISTYPED: &str = "HIGHWATER_SERVER";
 
-/// What every verb that talks to a cluster needs.
+/// The connection settings and global options of one invocation.
 #[derive(Debug)]
 pub(crate) struct Session {
-    /// What to connect to.
+    /// The addresses, TLS files and credentials to connect with.
     profile: Profile,
-    /// A password for another user than the one who calls.
+    /// The password to set for another user, from `--password-file` without `--user`.
     new_password_file: Option<PathBuf>,
     /// How long to wait for the cluster.
     pub(crate) timeout: Duration,
     /// Whether `--yes` was given.
     pub(crate) yes: bool,
-    /// `-o` before the verb.
+    /// The `-o` option given before the subcommand.
     output: Option<Format>,
 }
 
 impl Session {
-    /// Finds out which cluster is meant; does not connect yet.
+    /// Resolves the connection settings without connecting.
     pub(crate) fn new(global: Global, output: Option<Format>) -> Result<Self, Failure> {
         if variable(MISTYPED).is_some() && variable(SERVERS_VARIABLE).is_none() {
             output::notice(&format!(
@@ -74,7 +73,7 @@ impl Session {
         )?;
         let profile = profile.with_tls(global.tls);
         let mut proof = global.proof;
-        // With no user to go with it, it is for the user whom the verb is about.
+        // Without a user to log in as, `--password-file` holds the password to set.
         let new_password_file = match (&proof.as_user, &profile.user) {
             (None, None) => proof.password_file.take(),
             _ => None,
@@ -83,12 +82,12 @@ impl Session {
         Ok(Self { profile, new_password_file, timeout: global.timeout, yes: global.yes, output })
     }
 
-    /// The password that a verb gives to a user.
+    /// Reads the password to set for a user, from `named` or else from `--password-file`.
     pub(crate) fn new_password(&self, named: Option<PathBuf>) -> Result<Option<String>, Failure> {
         named.as_ref().or(self.new_password_file.as_ref()).map(|it| secret(it)).transpose()
     }
 
-    /// Connects, within the timeout.
+    /// Connects to the cluster within the timeout.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         self.builder()?.connect().await.map_err(|error| self.not_connected(error))
     }
@@ -100,7 +99,8 @@ impl Session {
 
     fn not_connected(&self, error: ConnectError) -> Failure {
         let failure = Failure::from(error);
-        // A broker that asks for certificates closes connections without one, and has no way to say why.
+        // A broker that requires a client certificate closes the connection without giving a
+        // reason.
         match self.profile.shows_no_certificate() && failure.is(reason::CONNECTION) {
             true => failure.and_mend(
                 "if the brokers ask for a certificate (tls.client_ca_file), give yours with --cert-file and --key-file",
@@ -109,7 +109,8 @@ impl Session {
         }
     }
 
-    /// Makes a change that may meet a limit, and tries again within the timeout only where the broker says that this may help.
+    /// Makes a change that may hit a broker limit. Retries until the timeout, unless the broker
+    /// marks the error as not retriable or the change may have been applied.
     pub(crate) async fn change<T>(
         &self,
         doing: &str,
@@ -117,7 +118,8 @@ impl Session {
     ) -> Result<T, Failure> {
         let deadline = env::now() + self.timeout;
         self.connect().await?;
-        // Left to itself, the client would try again whatever is refused for now. With a pause this long it asks once.
+        // The client would retry every retriable error. A backoff longer than the timeout limits it
+        // to one attempt.
         let once = RetryPolicy { backoff_first: self.timeout * 2, backoff_max: self.timeout * 2 };
         let client = self.builder()?.retry_policy(once).connect().await;
         let client = client.map_err(|error| self.not_connected(error))?;
@@ -138,23 +140,23 @@ impl Session {
         }
     }
 
-    /// `-o` behind the verb, else before it, else a table.
+    /// Returns the output format. `-o` after the subcommand overrides `-o` before it.
     pub(crate) fn format(&self, out: Out) -> Format {
         out.format.or(self.output).unwrap_or_default()
     }
 
-    /// `-o` before the verb.
+    /// Returns the `-o` option given before the subcommand.
     pub(crate) fn output(&self) -> Option<Format> {
         self.output
     }
 
-    /// The answer, unless it takes longer than the timeout.
+    /// Awaits `request` with the session's timeout, and prefixes any error with `context`.
     pub(crate) async fn within<T, E: Into<Failure>>(
         &self,
         doing: &str,
         answer: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        // The client has the same timeout and better words: its error should come first.
+        // The client has the same timeout and a more specific error, so let it time out first.
         let patience = self.timeout + Duration::from_millis(500);
         match tokio::time::timeout(patience, answer).await {
             Ok(answer) => answer.map_err(|error| error.into().context(doing)),
@@ -168,7 +170,7 @@ impl Session {
     }
 }
 
-/// Runs a verb that talks to a cluster.
+/// Runs a subcommand that needs a cluster.
 pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failure> {
     match command {
         Command::Topic(verb) => topic::run(&session, verb).await,
@@ -185,7 +187,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Export => export::run(&session).await,
         Command::Backup(verb) => backup::run(&session, verb).await,
         Command::Version { out } => version(session.format(out)),
-        // Done before there is a session.
+        // `main` handles these before it creates a session.
         Command::Completion { .. } | Command::Profile(_) => Ok(()),
     }
 }
@@ -218,7 +220,7 @@ async fn run_cluster(session: &Session, verb: Cluster) -> Result<(), Failure> {
     }
 }
 
-/// Prints the tool's version.
+/// Prints the CLI's version.
 pub(crate) fn version(format: Format) -> Result<(), Failure> {
     let shape = VersionShape { version: env!("CARGO_PKG_VERSION") };
     output::show(format, &shape, |shape| format!("broker-cli {}\n", shape.version))

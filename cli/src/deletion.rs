@@ -31,8 +31,8 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
-    /// The effect of changing these keys; `None` if that cannot delete anything. `deletion` is the
-    /// broker's count, if it sent one.
+    /// Returns the effect of changing these keys, or `None` if that cannot delete anything.
+    /// `deletion` is the broker's count, if it sent one.
     pub(crate) fn of<'a>(
         deletion: Option<&Deletion>,
         keys: impl Iterator<Item = &'a String>,

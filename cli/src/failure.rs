@@ -1,28 +1,28 @@
-//! What a user sees when something fails: a line that says what, a hint at how to mend it, and an exit code.
+//! The CLI's error type: a message, an optional hint and an exit code.
 //!
-//! Owns: the exit codes, and the hints that go with a broker's reasons whatever was asked. Never: decides what counts as a failure.
+//! Also maps the reason codes of broker errors to exit codes and default hints.
 
 use std::io::{self, Write};
 
 use highwater_client::ask::AskError;
 use highwater_client::{AdminError, ConnectError, ConsumeError, SendError, reason};
 
-/// Exit codes, a contract with scripts.
+/// Exit codes. Scripts depend on these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Anything that has no code of its own.
+    /// Any failure without a more specific code.
     Error = 1,
-    /// The command line or an argument is wrong.
+    /// The command line or an argument is invalid.
     Usage = 2,
     /// The topic, partition or profile does not exist.
     NotFound = 3,
-    /// The cluster does not allow it.
+    /// Authentication or authorization failed.
     NotAllowed = 4,
-    /// No answer in time.
+    /// The cluster did not respond in time.
     TimedOut = 5,
-    /// A plan holds something to do.
+    /// `apply --plan` found changes to make.
     Pending = 6,
-    /// The cluster is not well.
+    /// The cluster is unhealthy.
     Unhealthy = 10,
 }
 
@@ -31,72 +31,72 @@ pub(crate) enum Exit {
 pub(crate) struct Failure {
     exit: Exit,
     what: String,
-    /// What a broker or the client calls it.
+    /// The reason code from the broker or the client library; empty for the CLI's own errors.
     reason: String,
     mend: Option<String>,
 }
 
 impl Failure {
-    /// A failure with its exit code.
+    /// Creates a failure with the given exit code.
     pub(crate) fn new(exit: Exit, what: impl Into<String>) -> Self {
         Self { exit, what: what.into(), reason: String::new(), mend: None }
     }
 
-    /// A failure that has no exit code of its own.
+    /// Creates a failure with [`Exit::Error`].
     pub(crate) fn error(what: impl Into<String>) -> Self {
         Self::new(Exit::Error, what)
     }
 
-    /// A wrong argument.
+    /// Creates a failure with [`Exit::Usage`].
     pub(crate) fn usage(what: impl Into<String>) -> Self {
         Self::new(Exit::Usage, what)
     }
 
-    /// Adds how to mend it.
+    /// Sets the hint, which suggests a fix.
     pub(crate) fn mend(mut self, mend: impl Into<String>) -> Self {
         self.mend = Some(mend.into());
         self
     }
 
-    /// Whether this is why.
+    /// Whether the failure has this reason code.
     pub(crate) fn is(&self, reason: &str) -> bool {
         self.reason == reason
     }
 
-    /// Where this is why, the hint that fits what was asked.
+    /// Sets the hint if the failure has this reason code.
     pub(crate) fn mend_if(self, reason: &str, mend: &str) -> Self {
         if self.is(reason) { self.mend(mend) } else { self }
     }
 
-    /// Adds to the hint.
+    /// Appends to the hint.
     pub(crate) fn and_mend(self, mend: impl Into<String>) -> Self {
         let mend = mend.into();
         let both = self.mend.as_ref().map(|first| format!("{first}; {mend}"));
         self.mend(both.unwrap_or(mend))
     }
 
-    /// Says last what stands in the way.
+    /// Appends a cause to the message.
     pub(crate) fn because(mut self, why: &str) -> Self {
         self.what = format!("{}: {why}", self.what);
         self
     }
 
-    /// Says first what was being done.
+    /// Prefixes the message with the operation that failed.
     pub(crate) fn context(mut self, doing: &str) -> Self {
         self.what = format!("{doing}: {}", self.what);
         self
     }
 
-    /// The process' exit code.
+    /// Returns the process exit code.
     pub(crate) fn exit_code(&self) -> u8 {
         self.exit as u8
     }
 
-    /// Prints both lines to standard error; nothing for a reader that went away.
+    /// Prints the message and the hint to standard error. An empty message is not printed.
     pub(crate) fn report(&self) {
         let mut stderr = io::stderr().lock();
         if !self.what.is_empty() {
-            // Nobody is left to tell if standard error is closed.
+            // If standard error is closed, there is nowhere to report that.
             let _ = writeln!(stderr, "error: {}", self.what);
         }
         if let Some(mend) = &self.mend {
@@ -106,7 +106,8 @@ impl Failure {
 
     fn by_reason(reason: &str, mut what: String) -> Self {
         let (exit, mend) = judge(reason);
-        // Brokers add how to create the topic, which is no answer to who would delete it.
+        // Drop the broker's advice to create the topic, which is wrong for commands such as
+        // `delete`.
         if let Some((missing, _)) =
             what.split_once("; create it with").filter(|_| reason == reason::UNKNOWN_TOPIC)
         {
@@ -116,7 +117,7 @@ impl Failure {
     }
 }
 
-/// The exit code and the hint that go with a broker's reason.
+/// Returns the exit code and default hint for a reason code.
 fn judge(word: &str) -> (Exit, Option<&'static str>) {
     match word {
         reason::UNKNOWN_TOPIC => {
@@ -139,7 +140,7 @@ fn judge(word: &str) -> (Exit, Option<&'static str>) {
                 "give --api-key-file (or HIGHWATER_API_KEY), --user with --password-file, or --cert-file with --key-file",
             ),
         ),
-        // The broker names the right and the command that gives it.
+        // The broker's message already has the missing permission and the command that grants it.
         reason::NOT_ALLOWED => (Exit::NotAllowed, None),
         "PERMISSION_DENIED" | "UNAUTHENTICATED" => {
             (Exit::NotAllowed, Some("ask whoever runs the cluster for access"))
@@ -192,7 +193,8 @@ impl From<AdminError> for Failure {
 impl From<AskError> for Failure {
     fn from(error: AskError) -> Self {
         match error {
-            // Its words are its own, whatever they mean elsewhere.
+            // A service defines its own reason codes, so they must not be interpreted as the
+            // broker's.
             AskError::Service(_) => Self::error(error.to_string()),
             _ => Self::by_reason(error.reason(), error.to_string()),
         }

@@ -1,33 +1,33 @@
-//! Lines of text as files and pipes hold them: in UTF-8 or, as Windows saves them, in UTF-16, with either line end.
+//! Splits input into lines, accepting LF and CRLF, and UTF-8 or UTF-16 with a byte order mark.
 //!
-//! Owns: decoding and splitting. Never: what a line means. Bytes that are no text pass through as they are.
+//! Input that is not UTF-16 is passed through without validation, so lines may be binary.
 
 use std::io;
 
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
-/// Longest line accepted; the topic's own limit is checked by the client.
+/// The maximum line length. The client enforces the topic's own size limit.
 const LINE_BYTES_MAX: usize = 8 << 20;
-/// What UTF-8 begins with where Windows' programs write it.
+/// The UTF-8 byte order mark, which many Windows programs write.
 const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// How the input is encoded, as its first bytes say.
+/// The input's encoding, detected from its byte order mark.
 #[derive(Clone, Copy, Debug)]
 enum Encoding {
-    /// UTF-8, or no text at all.
+    /// UTF-8 or binary data.
     Bytes,
     Utf16(fn([u8; 2]) -> u16),
 }
 
-/// Reads line after line.
+/// An asynchronous line reader.
 #[derive(Debug)]
 pub(crate) struct Lines<R> {
     input: R,
-    /// Known once the first bytes are there.
+    /// `None` until enough bytes have been read to detect it.
     encoding: Option<Encoding>,
-    /// Read and not decoded: what the next bytes complete.
+    /// Bytes not yet decoded, such as an incomplete character.
     raw: Vec<u8>,
-    /// Decoded and not taken, from `at` on.
+    /// Decoded bytes, consumed up to `at`.
     text: Vec<u8>,
     at: usize,
     line: Vec<u8>,
@@ -51,22 +51,25 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         }
     }
 
-    /// The number of the line that was read last, or could not be; from 1.
+    /// Returns the 1-based number of the line that was last read or failed.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
-    /// Lines behind the first that begin with a byte order mark, as `cat` leaves them between files: it is kept, for it may be meant.
+    /// Returns how many lines after the first start with a byte order mark, as happens when files
+    /// are concatenated. These marks are kept, since they may be intentional.
     pub(crate) fn marks_within(&self) -> u64 {
         self.marks_within
     }
 
-    /// Whether the whole input was one line with carriage returns in it, as old Macs ended theirs: it is kept as it is, for it may be meant.
+    /// Whether the whole input was one unterminated line containing carriage returns, which
+    /// suggests classic Mac OS line endings. It is not split, since they may be intentional.
     pub(crate) fn has_only_returns(&self) -> bool {
         self.has_only_returns
     }
 
-    /// The next line without its end; `None` behind the last. If this is dropped midway, the next call goes on where it was.
+    /// Returns the next line without its terminator, or `None` at the end of the input. Cancel
+    /// safe.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         loop {
             let rest = &self.text[self.at..];
@@ -106,7 +109,8 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         std::mem::take(&mut self.line)
     }
 
-    /// Decodes what comes next; false at the end of the input, when what was held back is decoded as well.
+    /// Reads and decodes more input. At the end of the input, decodes the remaining bytes and
+    /// returns false.
     async fn read_on(&mut self) -> io::Result<bool> {
         let read = self.input.fill_buf().await?;
         let (length, is_end) = (read.len(), read.is_empty());
@@ -114,7 +118,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         self.input.consume(length);
         let encoding = match self.encoding {
             Some(encoding) => encoding,
-            // Three bytes tell all marks apart.
+            // Three bytes are enough to distinguish all byte order marks.
             None if self.raw.len() < MARK.len() && !is_end => return Ok(true),
             None => *self.encoding.insert(encoding(&mut self.raw)),
         };
@@ -130,7 +134,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
     }
 }
 
-/// The text of a whole file.
+/// Decodes a whole file.
 pub(crate) fn text(mut raw: Vec<u8>) -> io::Result<String> {
     let mut text = Vec::new();
     match encoding(&mut raw) {
@@ -140,7 +144,7 @@ pub(crate) fn text(mut raw: Vec<u8>) -> io::Result<String> {
     String::from_utf8(text).map_err(|_| io::Error::other("is no text: save it as UTF-8"))
 }
 
-/// What the first bytes say; a byte order mark is taken away.
+/// Detects the encoding and strips the byte order mark, if any.
 fn encoding(raw: &mut Vec<u8>) -> Encoding {
     let (mark, encoding) = match raw[..] {
         [0xff, 0xfe, ..] => (2, Encoding::Utf16(u16::from_le_bytes)),
@@ -152,7 +156,8 @@ fn encoding(raw: &mut Vec<u8>) -> Encoding {
     encoding
 }
 
-/// Moves whole characters from `raw` to `text`; the last bytes may be half of one, unless this is the end.
+/// Decodes complete UTF-16 characters from `raw` into `text`. An incomplete character stays in
+/// `raw`, or is an error if `is_end` is set.
 fn decode(
     raw: &mut Vec<u8>,
     unit: fn([u8; 2]) -> u16,
@@ -183,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// The lines of this input, which comes in pieces of so many bytes.
+    /// Returns the lines of `input`, read in chunks of `piece` bytes.
     async fn lines(input: &[u8], piece: usize) -> io::Result<Vec<String>> {
         let mut lines = Lines::new(BufReader::with_capacity(piece, input));
         let mut all = Vec::new();

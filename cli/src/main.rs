@@ -1,7 +1,7 @@
-//! `broker-cli`: administers topics, produces and consumes from a terminal or a script.
+//! `broker-cli`: administers a cluster, and produces and consumes records.
 //!
-//! Owns: parsing the command line, the runtime, turning a failure into two lines and an exit code. Never: gRPC (the client
-//! crate has that), data on standard error or notices on standard output. `docs/cli.md` describes it for users.
+//! Data goes to standard output; notices and errors go to standard error. All gRPC calls go through
+//! the client crate. `docs/cli.md` is the user guide.
 
 mod acl;
 mod args;
@@ -29,7 +29,7 @@ use crate::commands::Session;
 use crate::failure::Failure;
 
 fn main() -> ExitCode {
-    // A wrong command line ends here with clap's message and exit code 2.
+    // On an invalid command line, clap prints its message and exits with 2.
     let cli = Cli::parse();
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
@@ -66,7 +66,7 @@ fn completion(shell: clap_complete::Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "broker-cli", &mut script);
     let script = String::from_utf8_lossy(&script);
-    // Where the program's name has a dash, the generator calls its verbs by one name where it finds the words typed so far, and by
-    // another where it lists what may follow.
+    // `clap_complete` mangles a program name with a dash in two different ways: one when it matches
+    // the words typed so far, and another when it lists completions. Make them agree.
     script.replace("broker__subcmd__cli", "broker__cli")
 }

@@ -1,6 +1,5 @@
-//! Files that say what a cluster is to hold: topics, users, rules and the authorization state.
-//!
-//! Owns: their form, and making one of several. Never: what the cluster holds ([`crate::plan`] compares).
+//! Parses and merges the files for `apply`, which declare topics, users, rules and the
+//! authorization state. [`crate::plan`] compares the result with a cluster.
 
 mod limits;
 
@@ -19,7 +18,7 @@ use crate::acl::AclEntry;
 use crate::failure::Failure;
 use crate::input;
 
-/// What files of these ends hold; a folder may hold others.
+/// The extensions of the files that are read from a directory.
 const ENDS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// The size limit of one file, in MiB: enough for tens of thousands of topics.
@@ -27,7 +26,7 @@ const FILE_MIB_MAX: u32 = 8;
 
 const STANDARD_INPUT: &str = "-";
 
-/// See the module.
+/// The desired state of a cluster, as declared in one or more files.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Manifest {
@@ -40,7 +39,7 @@ pub(crate) struct Manifest {
     pub(crate) acls: Vec<AclEntry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthSetting>,
-    /// What these files alone are responsible for: what they do not name there may go.
+    /// The resources that these files manage exclusively. `--prune` removes the undeclared ones.
     #[serde(skip_serializing)]
     pub(crate) prune: Prune,
 }
@@ -59,19 +58,20 @@ pub(crate) struct TopicEntry {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct UserEntry {
-    /// Its permissions. Beside a quota, even an empty list declares that the user exists.
+    /// The user's permissions. Next to a quota, even an empty list declares that the user exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) may: Option<Vec<RightText>>,
-    /// Holds its first password. Never written: nobody can read a password back.
+    /// A file with the initial password. Never exported, because passwords cannot be read back.
     #[serde(skip_serializing)]
     pub(crate) password_file: Option<PathBuf>,
-    /// What it may move in a second, by the limits' names.
+    /// Quota limits by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) quota: BTreeMap<String, Setting>,
 }
 
 impl UserEntry {
-    /// Whether it says nothing but a quota: those are given to names that are no users too, as `*`.
+    /// Whether the entry has only a quota. Quotas can also apply to names that are not users, such
+    /// as `*`.
     pub(crate) fn is_quota_only(&self) -> bool {
         self.may.is_none() && self.password_file.is_none() && !self.quota.is_empty()
     }
@@ -120,25 +120,25 @@ impl fmt::Display for AuthSetting {
     }
 }
 
-/// Names, or beginnings of names with a `*` behind them.
+/// The scope of `--prune`, as names or as prefixes that end in `*`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Prune {
     pub(crate) topics: Vec<String>,
     pub(crate) users: Vec<String>,
-    /// The users whose rules the files name completely, deny rules included.
+    /// The users whose rules the files declare completely, including deny rules.
     pub(crate) acls: Vec<String>,
 }
 
-/// The value of a configuration key, however it is written; none puts the key back to its default.
+/// A configuration value, normalized to a string. `None` resets the key to its default.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Setting(pub(crate) Option<String>);
 
-/// `publish topic orders`.
+/// A permission in its text form, such as `publish topic orders`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RightText(pub(crate) Right);
 
-/// Names with nothing behind them are taken too: everything is at its default then.
+/// Deserializes a map, treating a null map as empty and a null entry as the default.
 fn entries<'de, D, T>(deserializer: D) -> Result<BTreeMap<String, T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -190,7 +190,7 @@ impl Serialize for RightText {
     }
 }
 
-/// Whether one of these, names or beginnings of names with a `*` behind them, covers the name.
+/// Whether any pattern matches `name`. A pattern is a literal name, or a prefix followed by `*`.
 pub(crate) fn covers(patterns: &[String], name: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
         Some(beginning) => name.starts_with(beginning),
@@ -199,10 +199,10 @@ pub(crate) fn covers(patterns: &[String], name: &str) -> bool {
 }
 
 impl Manifest {
-    /// Makes one of all these files, and of those in these folders.
+    /// Reads and merges the given files, and the files in the given directories.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut whole = Self::default();
-        // By whom a name was said first.
+        // The file that first declared each resource.
         let mut said = BTreeMap::new();
         for path in files(paths)? {
             let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
@@ -222,7 +222,7 @@ impl Manifest {
             }
             whole.topics.extend(read.topics);
             for (name, mut user) in read.users {
-                // As people expect of a file that names another.
+                // Resolve the password file relative to the manifest.
                 let folder = path.parent().unwrap_or(Path::new(""));
                 user.password_file = user.password_file.map(|file| folder.join(file));
                 whole.users.insert(name, user);
@@ -244,7 +244,7 @@ impl Manifest {
 
     fn parse(text: &str) -> Result<Self, String> {
         limits::check(text)?;
-        // Refuses a key that is there twice, which maps would not.
+        // Parsing into a `Value` rejects duplicate keys, which a map would silently accept.
         let value: Value = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
         if value.is_null() {
             return Ok(Self::default());
@@ -253,7 +253,7 @@ impl Manifest {
     }
 }
 
-/// The files, and those in folders by name.
+/// Expands each directory into its manifest files, sorted by name.
 fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
     let mut files = Vec::new();
     for path in paths {

@@ -1,7 +1,4 @@
-//! How data is printed: tables for people, JSON and YAML for programs, sizes and durations that can be read.
-//!
-//! Owns: formats, tables, units, the question before something is deleted. Never: which fields there are (`shapes` has
-//! those).
+//! Terminal input and output: tables, JSON and YAML, sizes and durations, and confirmation prompts.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::str::FromStr;
@@ -33,13 +30,14 @@ impl FromStr for Format {
     }
 }
 
-/// Writes to standard output. A reader that went away (`| head`) ends the command quietly.
+/// Writes to standard output. If the pipe is closed (`| head`), the command exits without a
+/// message.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     quiet_when_closed(stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()))
 }
 
-/// Turns a closed standard output into a silent end.
+/// Converts a broken pipe into a failure without a message.
 pub(crate) fn quiet_when_closed(written: io::Result<()>) -> Result<(), Failure> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Failure::error("")),
@@ -47,7 +45,7 @@ pub(crate) fn quiet_when_closed(written: io::Result<()>) -> Result<(), Failure> 
     }
 }
 
-/// Prints `data` as the format says; `table` is what people see.
+/// Prints `data` in `format`, calling `table` to render the table format.
 pub(crate) fn show<T: Serialize>(
     format: Format,
     data: &T,
@@ -65,19 +63,20 @@ pub(crate) fn show<T: Serialize>(
     print(&text)
 }
 
-/// Says something to the person, on standard error.
+/// Prints a line to standard error.
 pub(crate) fn notice(text: &str) {
-    // Notices are a courtesy: nothing fails because nobody can read them.
+    // A notice that cannot be written must not fail the command.
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-/// Columns of a terminal that everybody has.
+/// The assumed terminal width.
 const TERMINAL_COLUMNS: usize = 80;
-/// The least that is left for the last column of a table.
+/// The minimum width of a table's last column.
 const LAST_COLUMN_MIN: usize = 24;
 
-/// A table with these headings and rows, ending in a line break; only the headings when there are no rows. On a terminal the last column
-/// is folded between words, or the terminal would fold the lines anywhere; elsewhere a row is a line.
+/// Formats a table that ends with a newline. The headings are included even if there are no rows.
+///
+/// On a terminal the last column is word-wrapped. Otherwise each row is one line.
 pub(crate) fn table<R, C>(headings: &[&str], rows: R) -> String
 where
     R: IntoIterator<Item = C>,
@@ -119,7 +118,7 @@ where
     text
 }
 
-/// The lines of a text that is folded between words; a longer word has a line of its own.
+/// Word-wraps `text` to `columns`. A longer word gets its own line.
 pub(crate) fn folded(text: &str, columns: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut width = 0;
@@ -142,7 +141,7 @@ pub(crate) fn folded(text: &str, columns: usize) -> Vec<String> {
     lines
 }
 
-/// Numbers as `1, 2, 3`; a dash when there are none.
+/// Formats values as `1, 2, 3`, or as a dash if there are none.
 pub(crate) fn list<T: ToString>(values: &[T]) -> String {
     if values.is_empty() {
         return "-".to_owned();
@@ -150,17 +149,17 @@ pub(crate) fn list<T: ToString>(values: &[T]) -> String {
     values.iter().map(T::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The value, or a dash.
+/// Formats a value, or a dash for `None`.
 pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// A value, or `?` if the node that has it did not respond.
+/// Formats a value, or `?` if the node that has it did not respond.
 pub(crate) fn or_unknown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 
-/// `1536` as `1.5 KiB`.
+/// Formats a size: `1536` becomes `1.5 KiB`.
 pub(crate) fn human_bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
@@ -178,7 +177,7 @@ pub(crate) fn human_bytes(bytes: u64) -> String {
     format!("{value:.1} {unit}")
 }
 
-/// `90061000` as `1d 1h 1m 1s`.
+/// Formats a duration: `90061000` becomes `1d 1h 1m 1s`.
 pub(crate) fn human_duration_ms(ms: u64) -> String {
     if ms < 1000 {
         return format!("{ms} ms");
@@ -194,7 +193,8 @@ pub(crate) fn human_duration_ms(ms: u64) -> String {
     parts.join(" ")
 }
 
-/// A configuration value with what it means to people: `604800000 (7d)`, `67108864 (64.0 MiB)`, `-1 (no limit)`.
+/// Formats a configuration value with its human-readable form: `604800000 (7d)`,
+/// `67108864 (64.0 MiB)`, `-1 (no limit)`.
 pub(crate) fn human_setting(key: &str, value: &str) -> String {
     let meaning = match value.parse::<i64>() {
         Ok(-1) => Some("no limit".to_owned()),
@@ -208,7 +208,7 @@ pub(crate) fn human_setting(key: &str, value: &str) -> String {
     meaning.map_or_else(|| value.to_owned(), |meaning| format!("{value} ({meaning})"))
 }
 
-/// Reads `500ms`, `5s`, `2m`, `1h`, `7d`.
+/// Parses a duration such as `500ms`, `5s`, `2m`, `1h` or `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("cannot read '{text}' as a duration: write 500ms, 5s, 2m, 1h or 7d");
     let Some(digits) = text.find(|c: char| !c.is_ascii_digit()) else {
@@ -228,7 +228,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     ms.map(Duration::from_millis).ok_or_else(wrong)
 }
 
-/// Reads `500`, `64KiB`, `10MB`: bytes.
+/// Parses a size in bytes, such as `500`, `64KiB` or `10MB`.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     const UNITS: [(&str, u64); 8] = [
         ("", 1),
@@ -252,7 +252,7 @@ pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks on a terminal before something is lost; elsewhere `--yes` must have been given.
+/// Prompts before a destructive operation. Without a terminal, fails unless `--yes` was given.
 pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
     if yes {
         return Ok(());

@@ -1,6 +1,6 @@
-//! What makes a cluster hold what a manifest says.
+//! The steps that make a cluster match a manifest, and their text form.
 //!
-//! Owns: the steps, and how they read. Never: asks or changes the cluster (`commands::apply` does).
+//! This module does no I/O: `commands::apply` reads the cluster's state and executes the steps.
 
 mod access;
 
@@ -16,7 +16,7 @@ use crate::manifest::AuthSetting;
 use crate::output::{human_bytes, human_setting, or_dash};
 use crate::shell::printable;
 
-/// What is done, as it is written at the beginning of a line.
+/// The kind of a step, printed as `+`, `~` or `-`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Change {
@@ -25,11 +25,11 @@ pub(crate) enum Change {
     Remove,
 }
 
-/// One change.
+/// One change to the cluster.
 #[derive(Debug, Serialize)]
 pub(crate) struct Step {
     pub(crate) change: Change,
-    /// `topic orders`.
+    /// The affected resource, such as `topic orders`.
     pub(crate) what: String,
     pub(crate) how: String,
     /// Present if the step deletes a topic or lowers one of its limits.
@@ -39,7 +39,7 @@ pub(crate) struct Step {
     pub(crate) act: Act,
 }
 
-/// What to ask the cluster for.
+/// The request that executes a step.
 #[derive(Debug)]
 pub(crate) enum Act {
     CreateTopic(NewTopic),
@@ -94,7 +94,7 @@ impl Step {
         Self { change, what, how, loss: None, act }
     }
 
-    /// A topic that is new, as it would be.
+    /// Returns the step that creates the planned topic.
     pub(crate) fn create_topic(planned: TopicListing) -> Self {
         let mut how = vec![
             counted(planned.partitions, "partition"),
@@ -115,7 +115,7 @@ impl Step {
         Self::new(Change::Add, format!("topic {}", new.name), how.join(", "), Act::CreateTopic(new))
     }
 
-    /// What is between a topic and what it would be; nothing if they are the same.
+    /// Returns the step that changes a topic from `now` to `planned`, or `None` if they are equal.
     pub(crate) fn alter_topic(
         now: &TopicListing,
         planned: &TopicListing,
@@ -154,7 +154,7 @@ impl Step {
         Some(Self { loss, ..Self::new(Change::Alter, what, how, act) })
     }
 
-    /// The end of a topic that holds so many records, read by these groups.
+    /// Returns the step that deletes a topic, noting its record count and the groups that read it.
     pub(crate) fn delete_topic(name: String, records: i64, groups: &[String]) -> Self {
         let mut how = format!("{records} records");
         if !groups.is_empty() {
@@ -171,7 +171,7 @@ impl Step {
         }
     }
 
-    /// The rules that the step adds or removes through the ACL service.
+    /// Returns the rules that the step adds or removes through the ACL service.
     pub(crate) fn acls(&self) -> &[Acl] {
         match &self.act {
             Act::CreateAcls(acls) | Act::DeleteAcls(acls) => acls,
@@ -190,7 +190,7 @@ impl Step {
         }
     }
 
-    /// What makes a user's quota the one that is wanted; nothing if it is.
+    /// Returns the step that sets a user's quota to `wanted`, or `None` if it is unchanged.
     pub(crate) fn quota(now: Option<&Quota>, wanted: Quota) -> Option<Self> {
         let limits = |it: &Quota| {
             let bytes = |it: Option<u64>| or_dash(it.map(human_bytes));
@@ -210,7 +210,7 @@ impl Step {
         (!is_same).then(|| Self::new(Change::Alter, what, how.join(", "), Act::SetQuota(wanted)))
     }
 
-    /// The step as a line, its parts below those of other lines whose second one has up to `width` letters.
+    /// Formats the step as one line, padding the resource name to `width` characters.
     pub(crate) fn line(&self, width: usize) -> String {
         let sign = match self.change {
             Change::Add => '+',

@@ -1,6 +1,4 @@
-//! Positions as users write them: `start`, `end`, an offset, `-5`, `@TIME`.
-//!
-//! Owns: their grammar, and that of times. Never: what the broker makes of them.
+//! Parses positions (`start`, `end`, an offset, `-5`, `@TIME`), and parses and formats times.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,23 +9,24 @@ use crate::env;
 use crate::failure::Failure;
 use crate::output::parse_duration;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
     /// The first retained record.
     Start,
-    /// Behind the last record.
+    /// After the last record.
     End,
     /// The record with this offset.
     Offset(i64),
-    /// So many records before the end of each partition.
+    /// This many records before the end of each partition.
     BeforeEnd(i64),
     /// The first record at or after this many milliseconds since the Unix epoch.
     TimeMs(i64),
 }
 
 impl Position {
-    /// The position as brokers know it. What is counted from the end only `consume` can find.
+    /// Converts to the client's [`Start`]. Fails for [`Self::BeforeEnd`], which only `consume`
+    /// resolves.
     pub(crate) fn start(self) -> Result<Start, Failure> {
         match self {
             Self::Start => Ok(Start::Earliest),
@@ -45,7 +44,7 @@ impl Position {
     }
 }
 
-/// How to write a time, for messages.
+/// The accepted time formats, for error messages.
 const TIMES: &str =
     "write @2026-01-31, @2026-01-31T12:00:00Z, @-15m, or seconds or milliseconds since 1970";
 
@@ -71,7 +70,7 @@ impl FromStr for Position {
     }
 }
 
-/// Reads a duration before now, or a time as in a position, into milliseconds since 1970.
+/// Parses a duration before now, or an absolute time, into milliseconds since the Unix epoch.
 pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
     let now_ms = env::wall_ms();
     match parse_duration(text) {
@@ -82,7 +81,8 @@ pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Milliseconds since the Unix epoch of `-15m` (before now), a moment as a number, a date, or a date and time in UTC or with an offset.
+/// Parses a time into milliseconds since the Unix epoch. Accepts a duration before now (`-15m`), a
+/// number, a date, or a date and time in UTC or with an offset.
 fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");
     if let Some(ago) = text.strip_prefix('-') {
@@ -100,8 +100,9 @@ const YEAR_2000_S: i64 = 946_684_800;
 const YEAR_2100_S: i64 = 4_102_444_800;
 const YEAR_10000_MS: i64 = 253_402_300_800_000;
 
-/// A number as clocks give it: seconds, milliseconds, microseconds or nanoseconds since 1970, or a date without dashes. They are told apart by
-/// their size. What could only be meant for 1970 is a mistake, but for 0, which is the start.
+/// Parses seconds, milliseconds, microseconds or nanoseconds since the Unix epoch, or a date
+/// without dashes. The magnitude determines the unit. Times in 1970 are rejected as likely
+/// mistakes, except for 0.
 fn parse_moment(digits: &str) -> Result<i64, String> {
     let number: i64 =
         digits.parse().map_err(|_| format!("'{digits}' is too large for a time: {TIMES}"))?;
@@ -124,19 +125,19 @@ fn parse_moment(digits: &str) -> Result<i64, String> {
     }
 }
 
-/// Where a number of milliseconds that is no plausible time lies.
+/// Describes the year of an implausible timestamp, for an error message.
 fn nearest_year(ms: i64) -> &'static str {
     if ms < YEAR_1971_MS { "1970" } else { "a year beyond 9999" }
 }
 
-/// `20260131`
+/// Parses a date such as `20260131` into days since the Unix epoch.
 fn days_since_epoch_undashed(digits: &str) -> Option<i64> {
     let (year, month, day) = (digits.get(..4)?, digits.get(4..6)?, digits.get(6..)?);
     let days = days_since_epoch(&format!("{year}-{month}-{day}"))?;
     (1_900..2_100).contains(&year.parse::<i64>().ok()?).then_some(days)
 }
 
-/// A date, or a date and time, as ISO 8601 has them.
+/// Parses an ISO 8601 date, or date and time, into milliseconds since the Unix epoch.
 fn parse_date(text: &str) -> Option<i64> {
     let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00:00Z"));
     let days = days_since_epoch(date)?;
@@ -145,13 +146,14 @@ fn parse_date(text: &str) -> Option<i64> {
     days.checked_mul(86_400_000)?.checked_add(time_ms)?.checked_sub(shift_ms)
 }
 
-/// A moment as `2026-01-31T12:00:00.250Z`, which can be read back.
+/// Displays milliseconds since the Unix epoch as `2026-01-31T12:00:00.250Z`, which [`parse_time`]
+/// accepts.
 pub(crate) struct Moment(pub(crate) i64);
 
 impl fmt::Display for Moment {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, ms) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000));
-        // Years begin in March here, as in `days_since_epoch`, and come in cycles of 400.
+        // Years start in March here, as in `days_since_epoch`, and repeat in 400-year cycles.
         let days = days + 719_468;
         let (cycle, day_of_cycle) = (days.div_euclid(146_097), days.rem_euclid(146_097));
         let year_of_cycle = (day_of_cycle - day_of_cycle / 1_460 + day_of_cycle / 36_524
@@ -172,7 +174,7 @@ impl fmt::Display for Moment {
     }
 }
 
-/// The number in `text`, which must be `digits` ASCII digits and within the bounds.
+/// Parses exactly `digits` ASCII digits into a number in `from..=to`.
 fn number(text: &str, digits: usize, from: i64, to: i64) -> Option<i64> {
     let plain = text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|value| plain && (from..=to).contains(value))
@@ -192,7 +194,7 @@ fn days_since_epoch(date: &str) -> Option<i64> {
     if day > month_days {
         return None;
     }
-    // Years begin in March here, so that the leap day is the last one.
+    // Years start in March here, so that the leap day is the last day of a year.
     let (year, month) = if month <= 2 { (year - 1, month + 9) } else { (year, month - 3) };
     let day_of_year = (153 * month + 2) / 5 + day - 1;
     let days = 365 * year + year / 4 - year / 100 + year / 400 + day_of_year;
@@ -200,7 +202,7 @@ fn days_since_epoch(date: &str) -> Option<i64> {
     Some(days - 719_468)
 }
 
-/// Splits `12:00:00+01:00` into the clock and the zone's distance from UTC in milliseconds.
+/// Splits `12:00:00+01:00` into the time of day and the UTC offset in milliseconds.
 fn split_zone(time: &str) -> Option<(&str, i64)> {
     if let Some(clock) = time.strip_suffix(['Z', 'z']) {
         return Some((clock, 0));
@@ -250,7 +252,7 @@ mod tests {
     fn a_number_is_what_the_clock_it_came_from_means_by_it() {
         for (text, expected) in [
             ("0", 0),
-            // Milliseconds, as ever.
+            // Milliseconds.
             ("1357034400000", 1_357_034_400_000),
             ("31536000000", 31_536_000_000),
             // date +%s, date +%s%6N, date +%s%N, date +%Y%m%d
@@ -287,7 +289,7 @@ mod tests {
     fn moments_are_shown_as_they_can_be_read() {
         assert_eq!(Moment(1_357_034_400_250).to_string(), "2013-01-01T10:00:00.250Z");
         assert_eq!(Moment(-1).to_string(), "1969-12-31T23:59:59.999Z");
-        // Days around every place where the calendar is not even.
+        // Days around month ends, year ends and leap days.
         for day in [0, 58, 59, 60, 364, 365, 10_956, 11_015, 11_016, 11_017, 11_323, 47_540, 47_541]
         {
             let ms = day * 86_400_000 + 1;
@@ -310,7 +312,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(position), "{text}");
         }
         assert!("begin".parse::<Position>().is_err());
-        // It must never be taken for the end itself: that would trim everything.
+        // Treating this as the end would make `topic trim` delete everything.
         assert_eq!(Position::BeforeEnd(5).start().unwrap_err().exit_code(), 2);
         let why = "2026-01-31".parse::<Position>().unwrap_err();
         assert!(why.contains("write @2026-01-31"), "{why}");

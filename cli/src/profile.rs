@@ -1,6 +1,4 @@
-//! Profiles: named sets of broker addresses, and files for TLS, in a small TOML file.
-//!
-//! Owns: that file. Never: connects.
+//! Profiles: named connection settings, stored in a TOML file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::args;
 use crate::failure::{Exit, Failure};
 
-/// The file's content.
+/// The contents of the profile file.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profiles {
-    /// The profile in use.
+    /// The name of the default profile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
     /// All profiles by name.
@@ -25,11 +23,11 @@ pub(crate) struct Profiles {
     pub(crate) profiles: BTreeMap<String, Profile>,
 }
 
-/// One set of addresses.
+/// Broker addresses, TLS files and credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {
-    /// `host:port`, comma separated; `https://` before it for TLS.
+    /// Comma-separated `host:port` addresses, prefixed with `https://` for TLS.
     pub(crate) servers: String,
     /// CA certificates to trust.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -37,22 +35,22 @@ pub(crate) struct Profile {
     /// Client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cert_file: Option<PathBuf>,
-    /// Its key.
+    /// The client certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_file: Option<PathBuf>,
     /// A file with an API key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_key_file: Option<PathBuf>,
-    /// Who calls, with a password.
+    /// The user to authenticate as.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
-    /// A file with that password.
+    /// A file with the user's password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password_file: Option<PathBuf>,
 }
 
 impl Profile {
-    /// With the files that the command line names, which win.
+    /// Overrides the TLS files with those given on the command line.
     pub(crate) fn with_tls(self, tls: args::Tls) -> Self {
         let named = |path: Option<PathBuf>| path.filter(|path| !path.as_os_str().is_empty());
         Self {
@@ -63,7 +61,8 @@ impl Profile {
         }
     }
 
-    /// With what the command line says of who calls, which wins as a whole.
+    /// Overrides the credentials with those given on the command line. An API key or a user
+    /// replaces all of the profile's credentials.
     pub(crate) fn with_proof(self, proof: args::Proof) -> Self {
         let args::Proof { api_key_file, as_user, password_file } = proof;
         if api_key_file.is_some() || as_user.is_some() {
@@ -72,13 +71,13 @@ impl Profile {
         Self { password_file: password_file.or(self.password_file), ..self }
     }
 
-    /// Whether connections are encrypted, and no certificate is shown.
+    /// Whether the profile uses TLS without a client certificate.
     pub(crate) fn shows_no_certificate(&self) -> bool {
         let servers = self.servers.trim_start().to_ascii_lowercase();
         self.cert_file.is_none() && (self.ca_file.is_some() || servers.starts_with("https://"))
     }
 
-    /// A client that is set up with all of it.
+    /// Returns a client builder configured with this profile.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Failure> {
         let mut builder = Client::builder().servers(self.servers.as_str());
         if let Some(path) = &self.ca_file {
@@ -124,10 +123,10 @@ impl From<String> for Profile {
 }
 
 impl Profiles {
-    /// Reads the file; one that does not exist is empty.
+    /// Reads the profile file. A missing file is treated as empty.
     pub(crate) fn load(path: &Path) -> Result<Self, Failure> {
         match fs::File::open(path).and_then(bounded::read_config_text) {
-            // Windows' editors begin a file with a byte order mark.
+            // Windows editors may add a byte order mark.
             Ok(text) => toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
                 Failure::error(format!("{}: {}", path.display(), error.message()))
                     .mend("correct the file, or delete it and create the profiles again")
@@ -137,7 +136,7 @@ impl Profiles {
         }
     }
 
-    /// Replaces the file in one step.
+    /// Replaces the profile file atomically.
     pub(crate) fn save(&self, path: &Path) -> Result<(), Failure> {
         let failed = |error: std::io::Error| Failure::error(format!("{}: {error}", path.display()));
         let text = toml::to_string(self).map_err(|error| Failure::error(error.to_string()))?;
@@ -149,7 +148,7 @@ impl Profiles {
         fs::rename(&new, path).map_err(failed)
     }
 
-    /// The profile of this name.
+    /// Returns the profile with this name.
     pub(crate) fn get(&self, name: &str) -> Result<&Profile, Failure> {
         self.profiles.get(name).ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("there is no profile '{name}'"))
@@ -158,7 +157,7 @@ impl Profiles {
     }
 }
 
-/// A secret in a file, as editors leave it: without a byte order mark and the last line end.
+/// Reads a secret from a file, stripping any byte order mark and trailing newlines.
 pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
     let text = fs::File::open(path)
         .and_then(bounded::read_config_text)
@@ -170,7 +169,7 @@ pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Where profiles are kept.
+/// Returns the path of the profile file.
 pub(crate) fn file() -> Result<PathBuf, Failure> {
     args::config_file().ok_or_else(|| {
         Failure::error("there is no place for profiles: HOME is not set")
@@ -178,7 +177,8 @@ pub(crate) fn file() -> Result<PathBuf, Failure> {
     })
 }
 
-/// What to connect to: `--server`, then `--profile`, then `HIGHWATER_SERVERS`, then the default profile, then loopback.
+/// Resolves the connection settings: `--server`, then `--profile`, then `HIGHWATER_SERVERS`, then
+/// the default profile, then loopback.
 pub(crate) fn servers(
     server: Option<String>,
     profile: Option<&str>,

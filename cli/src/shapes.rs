@@ -1,6 +1,7 @@
-//! What `-o json` and `-o yaml` print: keys and types are a contract with scripts, held by snapshot tests.
+//! The JSON views that `-o json` and `-o yaml` print.
 //!
-//! Owns: the shapes. Never: prints them, or shares the client's types (those may change, these may only grow).
+//! Scripts depend on these keys and types, so they may only be added to, and snapshot tests check
+//! them. They are separate from the client's types, which may change.
 
 mod access;
 mod group;
@@ -78,7 +79,7 @@ impl<'a> From<&'a Event> for RecordShape<'a> {
     }
 }
 
-/// Where a record went, as `produce` prints it.
+/// An acknowledgement, as `produce` prints it.
 #[derive(Debug, Serialize)]
 pub(crate) struct AckShape<'a> {
     topic: &'a str,
@@ -127,7 +128,7 @@ pub(crate) struct PartitionShape {
     pub(crate) quarantined: Vec<QuarantinedShape>,
 }
 
-/// Only there when something is wrong.
+/// A quarantined replica of a partition.
 #[derive(Debug, Serialize)]
 pub(crate) struct QuarantinedShape {
     pub(crate) node: u64,
@@ -285,7 +286,7 @@ pub(crate) struct NodeShape {
 }
 
 impl NodeShape {
-    /// A node that has left: of it only its id is known.
+    /// Returns the view of a removed node, for which only the ID is known.
     pub(crate) fn removed(id: u64) -> Self {
         Self {
             id,
@@ -324,7 +325,7 @@ pub(crate) struct PlanShape {
     pub(crate) started: u32,
 }
 
-/// A partition whose nodes change.
+/// A planned reassignment of one partition.
 #[derive(Debug, Serialize)]
 pub(crate) struct MoveShape {
     pub(crate) topic: String,

@@ -34,7 +34,8 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_printable) { text.into() } else { quote(text) }
 }
 
-/// `escape_debug` leaves alone what Unicode counts as printable, except quotes and backslashes.
+/// Whether a terminal shows `c` literally. `escape_debug` leaves printable Unicode characters
+/// unchanged, except quotes and backslashes.
 fn is_printable(c: char) -> bool {
     c == ' ' || c.is_ascii_graphic() || c.escape_debug().len() == 1
 }

@@ -1,7 +1,6 @@
-//! The template of `consume -f`: `%t %p %o %k %v %h %T`, `\n`, `\t`.
+//! Parses and renders the template of `consume -f`: `%t %p %o %k %v %h %T`, `\n`, `\t`.
 //!
-//! Owns: its grammar and how a record fills it in. Never: where the result goes. Keys and values are written as the bytes
-//! they are.
+//! Keys and values are written as raw bytes.
 
 use std::io::{self, Write};
 
@@ -26,7 +25,7 @@ enum Part {
 }
 
 impl Template {
-    /// Parses a template; the error says what is wrong.
+    /// Parses a template. Fails on an unknown placeholder or escape.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut plain = String::new();

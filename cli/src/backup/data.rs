@@ -11,7 +11,7 @@ use super::{Damage, blocking};
 
 /// Larger than any stored batch; bounds the allocation that a corrupt length can cause.
 const BATCH_BYTES_MAX: usize = 16 << 20;
-/// The base offset and the length.
+/// The size of the base offset and length fields that start a batch.
 const BATCH_PREFIX_BYTES: usize = 12;
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -39,21 +39,21 @@ impl Digest {
     }
 }
 
-/// How many records of a batch are at or after `start`. An upper bound if compaction has thinned
-/// out the one batch that contains `start`.
+/// Counts a batch's records at or after `start`. The result is an upper bound if the batch contains
+/// `start` and has been compacted.
 pub(crate) fn records_from(batch: &StoredBatch, start: i64) -> u64 {
     let offsets = u64::try_from(batch.next_offset().saturating_sub(start)).unwrap_or(0);
     batch.record_count().min(offsets)
 }
 
-/// What a full read of an intact file found.
+/// The result of reading an intact file in full.
 #[derive(Debug, Default)]
 pub(crate) struct Scan {
     pub(crate) digest: Digest,
     pub(crate) last_batch: Option<BatchId>,
     /// Whether a format 1 file has bytes that its manifest does not count.
     pub(crate) has_trailing_bytes: bool,
-    /// The fields from here on cover only batches that extend past the start offset.
+    /// This field and those below cover only batches that extend past the start offset.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) first_offset: Option<i64>,
@@ -97,7 +97,7 @@ impl Batches {
         let file = File::open(&path).map_err(|error| Damage::io(&path, &error))?;
         let bytes = file.metadata().map_err(|error| Damage::io(&path, &error))?.len();
         let has_trailing_bytes = bytes > expected.bytes;
-        // An interrupted format 1 run leaves bytes at the end that do not count.
+        // An interrupted format 1 run leaves trailing bytes, which are ignored.
         if bytes < expected.bytes || (has_trailing_bytes && expected.crc32.is_some()) {
             let problem = format!("it has {bytes} bytes instead of {}", expected.bytes);
             return Err(Damage::new(&path, problem));

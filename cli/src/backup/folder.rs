@@ -1,4 +1,4 @@
-//! A backup folder: its locks, its runs, and the order in which changes become durable.
+//! A backup directory: its locks, its runs, and the order in which changes become durable.
 //!
 //! A run is committed when its manifest is renamed into `runs/`, after its data files are synced.
 //! `backup.json` is updated next, and can be rebuilt from `runs/`.
@@ -19,7 +19,8 @@ use crate::failure::{Exit, Failure};
 const INDEX: &str = "backup.json";
 const RUNS: &str = "runs";
 
-/// What a command does with the folder. Readers may run beside `Create`, which only adds files.
+/// How a command uses the directory. Readers may run concurrently with `Create`, which only adds
+/// files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
@@ -27,7 +28,7 @@ pub(crate) enum Access {
     Prune,
 }
 
-/// An open, locked backup folder.
+/// An open, locked backup directory.
 pub(crate) struct Folder {
     path: PathBuf,
     index: Result<Index, Damage>,
@@ -37,7 +38,8 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// Fails unless the folder holds a run, or `access` is `Create` and it is safe to start one.
+    /// Opens and locks a backup. Fails unless it holds a run, or `access` is `Create` and it is
+    /// safe to start one.
     pub(crate) fn open(path: &Path, access: Access) -> Result<Self, Failure> {
         let no_backup = || {
             Failure::new(Exit::NotFound, format!("{} holds no completed backup", path.display()))
@@ -100,7 +102,7 @@ impl Folder {
         }
     }
 
-    /// The run numbers, oldest first. Manifests are loaded one at a time to bound memory.
+    /// Returns the run numbers, oldest first. Callers load manifests one at a time to bound memory.
     pub(crate) fn runs(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
         self.runs.iter().copied()
     }
@@ -171,7 +173,8 @@ impl Folder {
     /// Prepares the next run.
     pub(crate) fn begin(&self) -> Result<Staging, Failure> {
         if self.runs.is_empty() {
-            // Tells the data of an interrupted first run from data whose manifests were lost.
+            // Distinguishes the data of an interrupted first run from data whose manifests were
+            // lost.
             self.write_index(Run::default(), 0)?;
         }
         let topics = self.path.join(TOPICS);
@@ -188,8 +191,8 @@ impl Folder {
         self.write_index(run.clone(), run.number)
     }
 
-    /// Writes the manifest of a run that only `backup.json` describes, before that is replaced.
-    /// This upgrades a format 1 folder, and repairs a damaged manifest.
+    /// Writes the manifest of a run that only `backup.json` describes, before that file is
+    /// replaced. This upgrades a format 1 backup, and repairs a damaged manifest.
     fn preserve_indexed_run(&self) -> Result<(), Failure> {
         let runs = self.path.join(RUNS);
         fs::create_dir_all(&runs).map_err(at(&runs))?;
@@ -210,7 +213,7 @@ impl Folder {
         write_atomically(&self.path.join(INDEX), &index)
     }
 
-    /// The data files that are not in `used`, with their sizes.
+    /// Returns the data files that are not in `used`, with their sizes.
     pub(crate) fn unused_files(
         &self,
         used: &BTreeSet<String>,
@@ -230,7 +233,7 @@ impl Folder {
 
     /// Deletes runs, then data files, so that an interruption leaves no run without its data.
     pub(crate) fn prune(&mut self, runs: &[u64], files: &[(PathBuf, u64)]) -> Result<(), Failure> {
-        // A format 1 folder has one run, which stays.
+        // A format 1 backup has only one run, which is always kept.
         if !self.is_format_1() || !runs.is_empty() {
             let last_run = self.last_run();
             self.preserve_indexed_run()?;
@@ -249,8 +252,8 @@ impl Folder {
     }
 }
 
-/// Locks the folder against other writers, as format 1 did, and `topics/` between readers and
-/// `prune`. The operating system releases both when a process is killed.
+/// Locks the backup directory against other writers, as format 1 did, and `topics/` between readers
+/// and `prune`. The operating system releases both locks when a process is killed.
 fn lock(folder: &Path, access: Access) -> Result<Vec<File>, Failure> {
     let busy = |by: &str| Failure::error(format!("{} is locked by {by}", folder.display()));
     let mut locks = Vec::new();

@@ -21,7 +21,7 @@ const DIRECTORY_NAME_CHARS_MAX: usize = 200;
 pub(crate) struct Run {
     #[serde(default, rename = "run")]
     pub(crate) number: u64,
-    /// When the run began.
+    /// When the run started.
     pub(crate) created_at_ms: i64,
     /// Empty for a run converted from format 1.
     #[serde(default)]
@@ -29,7 +29,7 @@ pub(crate) struct Run {
     /// The `--topics` patterns, sorted; empty for all topics.
     #[serde(default)]
     pub(crate) selection: Vec<String>,
-    /// What the cluster deleted before the run could read it.
+    /// Describes the data that the cluster deleted before the run could read it.
     #[serde(default)]
     pub(crate) missing: Vec<String>,
     pub(crate) topics: BTreeMap<String, TopicCopy>,
@@ -61,7 +61,7 @@ pub(crate) struct PartitionCopy {
 /// A file of consecutive record batches.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub(crate) struct DataFile {
-    /// Relative to the backup folder.
+    /// Relative to the backup directory.
     pub(crate) path: String,
     pub(crate) bytes: u64,
     pub(crate) records: u64,
@@ -120,7 +120,7 @@ impl Run {
         self.topics.values().flat_map(TopicCopy::files)
     }
 
-    /// Rejects paths that lead out of the folder, and names that are unsafe to print.
+    /// Rejects paths that lead out of the backup directory, and names that are unsafe to print.
     fn validate(&self) -> Result<(), DecodeError> {
         let is_legal = |name: &str| {
             !name.is_empty()
@@ -149,7 +149,7 @@ impl Run {
         Ok(())
     }
 
-    /// Names the one file that format 1 has for each partition.
+    /// Fills in the single data file that format 1 has for each partition.
     fn convert_format_1(&mut self) {
         for (name, topic) in &mut self.topics {
             for (number, partition) in topic.partitions.iter_mut().enumerate() {
@@ -187,7 +187,7 @@ pub(crate) fn is_compacted(config: &BTreeMap<String, String>) -> bool {
     config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
 }
 
-/// The directory of a topic's data files, relative to the backup folder.
+/// Returns the directory of a topic's data files, relative to the backup directory.
 pub(crate) fn topic_directory(name: &str, id: &str) -> String {
     let name: String = name.chars().take(DIRECTORY_NAME_CHARS_MAX).collect();
     format!("{TOPICS}/{name}-{id}")
@@ -212,7 +212,7 @@ impl BatchId {
     }
 }
 
-/// The start of a manifest: its first key holds the CRC-32 of all bytes that follow.
+/// Returns the start of a manifest, whose first key holds the CRC-32 of all bytes that follow.
 fn checksum_prefix(rest: &[u8]) -> String {
     format!("{{\n  \"checksum\": \"{:08x}\",", crc32fast::hash(rest))
 }

@@ -15,7 +15,7 @@ use super::{at, blocking, sync_directory};
 use crate::failure::Failure;
 
 const STAGING: &str = ".incomplete-run";
-/// The size at which a new file begins. Files are the unit of reuse, pruning and damage.
+/// The size at which a new file is started. Files are the unit of reuse, pruning and damage.
 const FILE_BYTES_MAX: u64 = 128 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -29,7 +29,7 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// Deletes what an interrupted run left. The caller holds the folder's write lock.
+    /// Deletes the files of an interrupted run. The caller must hold the backup's write lock.
     pub(super) fn clear(folder: &Path) -> Result<(), Failure> {
         let path = folder.join(STAGING);
         match fs::remove_dir_all(&path) {
@@ -80,7 +80,7 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        // The next run deletes whatever this cannot.
+        // If this fails, the next run cleans up.
         let _ = Self::clear(&self.folder);
     }
 }
@@ -115,7 +115,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Syncs the last file and returns the manifest entries of all.
+    /// Syncs the last file and returns the manifest entries of all files written.
     pub(crate) async fn finish(mut self) -> Result<Vec<DataFile>, Failure> {
         self.finish_file().await?;
         Ok(self.files)
@@ -142,7 +142,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A destination that replaces no existing file, even one that no readable manifest names.
+    /// Picks a destination that replaces no existing file, even one that no readable manifest
+    /// lists.
     fn free_name(&self) -> Result<String, Failure> {
         let Self { staging, stem, files, .. } = self;
         let mut number = if self.is_first && files.is_empty() { 0 } else { files.len() + 1 };

@@ -1,6 +1,6 @@
-//! `auth`, `user` and `quota`.
+//! The `auth`, `user` and `quota` subcommands.
 //!
-//! Owns: these verbs' calls and tables. Never: shows a secret but a new key, once.
+//! The only secret that they print is a newly created API key.
 
 use highwater_client as client;
 
@@ -26,7 +26,7 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
         Auth::Explain { principal, right, host, out } => {
             let user = user_of(&principal);
             let shape = match (right.read(), host) {
-                // Every broker version answers this form.
+                // Every broker version supports this form.
                 (Ok(right), None) => {
                     let explained = admin.explain(Some(user), &right);
                     ExplanationShape::from(session.within("asking about a right", explained).await?)
@@ -156,7 +156,7 @@ pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Fail
     }
 }
 
-/// Sets one limit of a quota by its name; 0 is none.
+/// Sets one limit of a quota by name. A value of 0 removes the limit.
 pub(super) fn set_limit(
     quota: &mut client::Quota,
     limit: &str,

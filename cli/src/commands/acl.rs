@@ -43,12 +43,12 @@ pub(crate) async fn run(session: &Session, verb: Acl) -> Result<(), Failure> {
     }
 }
 
-/// Every rule, sorted.
+/// Returns every rule, sorted.
 pub(super) async fn list(session: &Session, admin: &Admin) -> Result<Vec<client::Acl>, Failure> {
     list_if_supported(session, admin).await?.ok_or_else(acl::unsupported)
 }
 
-/// Every rule, or `None` if the broker predates the ACL service.
+/// Returns every rule, or `None` if the broker predates the ACL service.
 pub(super) async fn list_if_supported(
     session: &Session,
     admin: &Admin,

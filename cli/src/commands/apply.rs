@@ -1,6 +1,7 @@
-//! `apply`: makes a cluster match files that can be kept with the code.
+//! `apply`: makes a cluster match declarative files.
 //!
-//! Owns: comparing files with the cluster, and the order of changes. Never: decides what a topic may be; the broker plans with us.
+//! This module compares the files with the cluster and orders the changes. The broker validates
+//! each planned topic change.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::output::{self, Format, confirm, notice};
 use crate::plan::{AccessState, Act, Change, Step};
 use crate::profile::secret;
 
-/// Consecutive steps on rules that are sent as one request.
+/// The maximum number of consecutive rule changes in one request.
 const RULE_STEPS_MAX: usize = 500;
 
 pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> {
@@ -40,7 +41,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
         })?;
         return match due {
             0 => Ok(()),
-            // Nothing went wrong, so nothing more is said.
+            // Pending changes are not an error, so only the exit code reports them.
             _ => Err(Failure::new(Exit::Pending, "")),
         };
     }
@@ -84,7 +85,7 @@ fn width(steps: &[Step]) -> usize {
     steps.iter().map(|step| step.what.chars().count()).max().unwrap_or(0)
 }
 
-/// Confirms all steps that remove or delete something with one prompt, before any step is taken.
+/// Confirms all destructive steps with one prompt, before any step runs.
 fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     let (removals, others): (Vec<&Step>, Vec<&Step>) =
         steps.iter().partition(|step| step.change == Change::Remove);
@@ -201,7 +202,7 @@ async fn plan_topic(
     Ok(Step::alter_topic(now, &planned.topic, planned.deletion.as_ref()))
 }
 
-/// The end of a topic, with what is in it and who reads it.
+/// Plans the deletion of a topic, reporting its record count and the groups that read it.
 async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<Step, Failure> {
     let doing = format!("counting the records of '{name}'");
     let topic = session.within(&doing, admin.get_complete_topic(name)).await?;
@@ -216,7 +217,7 @@ async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<St
     Ok(Step::delete_topic(name.to_owned(), records, &readers))
 }
 
-/// Takes one step, or several for which [`can_share_request`] holds.
+/// Executes one step, or several for which [`can_share_request`] holds.
 async fn take(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Failure> {
     let Some((step, others)) = batch.split_first() else { return Ok(()) };
     let mut doing = format!("{} ({})", step.what, step.how);
@@ -269,8 +270,8 @@ async fn take(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Fa
     }
 }
 
-/// Adds back the rules that went with a removed user. A later run could not know of them, so a
-/// failure names the commands that do it.
+/// Adds back the rules that were deleted along with a user. A later run could not reconstruct them,
+/// so on failure the hint lists the commands that restore them.
 async fn restore_rules(session: &Session, admin: &Admin, acls: &[Acl]) -> Result<(), Failure> {
     if acls.is_empty() {
         return Ok(());

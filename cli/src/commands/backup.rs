@@ -1,4 +1,4 @@
-//! `broker-cli backup`: dispatch, and what its verbs share. `docs/backups.md` states the guarantees.
+//! Dispatch and shared helpers for `broker-cli backup`. `docs/backups.md` states the guarantees.
 
 mod create;
 mod inspect;
@@ -16,9 +16,9 @@ use crate::output::{self, Format};
 
 /// The size of one fetch or restore request, unless a single batch is larger.
 const REQUEST_BYTES: u32 = 3 << 20;
-/// Partitions copied at once. With [`REQUEST_BYTES`], this bounds memory.
+/// The number of partitions copied concurrently. With [`REQUEST_BYTES`], this bounds memory.
 const PARTITIONS_AT_ONCE: usize = 3;
-/// Small requests in flight at once.
+/// The number of small requests in flight.
 const REQUESTS_AT_ONCE: usize = 32;
 
 pub(crate) async fn run(session: &Session, verb: Backup) -> Result<(), Failure> {
@@ -62,7 +62,8 @@ async fn enforces_permissions(session: &Session, admin: &Admin) -> Result<bool, 
     session.within("checking permissions", auth).await
 }
 
-/// False for a name that a permission cannot spell; the request that uses the name checks it.
+/// Whether the caller lacks `permission`. Returns false if the resource name cannot be written as a
+/// permission; the broker still checks the request that uses it.
 async fn lacks_permission(
     session: &Session,
     admin: &Admin,
@@ -72,7 +73,7 @@ async fn lacks_permission(
     Ok(!session.within("checking permissions", admin.explain(None, &right)).await?.is_allowed)
 }
 
-/// Prints a result for programs on standard output, or its summary on standard error.
+/// Prints `result` as JSON or YAML on standard output, or `summary` on standard error.
 fn report(
     session: &Session,
     out: Out,
@@ -92,7 +93,7 @@ fn warn(text: impl std::fmt::Display) {
     output::notice(&format!("warning: {text}"));
 }
 
-/// `1 topic`, `2 topics`.
+/// Formats a count with its noun: `1 topic`, `2 topics`.
 fn count(number: impl std::fmt::Display, noun: &str) -> String {
     match number.to_string().as_str() {
         "1" => format!("1 {noun}"),

@@ -1,7 +1,4 @@
-//! `cluster`: info, members, transfer-leader, move, replace-replica.
-//!
-//! Owns: these verbs' calls and tables, and the small HTTP request of `health --readyz`. Never: judges
-//! health (the cluster does).
+//! `cluster info`, `members`, `transfer-leader`, `move`, `replace-replica` and `health --readyz`.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -12,7 +9,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, or_dash, table};
 use crate::shapes::{ClusterShape, LeaderShape, NodeShape};
 
-/// Longest answer read from `/readyz`.
+/// The maximum size of a `/readyz` response.
 const READY_ANSWER_BYTES_MAX: u64 = 64 << 10;
 
 pub(crate) async fn info(session: &Session, out: Out) -> Result<(), Failure> {
@@ -62,7 +59,7 @@ pub(crate) async fn members(session: &Session, out: Out) -> Result<(), Failure> 
     })
 }
 
-/// Asks one node's HTTP port whether it is ready.
+/// Checks one node's HTTP readiness endpoint.
 pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failure> {
     let asked = tokio::time::timeout(session.timeout, get_ready(address)).await;
     let answer = match asked {
@@ -84,7 +81,7 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
     Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", why.trim())))
 }
 
-/// One HTTP/1.0 request: no client library is worth it.
+/// Sends a single HTTP/1.0 request, which does not justify an HTTP client dependency.
 async fn get_ready(address: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /readyz?verbose HTTP/1.0\r\nHost: {address}\r\n\r\n");

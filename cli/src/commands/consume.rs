@@ -1,6 +1,6 @@
-//! `consume`: prints records, up to the end or as they come.
+//! `consume`: prints records up to the current end of a topic, or follows it.
 //!
-//! Owns: where to stop and how a record is printed. Never: reconnects (the client does).
+//! Reconnecting is left to the client library.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
@@ -54,7 +54,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     let found = session.within("looking for the end", found).await;
     let Begun { starts, ends } = match found {
         Ok(begun) => begun,
-        // Only who waited in vain wants to know for whom.
+        // Only connection failures need a diagnosis of the cluster.
         Err(why) if why.is(reason::CONNECTION) => {
             return Err(obstacles::explained(&client, why).await);
         }
@@ -83,7 +83,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     }
 }
 
-/// Reads as a member of a group, until interrupted or as many records as asked for were printed.
+/// Consumes as a group member until interrupted or `-n` records have been printed.
 async fn as_member(
     session: &Session,
     consume: &Consume,
@@ -100,7 +100,7 @@ async fn as_member(
     let mut left = consume.number;
     let mut outcome = Ok(());
     while left != Some(0) && outcome.is_ok() {
-        // What was printed counts as done when the next one is asked for: it must be out by then.
+        // Polling for the next record marks the previous one as processed, so flush it first.
         quiet_when_closed(out.flush())?;
         let event = tokio::select! {
             event = events.next() => event,
@@ -117,14 +117,14 @@ async fn as_member(
         }
     }
     let flushed = quiet_when_closed(out.flush());
-    // What could not be printed is not done: then the group only hears that its member is gone.
+    // Closing commits the offsets, so skip it if a record may not have been printed.
     if outcome.is_ok() && flushed.is_ok() {
         events.close().await;
     }
     outcome.and(flushed)
 }
 
-/// What stands above a table.
+/// Writes the heading row if the output is a table.
 fn head(style: &Style, out: &mut impl Write) -> Result<(), Failure> {
     match style {
         Style::Table => {
@@ -135,7 +135,7 @@ fn head(style: &Style, out: &mut impl Write) -> Result<(), Failure> {
     }
 }
 
-/// What the values of `-o` say.
+/// Splits the values of `-o` into a start position and an output format.
 fn choose(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Failure> {
     let (mut position, mut format) = (None, None);
     for value in values {
@@ -164,16 +164,16 @@ fn style(format: Option<Format>, template: Option<&str>) -> Result<Style, Failur
     }
 }
 
-/// What to do where a partition has no such offset.
+/// The hint for an offset outside a partition's range.
 const OUT_OF_RANGE: &str =
     "start inside the range, with one partition (-p), or at '-o start' or '-o end'";
 
-/// Where reading begins, and where it ends for who does not follow.
+/// The start of each partition and, without `--follow`, its end.
 #[derive(Debug, Default)]
 struct Begun {
-    /// For each partition.
+    /// The start position of each partition.
     starts: BTreeMap<u32, Start>,
-    /// For each partition that has something to read: the first offset that was not readable yet.
+    /// The high watermark of each partition that has records to read.
     ends: BTreeMap<u32, i64>,
 }
 
@@ -196,7 +196,8 @@ async fn begin(
         if follow {
             return Ok((partition, start, None));
         }
-        // Asked for, and not taken from what is read: that may come from a leader that has been deposed and does not know it.
+        // Request the end explicitly. The high watermark in an ordinary fetch response may come
+        // from a deposed leader.
         let end = admin.fetch(topic, partition, options(Start::Latest)).await?.next_offset;
         let fetched = admin.fetch(topic, partition, options(start)).await?;
         let some = fetched.events.first().is_some_and(|event| event.offset < end);
@@ -210,12 +211,12 @@ async fn begin(
     Ok(begun)
 }
 
-/// When to stop.
+/// Decides when to stop reading.
 #[derive(Debug)]
 struct Stop {
-    /// Partitions that have not reached their end yet, and that end; `None`: never.
+    /// The end offsets of the unfinished partitions; `None` with `--follow`.
     ends: Option<BTreeMap<u32, i64>>,
-    /// Records that may still be printed.
+    /// The number of records left to print, with `-n`.
     left: Option<u64>,
 }
 
@@ -224,7 +225,7 @@ impl Stop {
         self.left == Some(0) || self.ends.as_ref().is_some_and(BTreeMap::is_empty)
     }
 
-    /// Whether this record is still to be printed; notes that it was.
+    /// Returns whether to print this record, and updates the remaining ends and count.
     fn admits(&mut self, event: &Event) -> bool {
         if let Some(ends) = &mut self.ends {
             let Some(end) = ends.get(&event.partition) else { return false };
@@ -252,7 +253,7 @@ async fn print(
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     head(style, &mut out)?;
     while !stop.reached() {
-        // What has been printed must be seen before waiting for more.
+        // Flush the output before blocking for more records.
         let event = match events.next().now_or_never() {
             Some(event) => event,
             None => {
@@ -262,7 +263,8 @@ async fn print(
         };
         let event = match event {
             Some(Ok(event)) => event,
-            // Someone who follows waits until the cluster is back; else the timeout has passed and that is the answer.
+            // With `--follow`, wait for the cluster to recover. Otherwise the error is final,
+            // because the client has already retried until the timeout.
             Some(Err(error)) if follow && error.is_retriable() => {
                 crate::output::notice(&error.to_string());
                 continue;

@@ -41,7 +41,8 @@ async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
         add_quota(&mut manifest, quota);
     }
     let (auth, _) = session.within("reading the authorization state", admin.auth()).await?;
-    // A new cluster is open anyway, and a file that says so would open a cluster that is not.
+    // Omit `open`: it is the default for a new cluster, and applying it would turn authorization
+    // off on an existing one.
     manifest.auth = (auth != Auth::Open).then(|| auth.into());
     Ok(manifest)
 }

@@ -1,6 +1,4 @@
-//! `group`: list, describe, lag, reset-offsets, delete.
-//!
-//! Owns: these verbs' calls and tables. Never: says who reads what (the coordinator does).
+//! The `group` subcommands: `list`, `describe`, `lag`, `reset-offsets` and `delete`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +20,8 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
             let admin = session.connect().await?.admin();
             let listed = session.within("listing groups", admin.list_available_groups()).await?;
             let format = session.format(out);
-            // A script would take part of the list for all of it; a person sees the error below it.
+            // Print a partial list only as a table. A user sees the error below it, but a script
+            // could mistake the list for a complete one.
             if listed.is_complete() || (format == Format::Table && !listed.groups.is_empty()) {
                 let groups: Vec<_> = listed.groups.iter().cloned().map(Into::into).collect();
                 output::show(format, &groups, |groups| summary(groups))?;
@@ -101,7 +100,8 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
 /// Interval between attempts while a group still has members, or a partition has no leader.
 const POLL: Duration = Duration::from_millis(200);
 
-/// Does what only a group without members allows; with `wait` as soon as they are gone, within the timeout.
+/// Runs an operation that requires an empty group. With `wait`, retries until the members are gone
+/// or the timeout expires.
 async fn once_empty<T>(
     session: &Session,
     admin: &Admin,
@@ -128,7 +128,8 @@ async fn once_empty<T>(
     }
 }
 
-/// What to do about the members of a group. One that was killed could come back, and counts until its session ends.
+/// Returns a hint on how to empty a group. A killed member could reconnect, so it stays in the
+/// group until its session expires.
 fn how_to_empty(members: &[GroupMember]) -> String {
     let connected = members.iter().filter(|member| member.is_connected).count();
     let gone = members.len() - connected;
@@ -145,7 +146,7 @@ fn how_to_empty(members: &[GroupMember]) -> String {
     }
 }
 
-/// Moves the saved position, or says what would be moved.
+/// Resets the committed offsets, or only previews the reset without `--execute`.
 async fn moves(admin: &Admin, reset: &Reset, to: Start) -> Result<Vec<MovedShape>, Failure> {
     let before = admin.group_offsets(&reset.name).await?;
     let topics: BTreeSet<String> = match &reset.topic {
@@ -191,7 +192,7 @@ fn summary(groups: &[GroupListShape]) -> String {
 }
 
 fn describe(group: &GroupShape) -> String {
-    // Ids are long, so that partitions name their member by its place in the list.
+    // Member IDs are long, so the partition table refers to members by row number.
     let places: BTreeMap<&str, String> = (1..)
         .zip(&group.members)
         .map(|(place, member)| (member.member_id.as_str(), format!("#{place}")))

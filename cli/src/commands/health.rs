@@ -1,6 +1,8 @@
-//! `cluster health`: whether all is well, and whether the next step is safe.
+//! `cluster health`: prints or waits for the cluster's health, or checks that a node can be
+//! stopped.
 //!
-//! Owns: waiting for it, and how it is printed. Never: judges health (the cluster does).
+//! The cluster evaluates its own health. The CLI adds one check: that it can reach each node's
+//! advertised address.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -17,10 +19,11 @@ use crate::failure::{Exit, Failure};
 use crate::output;
 use crate::shapes::HealthShape;
 
-/// Time between two looks while waiting.
+/// The interval between checks with `--wait`.
 const POLL: Duration = Duration::from_millis(200);
 
-/// While replicas change places a partition may look lost for a moment: only what stays so needs somebody.
+/// How long a problem that needs an operator must persist before `--wait` gives up. A partition can
+/// briefly appear lost while its replicas move.
 const IN_VAIN_MIN: Duration = Duration::from_secs(10);
 /// How long a node may take to accept a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -59,7 +62,7 @@ impl Attempt {
     }
 }
 
-/// Prints the cluster's health; with `wait` only when the next step is safe, when waiting is in vain, or when the timeout ends.
+/// Prints the cluster's health. With `wait`, first runs [`wait_until_safe`].
 pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<(), Failure> {
     let health =
         if wait { awaited_health(session).await? } else { current_health(session).await? };
@@ -94,7 +97,8 @@ async fn current_health(session: &Session) -> Result<HealthShape, Failure> {
     Ok(health)
 }
 
-/// The last attempt alone decides: any check after it could fail before the timeout is over.
+/// Waits for the cluster to be healthy, and reports the result of the last attempt. An additional
+/// check could fail before the timeout has expired.
 async fn awaited_health(session: &Session) -> Result<HealthShape, Failure> {
     let last = wait_until_safe(session, None).await?;
     let (healthy, problems) = (last.is_safe(), last.problems());
@@ -110,14 +114,14 @@ async fn summary(session: &Session, admin: &Admin) -> Result<HealthShape, Failur
     Ok(session.within(ASKING, admin.health()).await?.into())
 }
 
-/// Nodes that are alive, and not to be reached at the address that they tell their clients.
+/// Describes each live node that cannot be reached at its advertised address.
 async fn unreachable_nodes(
     session: &Session,
     admin: &Admin,
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
     let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
-    // Who comes through a broker's own socket reaches all nodes by it, and is no such client.
+    // Through the admin socket, all nodes are listed with that socket's address, so skip them.
     let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_told(&node.address));
     let looks = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
@@ -135,7 +139,7 @@ async fn unreachable_nodes(
     Ok(futures::future::join_all(looks).await.into_iter().flatten().collect())
 }
 
-/// Prints whether a node may be stopped now; with `wait` only when it may, when waiting is in vain, or when the timeout ends.
+/// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_safe`].
 pub(crate) async fn without(
     session: &Session,
     node: u64,
@@ -154,7 +158,8 @@ pub(crate) async fn without(
     if shape.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
-/// Repeats the check until it passes, the timeout ends, or waiting cannot help. Returns the last.
+/// Repeats the check until it passes, the timeout expires, or a problem needs an operator. Returns
+/// the last attempt.
 async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
@@ -192,7 +197,7 @@ async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Atte
 async fn attempt(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
     let admin = session.connect().await?.admin();
     let check = match admin.check_health(without).await {
-        // A broker of the first release.
+        // The first release has no `CheckHealth` RPC.
         Err(error) if error.reason() == reason::UNIMPLEMENTED && without.is_none() => {
             session.within(ASKING, older(&admin)).await?
         }

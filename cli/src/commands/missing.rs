@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::output::{self, notice};
 
 const AUDIT_TOPIC: &str = "__audit";
-/// Checks that get one `--timeout`.
+/// The number of checks in one call. Each call gets the full `--timeout`.
 const CHECKS_PER_CALL: usize = 1_000;
 
 pub(super) async fn run(

@@ -1,6 +1,4 @@
-//! `cluster add-node`, `remove-node`, `rebalance`: who belongs to the cluster, and how even it is.
-//!
-//! Owns: these verbs' calls, questions and tables. Never: decides where a replica goes (the cluster does).
+//! `cluster add-node`, `remove-node` and `rebalance`.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -14,7 +12,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, list, table};
 use crate::shapes::PlanShape;
 
-/// Time between two looks while waiting.
+/// The interval between checks with `--wait`.
 const POLL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {

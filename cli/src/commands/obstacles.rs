@@ -1,6 +1,5 @@
-//! Why a cluster that answers does not do what it is asked.
-//!
-//! Owns: finding nodes that cannot be reached where they tell clients to connect, and asking for the cluster's health. Never: tries again.
+//! Diagnoses why a request to a reachable cluster timed out, by probing the nodes' advertised
+//! addresses and fetching the cluster's health.
 
 use std::time::Duration;
 
@@ -10,10 +9,10 @@ use tokio::net::TcpStream;
 
 use crate::failure::Failure;
 
-/// The longest that is spent on finding out.
+/// The time limit for a diagnosis.
 pub(super) const LOOK_MAX: Duration = Duration::from_secs(1);
 
-/// Adds to a failure what stands in the way, if that can be found out at once.
+/// Appends the likely cause to `failure`, if one is found within [`DIAGNOSIS_TIMEOUT`].
 pub(super) async fn explained(client: &Client, failure: Failure) -> Failure {
     let looks = async { tokio::join!(unreachable(client), problems(client)) };
     let Ok((unreachable, problems)) = tokio::time::timeout(LOOK_MAX, looks).await else {
@@ -29,13 +28,13 @@ pub(super) async fn explained(client: &Client, failure: Failure) -> Failure {
     }
 }
 
-/// The nodes that do not answer at the address that clients are told.
+/// Describes each node that cannot be reached at its advertised address.
 async fn unreachable(client: &Client) -> Vec<String> {
     let Ok(cluster) = client.admin().cluster_info().await else { return Vec::new() };
     let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let nodes = cluster.nodes.into_iter().filter(|node| is_told(&node.address));
     let tries = nodes.map(|node| async move {
-        // One that is silent is as bad as one that refuses, and must not hide what the others say.
+        // Use half of the time limit, so that one unresponsive node cannot hide the other results.
         let connecting = tokio::time::timeout(LOOK_MAX / 2, TcpStream::connect(&node.address));
         let why = match connecting.await {
             Ok(Ok(_)) => return None,

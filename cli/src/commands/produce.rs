@@ -1,7 +1,7 @@
-//! `produce`: one record for each line of standard input.
+//! `produce`: publishes one record for each line of standard input.
 //!
-//! Owns: sending in order, the bound on what is not acknowledged yet, and telling exactly what was written. Never: batches or retries (the
-//! client does).
+//! Lines are sent in order, with a bound on unacknowledged records, and a failure reports exactly
+//! which lines were written. Batching and retries are left to the client library.
 
 mod records;
 
@@ -26,9 +26,9 @@ use crate::output::{Format, notice, quiet_when_closed};
 use crate::shapes::AckShape;
 use records::{Form, Records};
 
-/// Records that may wait for their acknowledgement.
+/// The maximum number of unacknowledged records.
 const UNACKNOWLEDGED_MAX: usize = 10_000;
-/// How long a record may take although others are acknowledged meanwhile.
+/// The minimum delivery timeout for records after the first.
 const DELIVERY_MIN: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failure> {
@@ -43,7 +43,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     let format = session.format(produce.out);
     let records = records(&produce)?;
     let client = session.connect().await?;
-    // Fails at once, with exit code 3, for a topic that does not exist.
+    // Fail immediately, with exit code 3, if the topic does not exist.
     session.within("looking for the topic", client.admin().get_topic(&produce.topic)).await?;
     let mut builder = client
         .producer(&produce.topic)
@@ -55,8 +55,9 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         builder = builder.partition(partition);
     }
     let patience = session.timeout.saturating_sub(obstacles::LOOK_MAX).max(session.timeout / 2);
-    // Of the first record the client itself says within the timeout what stands in its way. Those behind it may wait longer, as
-    // long as others are acknowledged.
+    // The first record has a short delivery timeout, so that the client reports its own, more
+    // specific error within `--timeout`. Later records may take longer while acknowledgements keep
+    // arriving.
     let first = builder.clone().delivery_timeout(patience.mul_f32(0.9)).build();
     let producer = builder.delivery_timeout(session.timeout.max(DELIVERY_MIN)).build();
     let mut publishing = Publishing {
@@ -101,27 +102,27 @@ fn records(produce: &Produce) -> Result<Records, Failure> {
 struct Failed {
     line: u64,
     why: Failure,
-    /// Whether nothing was heard of it at all.
+    /// Whether the line timed out without any response.
     is_stall: bool,
 }
 
-/// Sends lines until one fails. Those before it are waited for, so that what is told is what was written.
+/// Sends lines until one fails, then waits for those in flight so that the report is accurate.
 struct Publishing<'a> {
-    /// Sends the first record, which is waited for.
+    /// Sends the first record, which must be acknowledged before the second is read.
     first: &'a Producer,
     producer: &'a Producer,
     records: &'a Records,
     report: Report,
-    /// How long nothing may be acknowledged.
+    /// How long to wait without any acknowledgement before giving up.
     patience: Duration,
-    /// The first of the blank lines that were read last.
+    /// The number of the first blank line in key-value input. It is an error if a record follows.
     blank: Option<u64>,
-    /// The last line that was acknowledged or refused.
+    /// The last line that was acknowledged or rejected.
     heard: u64,
     failed: Option<Failed>,
-    /// Lines behind the one that failed that were written all the same.
+    /// The number of lines after the failed one that were written anyway.
     written_behind: u64,
-    /// Lines that are no UTF-8: bytes that are meant, or text of another code page.
+    /// The number of lines that are not valid UTF-8: binary data, or text in another encoding.
     no_text: u64,
 }
 
@@ -133,7 +134,7 @@ impl Publishing<'_> {
             let producer = if is_first { first } else { others };
             (line, producer.send(record).await)
         };
-        // Waits while much is on its way.
+        // The current `send` call, which blocks while too much data is in flight.
         let mut sending = pin!(Fuse::terminated());
         let mut tickets = FuturesOrdered::new();
         let mut stalled = pin!(tokio::time::sleep(self.patience));
@@ -205,7 +206,7 @@ impl Publishing<'_> {
         Instant::from_std(env::now()) + self.patience
     }
 
-    /// What is to be sent of a line, if anything.
+    /// Converts a line to a record. Returns `None` for a skipped or invalid line.
     fn record(&mut self, number: u64, line: Vec<u8>) -> Option<Record> {
         if self.records.is_blank(&line) {
             if matches!(self.records.form, Form::KeyAndValue { .. }) {
@@ -214,7 +215,7 @@ impl Publishing<'_> {
             return None;
         }
         self.no_text += u64::from(std::str::from_utf8(&line).is_err());
-        // Blank lines are nothing at the end of a file. Between keys with their values something is missing.
+        // Trailing blank lines are ignored, but one between key-value lines suggests missing data.
         let record = match self.blank {
             Some(blank) => Err((blank, "is empty".to_owned())),
             None => self.records.record(line).map_err(|why| (number, why)),
@@ -224,7 +225,7 @@ impl Publishing<'_> {
             .ok()
     }
 
-    /// What became of a line that was sent.
+    /// Handles the acknowledgement or error for a line.
     fn hear(&mut self, line: u64, outcome: Result<Ack, SendError>) -> Result<(), Failure> {
         self.heard = line;
         match outcome {
@@ -240,14 +241,14 @@ impl Publishing<'_> {
         }
     }
 
-    /// Notes why a line was not written, if it is the first.
+    /// Records a line's failure, unless an earlier line has failed.
     fn fail(&mut self, line: u64, why: Failure) {
         if self.failed.as_ref().is_none_or(|first| line < first.line) {
             self.failed = Some(Failed { line, why, is_stall: false });
         }
     }
 
-    /// Nothing was acknowledged for too long.
+    /// Fails the oldest pending line after the stall timeout.
     fn stall(&mut self) {
         let line = self.heard + 1;
         let what = format!("{}: not acknowledged in time, and it may have been written", at(line));
@@ -256,7 +257,7 @@ impl Publishing<'_> {
         self.failed = Some(Failed { line, why, is_stall: true });
     }
 
-    /// Why not everything was written, with how to go on, and whether that was for want of an answer.
+    /// Takes the first failure, adding a hint on how to resume. The flag is true for a stall.
     fn failure(&mut self) -> Option<(Failure, bool)> {
         let Failed { line, why, is_stall } = self.failed.take()?;
         let why = match (self.written_behind, line) {
@@ -273,7 +274,7 @@ impl Publishing<'_> {
     }
 }
 
-/// A line's ticket, which says at the end whose it was.
+/// Awaits a ticket and pairs the result with its line number.
 async fn heard(line: u64, ticket: Ticket) -> (u64, Result<Ack, SendError>) {
     (line, ticket.await)
 }
@@ -286,7 +287,7 @@ fn at(line: u64) -> String {
     format!("line {line}")
 }
 
-/// What is told of the acknowledged records.
+/// Prints acknowledgements, progress and the final count.
 #[derive(Debug)]
 struct Report {
     topic: String,

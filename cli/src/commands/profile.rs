@@ -1,6 +1,5 @@
-//! `profile`: create, use, list, delete.
-//!
-//! Owns: these verbs. Never: connects.
+//! The `profile` subcommands: `create`, `use`, `list` and `delete`. None of them connects to a
+//! broker.
 
 use std::path::PathBuf;
 
@@ -19,7 +18,7 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
                 return Err(Failure::error(format!("there is a profile '{name}' already"))
                     .mend(format!("'broker-cli profile delete {name}' first")));
             }
-            // The profile is used from other folders than this one.
+            // Store absolute paths, because the profile will be used from other directories.
             let proof = Proof {
                 api_key_file: global.proof.api_key_file.map(in_full),
                 password_file: global.proof.password_file.map(in_full),
@@ -90,7 +89,7 @@ fn absolute(tls: Tls) -> Tls {
 }
 
 fn in_full(path: PathBuf) -> PathBuf {
-    // One that begins with ~ is the same from everywhere.
+    // A path that starts with `~` does not depend on the working directory.
     match path.starts_with("~") || path.as_os_str().is_empty() {
         true => path,
         false => std::path::absolute(&path).unwrap_or(path),

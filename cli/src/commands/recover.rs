@@ -1,6 +1,6 @@
-//! `cluster recover`: a partition, or the metadata, comes back from the best copy that is left.
+//! `cluster recover`: restores a partition, or the metadata, from a surviving copy.
 //!
-//! Owns: the table of copies, and the question that says what may be missing. Never: chooses a copy.
+//! The user always chooses the copy, and the prompt states what may be lost.
 
 use highwater_client::{Copies, Lost, ReplicaCopy};
 use serde::Serialize;
@@ -44,7 +44,8 @@ impl From<Copies> for CopiesShape {
     }
 }
 
-/// Shows the copies, or brings back what is lost from the one on node `from`; `lost` is a topic and a partition, or nothing for metadata.
+/// Lists the surviving copies, or recovers from the one on node `from`. `lost` is a topic and
+/// partition, or `None` for the metadata.
 pub(crate) async fn run(
     session: &Session,
     lost: Option<(&str, u32)>,
@@ -70,7 +71,7 @@ pub(crate) async fn run(
     show(session, out, recovered.into())
 }
 
-/// What is given up, as far as anybody can know.
+/// Describes, for the confirmation prompt, the data that the recovery may lose.
 fn question(name: &str, from: u64, copies: &Copies) -> String {
     let chosen = copies.copies.iter().find(|copy| copy.node == from);
     let rank = |copy: &ReplicaCopy| (copy.leader_epoch, copy.last_index);

@@ -1,6 +1,4 @@
-//! `service`: list, describe, watch; `ask` has a file of its own.
-//!
-//! Owns: these verbs' calls and tables, and what has changed between two lists. Never: says who lives (leases do).
+//! The `service` subcommands: `list`, `describe`, `watch` and `ask`.
 
 mod ask;
 
@@ -62,13 +60,13 @@ async fn watch(session: &Session, name: &str, count: Option<u64>, out: Out) -> R
         }
         list = match instances.changed().await {
             Some(list) => list,
-            // The runtime ends with this process.
+            // The watch ends only when the runtime shuts down.
             None => return Ok(()),
         };
     }
 }
 
-/// What a list has that was not known, and the other way round; it is known from then on.
+/// Returns the differences between `known` and `list`, and replaces `known` with `list`.
 fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<ChangeShape> {
     let now: BTreeMap<String, Instance> =
         list.iter().map(|instance| (instance.id.clone(), instance.clone())).collect();

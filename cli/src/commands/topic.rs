@@ -1,6 +1,6 @@
-//! `topic`: create, list, describe, alter, delete, trim, options.
+//! The `topic` subcommands: `create`, `list`, `describe`, `alter`, `delete`, `trim` and `options`.
 //!
-//! Owns: these verbs' calls and tables. Never: checks names or values (the broker does, in one place for all clients).
+//! Names and values are validated by the broker, so that all clients get the same checks.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +125,7 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
     }
 }
 
-/// Asks or warns before a change of configuration that deletes records.
+/// Prompts or warns before a configuration change that deletes records.
 async fn confirm_change(
     session: &Session,
     admin: &Admin,
@@ -141,7 +141,7 @@ async fn confirm_change(
     let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
     let deletion = match session.within(&format!("changing '{name}'"), planned).await {
         Ok(planned) => planned.deletion,
-        // The first release has no plans.
+        // The first release cannot preview changes.
         Err(failure) if failure.is(reason::UNIMPLEMENTED) => None,
         Err(failure) => return Err(failure),
     };
@@ -151,7 +151,7 @@ async fn confirm_change(
     }
 }
 
-/// Names the records that a command deletes. They are counted only if a prompt will show them.
+/// Describes the records that a command deletes. They are counted only if a prompt will show them.
 async fn count_for_prompt(
     session: &Session,
     count: impl AsyncFnOnce(&Admin) -> Result<Option<String>, Failure>,
@@ -192,7 +192,8 @@ async fn trimmed_records(
     Ok(Some(format!("{deleted} of {} records", offsets.end - offsets.start)))
 }
 
-/// A limit on what there is does not pass by itself.
+/// Replaces the default `OVERLOADED` hint, because retrying does not help at a topic or partition
+/// limit.
 fn at_a_limit(why: Failure) -> Failure {
     why.mend_if(
         reason::OVERLOADED,
@@ -200,7 +201,8 @@ fn at_a_limit(why: Failure) -> Failure {
     )
 }
 
-/// Says where a topic holds something else than was asked for: a limit that is as high as it can be, or a setting of Kafka's that is so anyway.
+/// Reports settings that were not stored as requested: a value capped at its maximum, or a Kafka
+/// setting that has no effect here.
 fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic: &TopicShape) {
     for (key, value) in wanted {
         match topic.config.get(&key) {
@@ -231,10 +233,10 @@ fn summary(topics: &[TopicListShape]) -> String {
     )
 }
 
-/// Partitions that are listed one by one where nobody asked for them.
+/// The maximum number of partitions listed individually after `create` or `alter`.
 const LISTED_MAX: usize = 20;
 
-/// The topic as it is after a change: many partitions are only counted.
+/// Formats a topic after a change. Above [`LISTED_MAX`], partitions are only counted by state.
 fn summarize(topic: &TopicShape) -> String {
     if topic.partitions.len() <= LISTED_MAX {
         return describe(topic);
@@ -298,7 +300,7 @@ fn describe(topic: &TopicShape) -> String {
     format!("topic {}, id {}\n\n{partitions}\n{quarantined}{config}", topic.name, topic.id)
 }
 
-/// Each key with its default, and below it what it does and takes, in lines that fit every terminal.
+/// Formats each key with its default, description and allowed values, wrapped to 80 columns.
 fn option_table(options: &[OptionShape]) -> String {
     let mut text = String::new();
     for option in options {
@@ -314,7 +316,7 @@ fn option_table(options: &[OptionShape]) -> String {
     text
 }
 
-/// Columns of a terminal, less the indent.
+/// The terminal width minus the indent.
 const OPTION_COLUMNS: usize = 76;
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use serde::de::{
     self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-/// Deepest nesting of lists and maps. A manifest needs five levels.
+/// The maximum nesting depth of lists and maps. A manifest needs five levels.
 const DEPTH_MAX: usize = 64;
-/// Most keys and values, with aliases expanded.
+/// The maximum number of keys and values, with aliases expanded.
 const VALUES_MAX: usize = 1_000_000;
-/// Most bytes of text in them.
+/// The maximum total size of strings, with aliases expanded.
 const TEXT_BYTES_MAX: usize = 32 << 20;
 
 /// Checks the limits and the syntax of a document. The error names the limit and the line.
@@ -105,7 +105,7 @@ impl State {
         Self::Tag,
     ];
 
-    /// The states that may follow a character, and the change in depth.
+    /// Returns the states that may follow a character, and the change in depth.
     fn next(self, c: char) -> (&'static [Self], isize) {
         let is_space = c == ' ' || c == '\t' || is_break(c);
         let states: &[Self] = match (self, c) {
@@ -142,11 +142,12 @@ impl State {
     }
 }
 
-/// Bounds the depth of flow collections, and the number of their items, from above.
+/// Checks upper bounds on the depth of flow collections and on the number of their items.
 ///
-/// Only a full parser knows whether a bracket in block context opens a collection, so every one is
-/// assumed to. Inside a collection the tokens are simple. All readings are followed at once by
-/// keeping the greatest depth for each state, so quoted or commented brackets cannot hide nesting.
+/// Only a full parser can determine whether a bracket in block context opens a collection, so every
+/// one is assumed to. Inside a collection the tokens are simple. All interpretations are tracked in
+/// parallel by keeping the greatest depth for each state, so quoted or commented brackets cannot
+/// hide nesting.
 fn check_flow_depth(text: &str) -> Result<(), String> {
     let mut depths = [0_usize; State::ALL.len()];
     let mut items = 0;

@@ -1,7 +1,7 @@
 //! Plans the changes to users, rules and the authorization state.
 //!
-//! A deny rule is removed only if `prune.acls` covers its principal. No other step drops one, not
-//! even the removal of its user, who may still log in with a certificate or a token.
+//! A deny rule is removed only if `prune.acls` covers its principal. Even removing its user keeps
+//! it, because that user could still log in with a certificate or a token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::shell::printable;
 pub(crate) struct AccessState {
     /// By name, including principals that have only rules.
     pub(crate) users: BTreeMap<String, User>,
-    /// Without the ACL service, only the rules behind [`User::rights`].
+    /// Without the ACL service, only the rules that [`User::rights`] implies.
     pub(crate) acls: BTreeSet<Acl>,
     pub(crate) has_acl_service: bool,
 }
@@ -47,17 +47,17 @@ impl AccessState {
 struct Planner<'a> {
     manifest: &'a Manifest,
     state: &'a AccessState,
-    /// Every rule that the files name, under `acls` or `may`.
+    /// Every rule that the files declare, under `acls` or `may`.
     wanted: BTreeSet<Acl>,
     /// The principals of those rules.
     wanted_principals: BTreeSet<String>,
-    /// Existing rules that the files do not name and no step removes yet, by principal.
+    /// Existing rules that the files do not declare and no step removes yet, by principal.
     unnamed: BTreeMap<&'a str, Vec<&'a Acl>>,
     steps: Vec<Step>,
 }
 
 impl Step {
-    /// The steps that give the cluster the manifest's users and rules.
+    /// Returns the steps that make the cluster's users and rules match the manifest.
     pub(crate) fn access(manifest: &Manifest, state: &AccessState) -> Result<Vec<Self>, Failure> {
         let names_rules = !manifest.acls.is_empty() || !manifest.prune.acls.is_empty();
         if names_rules && !state.has_acl_service {
@@ -81,7 +81,7 @@ impl Step {
         Ok(planner.steps)
     }
 
-    /// The step that changes the authorization state, if it differs.
+    /// Returns the step that changes the authorization state, if it differs.
     pub(crate) fn auth(now: Auth, wanted: AuthSetting) -> Option<Self> {
         let from = AuthSetting::from(now);
         let (what, how) = ("authorization".to_owned(), format!("{from} -> {wanted}"));
@@ -161,7 +161,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Withdraws the permissions of a named user that the files do not name.
+    /// Revokes the undeclared permissions of a declared user.
     fn prune_permissions(&mut self, user: &User) {
         let Some(unnamed) = self.unnamed.get_mut(principal_of(&user.name).as_str()) else { return };
         for right in &user.rights {
@@ -177,7 +177,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Removes a user that the files do not name, but keeps its deny rules and the named ones.
+    /// Removes an undeclared user, but keeps its deny rules and any declared rules.
     fn remove_user(&mut self, user: &User) {
         let principal = principal_of(&user.name);
         let prunes_denials = self.prunes_rules_of(&principal);

@@ -1,4 +1,4 @@
-//! What `auth` and `user` print.
+//! The JSON views of `auth`, `user` and `quota`.
 
 use highwater_client::{ApiKey, Auth, Explanation, Quota, User};
 use serde::Serialize;
@@ -19,7 +19,7 @@ impl AuthShape {
         Self { state, principal }
     }
 
-    /// The same for people.
+    /// Returns a human-readable explanation of the state.
     pub(crate) fn meaning(&self) -> &'static str {
         match self.state {
             "on" => "what is not allowed is refused",
@@ -51,7 +51,7 @@ pub(crate) struct UserShape {
 }
 
 impl UserShape {
-    /// By what it can show who it is.
+    /// Describes the credentials that the user can authenticate with.
     pub(crate) fn shows(&self) -> String {
         match (self.has_password, self.keys.len()) {
             (false, 0) => "a certificate".to_owned(),

@@ -1,6 +1,4 @@
-//! Shapes of what `group` prints.
-//!
-//! Owns: these keys. Never: prints them.
+//! The JSON views of `group`.
 
 use highwater_client::{GroupDescription, GroupListing, GroupMember, GroupPartition};
 use serde::Serialize;
@@ -101,7 +99,7 @@ impl From<GroupDescription> for GroupShape {
     }
 }
 
-/// What `group lag` prints: the sum of the records, and the longest time.
+/// What `group lag` prints: the total lag in records, and the maximum lag in time.
 #[derive(Debug, Serialize)]
 pub(crate) struct LagShape {
     pub(crate) group: String,

@@ -1,6 +1,4 @@
-//! Shapes of what `service` prints.
-//!
-//! Owns: these keys. Never: prints them.
+//! The JSON views of `service`.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +76,7 @@ mod tests {
     }
 }
 
-/// What a service has answered.
+/// A service's response, as `service ask` prints it.
 #[derive(Debug, Serialize)]
 pub(crate) struct AnswerShape<'a> {
     value: Text,

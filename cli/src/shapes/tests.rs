@@ -1,4 +1,4 @@
-//! Snapshots of every shape: a change here breaks scripts.
+//! Snapshot tests of the JSON views. Changing a snapshot can break users' scripts.
 
 use highwater_client::{Acks, BrokerDescription, Header, NodeState, PartitionState};
 use insta::assert_snapshot;

@@ -25,7 +25,7 @@ use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::env;
 use crate::failure::{Exit, Failure};
 
-/// Partitions asked for their bounds at once. A failure is reported after one such round.
+/// The number of concurrent requests for partition bounds. A failure is reported after one round.
 const BOUNDS_AT_ONCE: usize = 256;
 
 #[derive(Serialize)]
@@ -121,7 +121,8 @@ async fn list_topics(
     Ok(topics)
 }
 
-/// Brokers hide what the caller may not see, so a run can lack topics and groups without any error.
+/// Warns or fails if the caller's permissions may hide topics or groups. Brokers omit those from
+/// lists without any error.
 async fn check_visibility(
     session: &Session,
     admin: &Admin,
@@ -147,7 +148,7 @@ async fn check_visibility(
     Ok(())
 }
 
-/// The newest saved copy of each of these topics, by topic id.
+/// Returns the newest saved copy of each of these topics, by topic ID.
 fn previous_copies(folder: &Folder, topics: &[TopicListing]) -> BTreeMap<String, TopicCopy> {
     let mut wanted: BTreeMap<&str, &str> =
         topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect();
@@ -204,7 +205,7 @@ fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
     }
 }
 
-/// The bounds of every partition; `None` where the topic was deleted after it was listed.
+/// Fetches the bounds of every partition; `None` if its topic was deleted after it was listed.
 async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failure> {
     let mut all = Vec::with_capacity(sources.len());
     for round in sources.chunks(BOUNDS_AT_ONCE) {
@@ -227,7 +228,7 @@ async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failu
     Ok(all)
 }
 
-/// `None` if the partition's topic no longer exists.
+/// Maps the error for a deleted topic to `None`.
 fn unless_deleted<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(it) if it.is(reason::UNKNOWN_TOPIC) || it.is(reason::TOPIC_ID_MISMATCH) => Ok(None),

@@ -1,4 +1,4 @@
-//! `backup list` and `backup verify`. Neither contacts a cluster or changes the folder.
+//! `backup list` and `backup verify`. Neither contacts a cluster or modifies the backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

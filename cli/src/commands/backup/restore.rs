@@ -22,7 +22,7 @@ use crate::failure::Failure;
 /// Offsets in one commit request; each may carry 4 KiB of metadata.
 const COMMIT_OFFSETS_MAX: usize = 500;
 
-/// What every step of a restore needs.
+/// The context shared by all steps of a restore.
 struct Restorer<'a> {
     session: &'a Session,
     admin: Admin,
@@ -85,7 +85,7 @@ impl Restorer<'_> {
         Ok(())
     }
 
-    /// Takes back the topics that this command created, unless a producer has already used them.
+    /// Deletes the topics that this command created, unless a producer has already written to them.
     async fn delete_empty_topics(&self, jobs: &[Job]) {
         for job in jobs.iter().filter(|job| job.progress == Progress::New) {
             let (name, id) = (&job.topic.name, &job.topic_id);

@@ -15,7 +15,7 @@ use crate::shell::{printable, quote};
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     missing: Vec<Permission>,
-    /// Grant everything in `missing`; each command appears once.
+    /// The commands that grant everything in `missing`, without duplicates.
     commands: Vec<String>,
     /// Resources that lists omit under `auth on`.
     hidden: Vec<Permission>,
@@ -52,7 +52,7 @@ struct Client {
 }
 
 impl Report {
-    /// `decisions` has an entry for each of the tally's checks.
+    /// Builds the report. `decisions` must have an entry for each of the tally's checks.
     pub(super) fn new(
         tally: &Tally,
         decisions: &BTreeMap<AclCheck, AclDecision>,
@@ -126,7 +126,7 @@ fn section(title: &str, permissions: &[Permission]) -> String {
     text
 }
 
-/// Merges the addresses of each permission, leaving out those that have it by now.
+/// Returns the permissions that are still denied, merging the client addresses of each.
 fn still_missing(
     seen: &BTreeMap<AclCheck, Seen>,
     decisions: &BTreeMap<AclCheck, AclDecision>,
@@ -164,8 +164,8 @@ fn still_missing(
     by_permission.into_iter().map(permission).collect()
 }
 
-/// The command that adds one allow rule for exactly this operation and name. `None` if the name
-/// would act as a wildcard, or cannot be passed as an argument.
+/// Returns the command that adds one allow rule for exactly this operation and name, or `None` if
+/// the name would act as a wildcard or cannot be passed as an argument.
 fn grant_command(check: &AclCheck) -> Option<String> {
     let AclCheck { principal, resource_type, name, operation, .. } = check;
     let user = user_of(principal);
@@ -177,7 +177,7 @@ fn grant_command(check: &AclCheck) -> Option<String> {
         (AclOperation::Read, AclResourceType::Topic | AclResourceType::Group) => Some("consume"),
         _ => None,
     };
-    // `user may` splits at whitespace and takes a trailing `*` for a prefix.
+    // `user may` splits at whitespace and treats a trailing `*` as a prefix match.
     let is_plain = is_plain_user_name(user)
         && quote(name) == name.as_str()
         && !user.starts_with('-')
@@ -188,7 +188,7 @@ fn grant_command(check: &AclCheck) -> Option<String> {
     })
 }
 
-/// The operation that an allow rule for `check` also grants.
+/// Returns the operation that an allow rule for `check` also grants.
 fn implied_by(check: &AclCheck) -> Option<AclCheck> {
     use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let mut implied = check.clone();
@@ -200,13 +200,13 @@ fn implied_by(check: &AclCheck) -> Option<AclCheck> {
     Some(implied)
 }
 
-/// Everything that the grants of these permissions allow.
+/// Returns everything that granting these permissions would allow.
 fn granted_by(permissions: &[Permission]) -> BTreeSet<AclCheck> {
     let granted = permissions.iter().filter(|it| it.grant.is_some());
     granted.flat_map(|it| implied_by(&it.check).into_iter().chain([it.check.clone()])).collect()
 }
 
-/// The commands of all permissions, without duplicates and without grants that others imply.
+/// Returns the commands of all permissions, without duplicates or grants that others imply.
 fn commands(permissions: &[Permission]) -> Vec<String> {
     let granted = permissions.iter().filter(|it| it.grant.is_some());
     let implied: BTreeSet<AclCheck> = granted.filter_map(|it| implied_by(&it.check)).collect();

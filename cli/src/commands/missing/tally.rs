@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::acl::principal_of;
 use crate::shell::printable;
 
-/// Distinct entries in each of the three lists.
+/// The maximum number of distinct entries in each list.
 const ENTRIES_MAX: usize = 100_000;
 
 /// The fields of an audit record that matter here.
@@ -46,7 +46,7 @@ pub(super) struct Unauthenticated {
     pub(super) address: String,
     /// `none` or `wrong`.
     pub(super) credentials: String,
-    /// The user that wrong credentials named.
+    /// The user name in the rejected credentials.
     pub(super) user: Option<String>,
 }
 
@@ -102,13 +102,13 @@ impl Tally {
         self.over_limit += u64::from(!is_counted);
     }
 
-    /// What to evaluate against the current rules.
+    /// Returns the checks to evaluate against the current rules.
     pub(super) fn checks(&self) -> BTreeSet<AclCheck> {
         self.denied.keys().chain(self.filtered.keys()).cloned().collect()
     }
 
-    /// The clients without valid credentials. One request can be recorded both as a login and as
-    /// a denied operation, so the larger of the two counts is taken.
+    /// Returns the clients without valid credentials. One request can be recorded both as a login
+    /// and as a denied operation, so the larger of the two counts is used.
     pub(super) fn unauthenticated(&self) -> BTreeMap<Unauthenticated, Seen> {
         let mut clients: BTreeMap<Unauthenticated, Seen> = BTreeMap::new();
         for ((client, _), seen) in &self.unauthenticated {
@@ -119,7 +119,7 @@ impl Tally {
         clients
     }
 
-    /// The reasons why denials may be missing.
+    /// Returns the reasons why denials may be missing.
     pub(super) fn gaps(&self) -> Vec<String> {
         let dropped = self.dropped.iter().map(|(category, Seen { count, .. })| {
             format!(
@@ -153,7 +153,7 @@ impl Record {
     }
 }
 
-/// Returns false if `key` is new and the list is full.
+/// Adds `seen` to the entry for `key`. Returns false if `key` is new and the list is full.
 fn count<K: Ord>(list: &mut BTreeMap<K, Seen>, key: K, seen: Seen) -> bool {
     let fits = list.len() < ENTRIES_MAX || list.contains_key(&key);
     if fits {

@@ -1,6 +1,7 @@
-//! What a line of standard input is made into: a value, a key with its value, or a record as `consume -o json` prints it.
+//! Parses input lines into records: a value, a key and a value, or JSON as printed by
+//! `consume -o json`.
 //!
-//! Owns: these forms. Never: reads or sends. Its errors say nothing of what a line holds but the names of fields.
+//! Errors never quote a line's content, apart from field names.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,11 +9,11 @@ use bytes::Bytes;
 use highwater_client::{Header, Record};
 use serde_json::{Map, Value};
 
-/// Makes records of lines.
+/// Converts lines to records.
 #[derive(Debug)]
 pub(super) struct Records {
     pub(super) form: Form,
-    /// For every record.
+    /// Headers added to every record.
     pub(super) headers: Vec<Header>,
 }
 
@@ -22,7 +23,7 @@ pub(super) enum Form {
     Value {
         key: Option<Bytes>,
     },
-    /// The line is a key, this text, and a value.
+    /// The line is a key and a value, split at `separator`.
     KeyAndValue {
         separator: String,
     },
@@ -30,12 +31,13 @@ pub(super) enum Form {
 }
 
 impl Records {
-    /// Whether a line is nothing at all; where lines are values, it is an empty one.
+    /// Whether a line is blank. Always false for [`LineFormat::Value`], where an empty line is an
+    /// empty value.
     pub(super) fn is_blank(&self, line: &[u8]) -> bool {
         !matches!(self.form, Form::Value { .. }) && line.trim_ascii().is_empty()
     }
 
-    /// The record that a line stands for. The error is the rest of a sentence that begins with the line.
+    /// Parses a line. The error completes a sentence that starts with "line N".
     pub(super) fn record(&self, line: Vec<u8>) -> Result<Record, String> {
         let mut record = match &self.form {
             Form::Value { key } => {
@@ -58,7 +60,7 @@ fn split(line: Bytes, separator: &str) -> Result<Record, String> {
     Ok(Record { key: Some(key), value: Some(value), ..Record::default() })
 }
 
-/// How a record is written, for messages.
+/// The example shown in error messages.
 const EXAMPLE: &str = r#"write {"key": "a", "value": "text"}"#;
 
 fn from_json(line: &[u8]) -> Result<Record, String> {
@@ -80,7 +82,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
             }
             "headers" => record.headers = headers(value)?,
             "timestamp_ms" => record.timestamp_ms = timestamp(&value)?,
-            // Where it came from. Where it goes is for the topic to say.
+            // These describe the source record, and do not affect the destination.
             "topic" | "partition" | "offset" => {}
             other => {
                 let name: String = other.chars().take(40).collect();
@@ -100,7 +102,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
     }
 }
 
-/// Text, or bytes that are none.
+/// Parses a JSON string, `null` or `{"base64": ...}` into bytes.
 fn text(field: &str, value: Value) -> Result<Option<Bytes>, String> {
     let wrong = || {
         format!(

@@ -1,6 +1,4 @@
-//! `service ask`: a question to a service, and what it says.
-//!
-//! Owns: where the question comes from and how answers are printed. Never: what they mean.
+//! `service ask`: sends a request to a service and prints the responses.
 
 use std::time::Duration;
 
@@ -39,7 +37,7 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     while let Some(answer) = answers.next().await {
         match answer {
             Ok(answer) => print(format, &answer)?,
-            // The others have answered all the same.
+            // Keep printing the responses of the other instances.
             Err(error) => {
                 output::notice(&error.to_string());
                 last = Err(failed(error));
@@ -55,7 +53,7 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     }
 }
 
-/// As it came for people, and on a line of its own.
+/// Prints a response. The table format prints only the value, ending with a newline.
 fn print(format: Format, answer: &Payload) -> Result<(), Failure> {
     match format {
         Format::Table => {

@@ -1,4 +1,4 @@
-//! Copying one partition: which files of the previous run still apply, and what is written.
+//! Copies one partition, reusing the files of the previous run that are still valid.
 
 use std::path::Path;
 
@@ -11,7 +11,8 @@ use crate::backup::staging::Staging;
 use crate::commands::backup::warn;
 use crate::failure::Failure;
 
-/// How often a partition is read before the backup gives up on retention or compaction.
+/// How many times a partition is read before the backup fails because retention or compaction keeps
+/// changing it.
 const ATTEMPTS_MAX: usize = 8;
 
 /// The result for one partition.
@@ -123,7 +124,7 @@ impl Source<'_> {
         Ok(Attempt::Done(Copied { copy, new_records, new_bytes, missing: None }))
     }
 
-    /// The leading files whose contents the cluster still has.
+    /// Returns the leading files whose contents the cluster still has.
     async fn still_valid(
         &self,
         reader: &mut Reader<'_>,
@@ -136,7 +137,7 @@ impl Source<'_> {
             candidates.truncate(valid);
             return Ok(candidates);
         }
-        // In an append-only log, one matching batch vouches for all before it.
+        // In an append-only log, one matching batch implies that all earlier batches match.
         while let Some(last) = candidates.last() {
             let batch = self.batch_at(last.file.next_offset - 1).await?;
             if batch.as_ref().map(BatchId::of) == last.scan.last_batch {
@@ -148,7 +149,7 @@ impl Source<'_> {
     }
 }
 
-/// The leading intact files of the previous copy that lie within the partition's bounds.
+/// Returns the leading intact files of the previous copy that lie within the partition's bounds.
 async fn candidates(
     folder: &Path,
     previous: Option<&PartitionCopy>,

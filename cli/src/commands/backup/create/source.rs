@@ -53,12 +53,13 @@ impl Source<'_> {
         is_compacted(&self.topic.config)
     }
 
-    /// Asks the leader, which confirms with a quorum that it still leads (ADR 13).
+    /// Fetches the bounds from the leader, which first confirms its leadership with a quorum (ADR
+    /// 13).
     pub(super) async fn bounds(&self) -> Result<Bounds, Failure> {
         Ok(Bounds::of(&self.fetch(Start::Latest, 1).await?))
     }
 
-    /// The batch that contains `offset`, if the partition has that offset.
+    /// Returns the batch that contains `offset`, if the partition has that offset.
     pub(super) async fn batch_at(&self, offset: i64) -> Result<Option<StoredBatch>, Failure> {
         match self.fetch(Start::Offset(offset), 1).await {
             Err(failure) if failure.is(reason::OFFSET_OUT_OF_RANGE) => Ok(None),

@@ -19,10 +19,10 @@ use crate::failure::Failure;
 
 const REQUEST_BATCHES_MAX: usize = 1_000;
 const BACKOFF: Duration = Duration::from_millis(200);
-/// The least time that a restore waits for a new leader.
+/// The minimum time that a restore waits for a new leader.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
 
-/// What the check of a saved partition found.
+/// A summary of a saved partition whose files are intact.
 pub(super) struct Contents {
     /// The log start offset to restore.
     pub(super) start: i64,
@@ -46,7 +46,7 @@ pub(super) async fn check(
     if !damaged.is_empty() {
         return Err(damaged);
     }
-    // Format 1 did not always record the start, which the first batch then gives.
+    // Format 1 did not always record the start offset, so take it from the first batch.
     let is_format_1 = copy.files.iter().any(|file| file.crc32.is_none());
     let first_batch = scans.iter().find_map(|scan| scan.first_offset).unwrap_or(copy.next_offset);
     let start = if is_format_1 && !is_compacted { first_batch } else { 0 };
@@ -140,7 +140,8 @@ impl Target<'_> {
         }
     }
 
-    /// Where the partition ends, if from `from` to there it holds exactly the saved records.
+    /// Returns the partition's end offset, if from `from` to there it holds exactly the saved
+    /// records.
     pub(super) async fn restored_to(&self, from: i64) -> Result<Option<i64>, Failure> {
         let bounds = self.fetch(Start::Latest, 1).await?;
         let (start, end) = (bounds.log_start_offset, bounds.high_watermark);
@@ -148,8 +149,8 @@ impl Target<'_> {
         Ok((is_within && self.matches(from.max(start), end).await?).then_some(end))
     }
 
-    /// Whether an earlier attempt finished this partition. Its own settings apply since then, so
-    /// it may have been extended, trimmed or compacted.
+    /// Whether an earlier attempt finished this partition. Its normal settings have applied since
+    /// then, so it may have been extended, trimmed or compacted.
     pub(super) async fn is_finished(&self, is_compacted: bool) -> Result<bool, Failure> {
         let bounds = self.fetch(Start::Latest, 1).await?;
         let end = self.copy.next_offset;

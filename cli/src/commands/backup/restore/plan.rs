@@ -1,4 +1,4 @@
-//! The checks before a restore changes anything, and how far an earlier attempt got.
+//! Plans a restore: runs the checks that precede any change, and detects an earlier attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 

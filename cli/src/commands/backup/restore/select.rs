@@ -1,4 +1,4 @@
-//! Which saved topics a restore takes, from which runs, and under which names.
+//! Selects the saved topics to restore, the run that each comes from, and its new name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,7 +124,7 @@ impl Selection<'_> {
     }
 }
 
-/// The name for a deleted topic whose own name a newer topic has taken.
+/// Returns the name under which to restore a deleted topic whose name has been reused.
 fn deleted_name(name: &str, id: &str) -> String {
     let suffix = format!(".deleted-{}", id.get(..8).unwrap_or(id));
     name.chars().take(TOPIC_NAME_CHARS_MAX - suffix.len()).chain(suffix.chars()).collect()

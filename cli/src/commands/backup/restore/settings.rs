@@ -40,14 +40,14 @@ impl Marker {
         Self(hasher.finalize())
     }
 
-    /// The marker of the unfinished restore that created a topic, if any.
+    /// Returns the marker of the unfinished restore that created a topic, if any.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let lag: u64 = config.get(COMPACTION_LAG)?.parse().ok()?;
         u32::try_from(lag.checked_sub(MARKER_BASE)?).ok().map(Self)
     }
 }
 
-/// The settings that a topic is created with.
+/// Returns the settings that a topic has while it is being restored.
 pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     let mut config = config.clone();
     let mut set = |key: &str, value: &str| config.insert(key.to_owned(), value.to_owned());
@@ -61,8 +61,8 @@ pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     config
 }
 
-/// Turns off each retention setting that would delete restored records at once, unless it is among
-/// the `overrides`. Returns those settings with their saved values.
+/// Turns off each retention setting that would immediately delete restored records, unless it is
+/// among the `overrides`. Returns those settings with their saved values.
 pub(super) fn hold_back_retention(
     config: &mut Config,
     defaults: &Config,

@@ -1,6 +1,4 @@
-//! Users, rights and API keys, as administrators manage them.
-//!
-//! Owns: these calls of [`Admin`] and their types. Never: decides who may do what; the cluster does.
+//! The [`Admin`] calls that manage users, permissions, API keys and quotas, and their types.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,35 +11,36 @@ use crate::admin::{Admin, Repeat};
 use crate::connections::access_service;
 use crate::error::AdminError;
 
-/// Whether rights count.
+/// Whether the cluster enforces authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Auth {
-    /// Everybody who reaches a port may do everything.
+    /// Every client that can reach a listener may do everything.
     Open,
-    /// The same, but the brokers' logs say what would be refused.
+    /// Every request is allowed, but the brokers log those that [`Auth::On`] would reject.
     Observe,
-    /// What is not allowed is refused.
+    /// Requests without the necessary permission are rejected.
     On,
 }
 
-/// What somebody may do: `publish topic orders`, `consume topic payments.*`, `consume group billing`, `admin cluster`.
+/// A permission, parsed from text such as `publish topic orders`, `consume topic payments.*`,
+/// `consume group billing` or `admin cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Right(pub(crate) v1::Right);
 
-/// A user; from [`Admin::users`].
+/// A user, as returned by [`Admin::users`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct User {
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// Whether it has a password.
+    /// Whether the user has a password.
     pub has_password: bool,
-    /// Its API keys.
+    /// The user's API keys.
     pub keys: Vec<ApiKey>,
-    /// What it may do.
+    /// The user's permissions.
     pub rights: Vec<Right>,
-    /// Rights that other tools gave and these words cannot say.
+    /// Rules that other tools created and that a [`Right`] cannot express.
     pub other_rights: Vec<String>,
 }
 
@@ -49,11 +48,12 @@ pub struct User {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApiKey {
-    /// Its id.
+    /// The key's id.
     pub id: String,
-    /// When it was made, in milliseconds since 1970.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub created_at_ms: i64,
-    /// When it ends, in milliseconds since 1970; `None`: when it is revoked.
+    /// The expiry time, in milliseconds since the Unix epoch; `None` if the key is valid until
+    /// revoked.
     pub expires_at_ms: Option<i64>,
 }
 
@@ -61,9 +61,9 @@ pub struct ApiKey {
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NewApiKey {
-    /// Its id.
+    /// The key's id.
     pub id: String,
-    /// The key. Nobody can show it again.
+    /// The secret key. It cannot be retrieved again.
     pub key: String,
 }
 
@@ -73,24 +73,25 @@ impl fmt::Debug for NewApiKey {
     }
 }
 
-/// How much a user may move in a second, on each node. Whoever moves more is slowed down; without any limit there is no quota.
+/// A user's rate and connection limits, enforced on each node. A user who exceeds a rate is
+/// throttled. `None` means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Quota {
-    /// Whose; `*` for all that have none of their own.
+    /// The user's name, or `*` for every user without a quota of their own.
     pub user: String,
-    /// Bytes of batches that it publishes.
+    /// Bytes of batches published per second.
     pub publish_bytes_per_s: Option<u64>,
-    /// Bytes of records that it reads.
+    /// Bytes of records consumed per second.
     pub consume_bytes_per_s: Option<u64>,
-    /// Calls.
+    /// Requests per second.
     pub requests_per_s: Option<u64>,
-    /// Connections at the same time; one more is refused.
+    /// Concurrent connections. Further connections are rejected.
     pub connections: Option<u64>,
 }
 
 impl Quota {
-    /// One without limits.
+    /// Creates a quota without limits.
     pub fn new(user: impl Into<String>) -> Self {
         let user = user.into();
         Self {
@@ -103,13 +104,13 @@ impl Quota {
     }
 }
 
-/// Whether somebody may do something; from [`Admin::explain`].
+/// The result of a permission check, as returned by [`Admin::explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
-    /// Whether it may.
+    /// Whether the operation is allowed.
     pub is_allowed: bool,
-    /// The right that decided, or what is missing.
+    /// The permission that decided the check, or the one that is missing.
     pub why: String,
 }
 
@@ -162,7 +163,7 @@ impl fmt::Display for Right {
 }
 
 impl Admin {
-    /// Whether rights count, and who the brokers take this client for.
+    /// Returns the authorization mode and the principal that this client is authenticated as.
     pub async fn auth(&self) -> Result<(Auth, String), AdminError> {
         let request = v1::GetAuthRequest {};
         let answer = self
@@ -178,7 +179,7 @@ impl Admin {
         Ok((auth, answer.principal))
     }
 
-    /// Turns rights on or off.
+    /// Sets the cluster's authorization mode.
     pub async fn set_auth(&self, auth: Auth) -> Result<(), AdminError> {
         let state = match auth {
             Auth::Open => v1::AuthState::Open,
@@ -190,7 +191,7 @@ impl Admin {
         self.call(Repeat::Freely, request, call).await.map(drop)
     }
 
-    /// Adds a user; it must be new.
+    /// Adds a user. Fails if the user already exists.
     pub async fn add_user(
         &self,
         name: &str,
@@ -200,7 +201,7 @@ impl Admin {
         self.put_user(name, password, rights, true).await
     }
 
-    /// Gives a user another password. What rests on the old one ends within seconds.
+    /// Changes a user's password. Sessions authenticated with the old one end within seconds.
     pub async fn set_password(&self, name: &str, password: &str) -> Result<(), AdminError> {
         self.put_user(name, Some(password), &[], false).await
     }
@@ -222,14 +223,14 @@ impl Admin {
         self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
     }
 
-    /// Removes a user with its keys and rights.
+    /// Removes a user, including their keys and permissions.
     pub async fn remove_user(&self, name: &str) -> Result<(), AdminError> {
         let request = v1::RemoveUserRequest { name: name.to_owned() };
         let call = async |channel, request| access_service(channel).remove_user(request).await;
         self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
     }
 
-    /// Every user with keys and rights, without secrets.
+    /// Lists every user with their keys and permissions. Secrets are not included.
     pub async fn users(&self) -> Result<Vec<User>, AdminError> {
         let request = v1::ListUsersRequest {};
         let call = async |channel, request| access_service(channel).list_users(request).await;
@@ -249,7 +250,7 @@ impl Admin {
         Ok(answer.users.into_iter().map(user).collect())
     }
 
-    /// Gives a user a right.
+    /// Grants a permission to a user.
     pub async fn grant(&self, user: &str, right: &Right) -> Result<(), AdminError> {
         self.change_right(user, right, false).await
     }
@@ -273,7 +274,7 @@ impl Admin {
         self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
     }
 
-    /// Makes an API key for a user; with `lifetime` it ends by itself.
+    /// Creates an API key for a user. It expires after `lifetime`, if one is given.
     pub async fn create_key(
         &self,
         user: &str,
@@ -288,14 +289,14 @@ impl Admin {
         Ok(NewApiKey { id, key })
     }
 
-    /// Ends an API key.
+    /// Revokes an API key.
     pub async fn revoke_key(&self, user: &str, id: &str) -> Result<(), AdminError> {
         let request = v1::RevokeKeyRequest { user: user.to_owned(), id: id.to_owned() };
         let call = async |channel, request| access_service(channel).revoke_key(request).await;
         self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
     }
 
-    /// Says how much a user may move in a second.
+    /// Replaces a user's quota.
     pub async fn set_quota(&self, quota: &Quota) -> Result<(), AdminError> {
         self.put_quota(quota, None).await
     }
@@ -330,7 +331,7 @@ impl Admin {
         self.call(Repeat::Freely, request, call).await.map(drop)
     }
 
-    /// Every quota, by user.
+    /// Lists every quota, sorted by user.
     pub async fn quotas(&self) -> Result<Vec<Quota>, AdminError> {
         let request = v1::ListQuotasRequest {};
         let call = async |channel, request| access_service(channel).list_quotas(request).await;
@@ -346,7 +347,8 @@ impl Admin {
         Ok(answer.quotas.into_iter().map(quota).collect())
     }
 
-    /// Whether a user may do something, and why; `None` asks about this client.
+    /// Checks whether a user has a permission, and explains why. `None` checks this client's
+    /// principal.
     pub async fn explain(
         &self,
         user: Option<&str>,

@@ -1,9 +1,8 @@
-//! Administration and one-off reads: topics, cluster, trim, fetch.
+//! [`Admin`]: unary calls for topics, the cluster and one-off reads.
 //!
-//! Owns: [`Admin`], whose calls go to any node and move on to the next one where that is safe. Never: streams.
-//!
-//! Answers are plain structs of this crate (`crate::types`), not protobuf messages, so that the wire can grow without
-//! breaking services.
+//! A call goes to any node and fails over to the next where that is safe. Results are this crate's
+//! own structs (`crate::types`) rather than protobuf messages, so the protocol can grow without
+//! breaking applications.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,21 +23,21 @@ use crate::types::{
     Start, TopicDescription, TopicListing, TopicOption, TopicPlan, numbered, required,
 };
 
-/// Longest wait for records of one fetch.
+/// The longest that one fetch waits for records.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
-/// What a node may take longer than a fetch waits for records.
+/// The time allowed for a fetch's response, in addition to its wait for records.
 const FETCH_GRACE: Duration = Duration::from_secs(5);
 
-/// Whether a call may be made again when it is not known whether it took effect.
+/// Whether a call may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// It only reads.
+    /// The call is read-only or idempotent.
     Freely,
-    /// It changes something.
+    /// The call is retried only if it certainly had no effect.
     UnlessItMayHaveHappened,
 }
 
-/// Administers a cluster; from [`Client::admin`]. Cheap to clone.
+/// A handle for administering a cluster, created by [`Client::admin`]. Cheap to clone.
 ///
 /// ```no_run
 /// # async fn run(client: highwater_client::Client) -> Result<(), highwater_client::AdminError> {
@@ -57,7 +56,7 @@ pub struct Admin {
 }
 
 impl Client {
-    /// Administers the cluster.
+    /// Returns a handle for administering the cluster.
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
@@ -79,7 +78,7 @@ impl Admin {
         Ok(required(answer.topic, "topic")?.into())
     }
 
-    /// Sets configuration keys, and puts those in `unset` back to their defaults.
+    /// Sets a topic's configuration keys, and resets those in `unset` to their defaults.
     pub async fn update_topic(
         &self,
         name: &str,
@@ -92,7 +91,7 @@ impl Admin {
             unset: unset.into_iter().collect(),
             partitions: 0,
         };
-        // Setting keys to the same values twice is the same as once.
+        // Setting the same values again is idempotent.
         let answer = self
             .call(Repeat::Freely, request, async |channel, request| {
                 topic_service(channel).update(request).await
@@ -101,8 +100,8 @@ impl Admin {
         Ok(required(answer.topic, "topic")?.into())
     }
 
-    /// Gives a topic more partitions, so that it has `partitions`, and waits until they have leaders. Keys go to other partitions
-    /// from then on.
+    /// Grows a topic to a total of `partitions` and waits until they have leaders. This changes
+    /// which partition each key maps to.
     pub async fn add_partitions(
         &self,
         name: &str,
@@ -113,7 +112,7 @@ impl Admin {
             partitions,
             ..v1::TopicServiceUpdateRequest::default()
         };
-        // The number is what it is to become, not how many to add.
+        // Idempotent: the request carries the total, not the number to add.
         let answer = self
             .call(Repeat::Freely, request, async |channel, request| {
                 topic_service(channel).update(request).await
@@ -122,7 +121,7 @@ impl Admin {
         Ok(required(answer.topic, "topic")?.into())
     }
 
-    /// Deletes a topic and its data; answers with the id it had.
+    /// Deletes a topic and its data, and returns its id.
     pub async fn delete_topic(&self, name: &str) -> Result<String, AdminError> {
         let request = v1::TopicServiceDeleteRequest { name: name.to_owned() };
         let answer = self
@@ -135,8 +134,9 @@ impl Admin {
 
     /// Describes a topic with the state of every partition.
     ///
-    /// A partition whose leader does not respond has no [offsets](crate::PartitionDescription::offsets).
-    /// Use [`Admin::get_complete_topic`] where all of them are needed.
+    /// A partition whose leader does not respond has no
+    /// [offsets](crate::PartitionDescription::offsets). Use [`Admin::get_complete_topic`] where all
+    /// of them are needed.
     pub async fn get_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceGetRequest { name: name.to_owned() };
         let answer = self
@@ -162,7 +162,7 @@ impl Admin {
         Err(AdminError::Refused(Refusal::local(reason::NOT_LEADER, Code::Unavailable, message)))
     }
 
-    /// Lists topics by name; internal ones begin with two underscores.
+    /// Lists topics, sorted by name. The names of internal topics start with two underscores.
     pub async fn list_topics(
         &self,
         include_internal: bool,
@@ -176,11 +176,12 @@ impl Admin {
         Ok(answer.topics.into_iter().map(Into::into).collect())
     }
 
-    /// Deletes the records of a partition before `to`; answers with the new first offset.
+    /// Deletes a partition's records before `to`, and returns the new log start offset.
     pub async fn trim(&self, topic: &str, partition: u32, to: Start) -> Result<i64, AdminError> {
         let name = topic.to_owned();
         let request = v1::TopicServiceTrimRequest { name, partition, to: Some(to.into()) };
-        // A place by offset or time stays where it is; only the end moves on between two tries.
+        // An offset or a timestamp means the same in a retry, but the end of the log may have
+        // moved.
         let repeat = match to {
             Start::Latest => Repeat::UnlessItMayHaveHappened,
             Start::Earliest | Start::Offset(_) | Start::Timestamp(_) => Repeat::Freely,
@@ -193,13 +194,14 @@ impl Admin {
         Ok(answer.log_start_offset)
     }
 
-    /// What a new topic would be, or why there cannot be one. Creates nothing.
+    /// Validates a new topic and returns it as it would be created. Creates nothing.
     pub async fn plan_topic(&self, topic: NewTopic) -> Result<TopicListing, AdminError> {
         Ok(self.plan(Change::Create(topic.into())).await?.topic)
     }
 
-    /// What a topic would be with these keys set, those in `unset` at their defaults, and so many partitions (0: as many as now), or why
-    /// that cannot be. Changes nothing.
+    /// Validates an update and returns the topic as it would be afterwards. Changes nothing.
+    ///
+    /// Keys in `unset` return to their defaults. A `partitions` of 0 keeps the current count.
     pub async fn plan_topic_update(
         &self,
         name: &str,
@@ -241,7 +243,7 @@ impl Admin {
         Ok(TopicPlan { topic: required(topic, "topic")?.into(), deletion })
     }
 
-    /// Every topic configuration key with its default and bounds.
+    /// Lists every topic configuration key with its default and bounds.
     pub async fn topic_options(&self) -> Result<Vec<TopicOption>, AdminError> {
         let request = v1::TopicServiceListOptionsRequest {};
         let answer = self
@@ -252,7 +254,7 @@ impl Admin {
         Ok(answer.options.into_iter().map(Into::into).collect())
     }
 
-    /// Who is in the cluster.
+    /// Describes the cluster and its nodes.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
         let client = Some(self.client.shared.connections.client_info());
         let request = v1::GetClusterRequest { client };
@@ -264,7 +266,7 @@ impl Admin {
         Ok(answer.into())
     }
 
-    /// Whether the cluster is well, and if not, why.
+    /// Returns whether the cluster is healthy, and any problems.
     pub async fn health(&self) -> Result<ClusterHealth, AdminError> {
         let request = v1::GetHealthRequest {};
         let answer = self
@@ -275,7 +277,8 @@ impl Admin {
         Ok(answer.into())
     }
 
-    /// Addresses and partition leaders, of these topics or (if none are named) of all.
+    /// Returns node addresses and the partition leaders of `topics`, or of all topics if it is
+    /// empty.
     pub async fn metadata(&self, topics: &[&str]) -> Result<ClusterMetadata, AdminError> {
         let client = Some(self.client.shared.connections.client_info());
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
@@ -288,8 +291,8 @@ impl Admin {
         Ok(answer.into())
     }
 
-    /// Hands a partition's leadership to the replica on `to_node_id`, or to the most caught-up one; answers with the leader's
-    /// node id.
+    /// Transfers a partition's leadership to the replica on `to_node_id`, or else to the most
+    /// caught-up replica. Returns the leader's node id.
     pub async fn transfer_leadership(
         &self,
         topic: &str,
@@ -307,8 +310,11 @@ impl Admin {
         Ok(answer.leader)
     }
 
-    /// Gives a partition other nodes, the preferred leader first; returns once that is decided, and it is carried out in the
-    /// background. Replicas on `replace` have lost their data: new ones take their place. No nodes means those that hold one now.
+    /// Assigns a partition's replicas to `node_ids`, the preferred leader first. An empty list
+    /// keeps the current nodes.
+    ///
+    /// The replicas on `replace_node_ids` have lost their data and are replaced with new ones.
+    /// Returns once the assignment is committed; the data moves in the background.
     pub async fn reassign_partition(
         &self,
         topic: &str,
@@ -329,11 +335,14 @@ impl Admin {
         .map(drop)
     }
 
-    /// Keeps a draining node after all; lets any other node come back once with an empty data directory, in which its replicas are
-    /// built anew. A node that was never a member joins by itself.
+    /// Cancels the removal of a draining node, or allows any other node to rejoin once with an
+    /// empty data directory and rebuild its replicas.
+    ///
+    /// A node that was never a member joins without this call.
     pub async fn add_node(&self, node_id: u64) -> Result<(), AdminError> {
         let request = v1::AddNodeRequest { node_id };
-        // Twice would first keep a node and then open the door to another data directory.
+        // Not idempotent: a second call after a cancelled removal would admit an empty data
+        // directory.
         self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
             cluster_service(channel).add_node(request).await
         })
@@ -341,7 +350,8 @@ impl Admin {
         .map(drop)
     }
 
-    /// Lets a node leave, alive or dead: its replicas move to other nodes first. Returns once that is decided.
+    /// Removes a node, alive or dead, after moving its replicas to other nodes. Returns once the
+    /// removal has started.
     pub async fn remove_node(&self, node_id: u64) -> Result<(), AdminError> {
         let request = v1::RemoveNodeRequest { node_id };
         self.call(Repeat::Freely, request, async |channel, request| {
@@ -351,10 +361,11 @@ impl Admin {
         .map(drop)
     }
 
-    /// What would make replicas and preferred leaders even over the nodes; with `execute` it is put on its way.
+    /// Plans moves that balance replicas and preferred leaders across the nodes, and starts them if
+    /// `execute` is set.
     pub async fn rebalance(&self, execute: bool) -> Result<RebalancePlan, AdminError> {
         let request = v1::RebalanceRequest { execute };
-        // Partitions that move already are left alone.
+        // Safe to retry: partitions that are already moving are skipped.
         let answer = self
             .call(Repeat::Freely, request, async |channel, request| {
                 cluster_service(channel).rebalance(request).await
@@ -363,14 +374,15 @@ impl Admin {
         Ok(answer.into())
     }
 
-    /// Reads once from a partition. Any node takes it; for more than a look, subscribe.
+    /// Reads once from a partition, through any node. To read continuously, use
+    /// [`Client::consumer`].
     pub async fn fetch(
         &self,
         topic: &str,
         partition: u32,
         options: FetchOptions,
     ) -> Result<Fetched, AdminError> {
-        // What the broker takes at most; more would overflow what is added to it.
+        // Clamped to the broker's limit, which also keeps the additions below from overflowing.
         let wait_max = options.wait_max.min(FETCH_WAIT_MAX);
         let wait_ms_max = u32::try_from(wait_max.as_millis()).unwrap_or(u32::MAX);
         let request = v1::FetchRequest {
@@ -381,7 +393,7 @@ impl Admin {
             bytes_max: options.bytes_max,
             records_max: options.records_max,
             wait_ms_max,
-            // The broker skips what lies before the start, which only it can resolve.
+            // The broker skips the records before the start position, which only it can resolve.
             format: v1::FetchFormat::Records.into(),
             from_replica: false,
         };
@@ -454,7 +466,8 @@ impl Admin {
         self.call_within(self.client.shared.config.request_timeout, repeat, request, call).await
     }
 
-    /// Makes a call on one node after the other, round after round, until one answers or `patience` is over.
+    /// Tries a call on each node in turn, with backoff between rounds, until it succeeds, cannot be
+    /// retried or exceeds `timeout`.
     pub(crate) async fn call_within<Q, A>(
         &self,
         patience: Duration,
@@ -474,7 +487,7 @@ impl Admin {
             let others = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
             for address in candidates {
                 let left = deadline.saturating_duration_since(shared.env.now());
-                // A node that has stopped answering must leave time for the others, where asking again is safe.
+                // If a retry is safe, an unresponsive node must leave time for the others.
                 let share = match repeat {
                     Repeat::Freely => left / others.min(2),
                     Repeat::UnlessItMayHaveHappened => left,

@@ -1,21 +1,19 @@
-//! A timer for a task that has another deadline in each turn.
-//!
-//! Owns: that it is registered seldom. Never: what is due.
+//! A timer for a task whose deadline changes in every iteration.
 
 use std::pin::Pin;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A timer that may go off early, but never late.
+/// A timer that may fire early, but never late.
 ///
-/// A timer that is new, and the first to go off, wakes the thread that waits for the network, so that it waits no longer than that: once
-/// for each record, if each has a timer. Deadlines mostly move on; so this one stays as it is then, and goes off for nothing once in
-/// a while.
+/// Registering a timer that becomes the runtime's earliest wakes the I/O thread, which would happen
+/// for every record. Deadlines mostly move later, so this timer is reset only when one moves
+/// earlier, at the cost of an occasional spurious wake-up.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm(Option<Pin<Box<Sleep>>>);
 
 impl Alarm {
-    /// Completes at `at` or before; if there is nothing to wait for, perhaps never.
+    /// Completes no later than `at`. Without a deadline it may never complete.
     pub(crate) async fn until(&mut self, at: Option<Instant>) {
         match (&mut self.0, at) {
             (None, Some(at)) => self.0 = Some(Box::pin(sleep_until(at))),
@@ -48,7 +46,7 @@ mod tests {
             assert!(alarm.until(at).now_or_never().is_none());
         }
         alarm.until(Some(soon)).await;
-        // The old one does not count any more.
+        // The timer that fired has been cleared.
         assert!(alarm.until(Some(hour)).now_or_never().is_none());
     }
 

@@ -1,6 +1,6 @@
-//! Circuit breaker: when what is called keeps failing, stop calling it for a while.
+//! A circuit breaker, which suspends calls to a dependency that keeps failing.
 //!
-//! Owns: the states and when they change, from what it is told about calls. Never: makes calls, reads a clock, or knows what is called.
+//! It is a state machine: the caller makes the calls, reports their outcomes and supplies the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,27 @@ use tokio::time::Instant;
 
 use crate::env::bounded;
 
-/// Parts that the window is counted in: what is older than the window is forgotten one part at a time.
+/// The number of buckets in the sliding window. Calls expire one bucket at a time.
 const PARTS: u32 = 10;
 
-/// When a circuit breaker opens, and how it closes again.
+/// The thresholds at which a circuit breaker opens and closes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BreakerPolicy {
-    /// Calls that ended so long ago or earlier do not count. Default: 10 s.
+    /// The sliding window over which calls are counted. Default: 10 s.
     pub window: Duration,
-    /// With fewer calls in the window nothing can be said. Default: 5.
+    /// The minimum number of calls in the window before the breaker can open. Default: 5.
     pub calls_min: u32,
-    /// It opens when this part of the calls failed, from 0 to 1. Default: 0.5.
+    /// The fraction of failed calls, from 0 to 1, at which the breaker opens. Default: 0.5.
     pub failure_rate: f64,
-    /// A call that takes so long is slow. Default: 30 s.
+    /// The duration from which a call counts as slow. Default: 30 s.
     pub slow_call: Duration,
-    /// It opens when this part of the calls was slow; above 1, never. Default: 0.8.
+    /// The fraction of slow calls at which the breaker opens; a value above 1 disables this.
+    /// Default: 0.8.
     pub slow_rate: f64,
-    /// How long it stays open before it tries again. Default: 5 s.
+    /// How long the breaker stays open before it allows probes. Default: 5 s.
     pub open_for: Duration,
-    /// So many calls are let through then: if all succeed it closes, if one fails it opens again. Default: 3.
+    /// The number of calls allowed while half-open. The breaker closes if all succeed, and reopens
+    /// if one fails or is slow. Default: 3.
     pub probes: u32,
 }
 
@@ -47,20 +49,20 @@ impl Default for BreakerPolicy {
     }
 }
 
-/// What a circuit breaker lets through.
+/// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerState {
-    /// Everything.
+    /// All calls are allowed.
     Closed,
-    /// Nothing.
+    /// No calls are allowed.
     Open,
-    /// A few calls, to see how they do.
+    /// A few probe calls are allowed.
     HalfOpen,
 }
 
 impl BreakerPolicy {
-    /// For connections to brokers: opens after three failures in ten seconds if they are half of the calls, and tries again
-    /// after a quarter of a second: a broker that was started again must not be waited for.
+    /// The policy for connections to brokers. It probes after only 250 ms, so that a restarted
+    /// broker is used again promptly.
     pub(crate) fn for_connections() -> Self {
         Self {
             calls_min: 3,
@@ -100,23 +102,23 @@ enum Phase {
 #[derive(Debug)]
 struct Core {
     phase: Phase,
-    /// Grows with every change of the state: what was let through before does not count after it.
+    /// Incremented on every state change. Calls from an earlier generation are ignored.
     generation: u64,
     parts: [Part; PARTS as usize],
 }
 
-/// See the module.
+/// A circuit breaker that concurrent callers share.
 #[derive(Debug)]
 pub(crate) struct CircuitBreaker {
     policy: BreakerPolicy,
     began: Instant,
     core: Mutex<Core>,
     states: watch::Sender<BreakerState>,
-    /// A call may be let through that was not before.
+    /// Notified when a call that was denied may now be allowed.
     changed: Notify,
 }
 
-/// Leave to make one call. Dropped without a word, the call does not count.
+/// Permission to make one call. If it is dropped without an outcome, the call is not counted.
 #[derive(Debug)]
 pub(crate) struct Pass {
     breaker: Arc<CircuitBreaker>,
@@ -141,7 +143,7 @@ impl CircuitBreaker {
         *self.states.borrow()
     }
 
-    /// The state, and how it changes.
+    /// Subscribes to the state.
     pub(crate) fn watch(&self) -> watch::Receiver<BreakerState> {
         self.states.subscribe()
     }
@@ -159,7 +161,8 @@ impl CircuitBreaker {
         self.changed.notify_waiters();
     }
 
-    /// Leave to make a call now, if there is; else when to ask again (`None`: when [`CircuitBreaker::changed`] says).
+    /// Returns a permit if a call is allowed now. Otherwise returns when to try again, or `None` to
+    /// wait for [`CircuitBreaker::changed`].
     pub(crate) fn try_pass(self: &Arc<Self>, now: Instant) -> Result<Pass, Option<Instant>> {
         let mut core = self.core.lock();
         if let Phase::Open { until } = core.phase {
@@ -178,7 +181,7 @@ impl CircuitBreaker {
         Ok(Pass { breaker: Arc::clone(self), generation, is_over: false })
     }
 
-    /// Waits for leave to make a call. `now` reads the clock.
+    /// Waits for a permit. `now` reads the clock.
     pub(crate) async fn pass(self: &Arc<Self>, now: impl Fn() -> Instant) -> Pass {
         loop {
             let changed = self.changed.notified();
@@ -193,12 +196,14 @@ impl CircuitBreaker {
         }
     }
 
-    /// The window, in which one thing that fails again and again counts once.
+    /// Returns the window, within which repeated failures of one item count once.
     pub(crate) fn window(&self) -> Duration {
         self.policy.window
     }
 
-    /// Takes in how a call went. True if the breaker is closed and was when the call began: then the failure is the call's own affair.
+    /// Records a call's outcome. Returns true if a failure is attributable to the call rather than
+    /// to an outage: the breaker has stayed closed since the call started, or the failure is a
+    /// repeated one.
     fn record(&self, generation: u64, went: Went, took: Duration, now: Instant) -> bool {
         let mut core = self.core.lock();
         if core.generation != generation {
@@ -206,7 +211,7 @@ impl CircuitBreaker {
         }
         let (slow, failed) = (self.is_slow(took), went != Went::Well);
         match &mut core.phase {
-            // It says nothing that was not known.
+            // Already counted.
             Phase::Closed if went == Went::WrongAgain => true,
             Phase::Closed => {
                 self.count(&mut core.parts, failed, slow, now);
@@ -217,7 +222,8 @@ impl CircuitBreaker {
                 true
             }
             Phase::HalfOpen { under_way, .. } if went == Went::WrongAgain => {
-                // Its place is for another: this one would keep the breaker open for ever.
+                // Free the probe for another call, or this item would keep the breaker open
+                // forever.
                 *under_way = under_way.saturating_sub(1);
                 self.changed.notify_waiters();
                 true
@@ -234,7 +240,7 @@ impl CircuitBreaker {
                 }
                 false
             }
-            // Nothing is let through with the generation of an open breaker.
+            // Unreachable: no permit has the generation of an open breaker.
             Phase::Open { .. } => false,
         }
     }
@@ -275,17 +281,19 @@ impl CircuitBreaker {
     }
 }
 
-/// How a call went.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Went {
     Well,
     Wrong,
-    /// As the same thing did before, which counts already, while nothing else goes wrong: one thing's tries are not an outage.
+    /// Another failure of an item that is already counted, while nothing else fails. One item's
+    /// retries are not an outage.
     WrongAgain,
 }
 
 impl Pass {
-    /// The call is over. True if its failure is its own affair; see [`CircuitBreaker`].
+    /// Records the call's outcome. Returns true if a failure is attributable to the call rather
+    /// than to an outage.
     pub(crate) fn over(mut self, went: Went, took: Duration, now: Instant) -> bool {
         self.is_over = true;
         self.breaker.record(self.generation, went, took, now)
@@ -314,7 +322,7 @@ mod tests {
 
     const QUICK: Duration = Duration::from_millis(1);
 
-    /// A breaker and a clock that the test moves; the runtime's is paused and never asked.
+    /// A breaker with a clock that the test advances.
     struct Case {
         breaker: Arc<CircuitBreaker>,
         now: Instant,

@@ -1,7 +1,4 @@
-//! The handle that everything starts from.
-//!
-//! Owns: [`Client`] and what its clones share: configuration, surroundings, connections, metadata. Never: the protocols of
-//! producing and consuming.
+//! [`Client`], the entry point, and the state that its clones share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +9,8 @@ use crate::env::{Env, bounded};
 use crate::error::{ConnectError, Refusal, reason};
 use crate::metadata::{Metadata, Order};
 
-/// A connection to a cluster: cheap to clone, `Send + Sync`, shared by any number of producers and consumers.
+/// A connection to a cluster. It is cheap to clone, `Send + Sync`, and can be shared by any number
+/// of producers and consumers.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -26,10 +24,11 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// After so many rounds, a third of a second, a client that no broker knows is told so.
+/// The number of rounds (about a third of a second) after which rejected credentials fail
+/// `connect`.
 const REFUSALS_MAX: u32 = 4;
 
-/// What the clones of a client share.
+/// The state that the clones of a client share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) config: ClientConfig,
@@ -39,19 +38,22 @@ pub(crate) struct Shared {
 }
 
 impl Client {
-    /// Connects to the cluster that one of these addresses belongs to: `highwater://host:port,host:port`.
+    /// Connects to a cluster through any of the given addresses: `highwater://host:port,host:port`.
     pub async fn connect(servers: &str) -> Result<Self, ConnectError> {
         Self::builder().servers(servers).connect().await
     }
 
-    /// Connects to the addresses in the environment variable `HIGHWATER_SERVERS`, or to `127.0.0.1:7420` if it is not set. The
-    /// variables `HIGHWATER_CA_FILE`, `HIGHWATER_CERT_FILE` and `HIGHWATER_KEY_FILE` name PEM files for TLS, and `HIGHWATER_API_KEY`
-    /// holds an API key.
+    /// Connects with settings from the environment.
+    ///
+    /// - `HIGHWATER_SERVERS`: the bootstrap addresses. Default: `127.0.0.1:7420`.
+    /// - `HIGHWATER_CA_FILE`, `HIGHWATER_CERT_FILE`, `HIGHWATER_KEY_FILE`: PEM files for TLS.
+    /// - `HIGHWATER_API_KEY`: an API key.
+    /// - `HIGHWATER_API_KEY_FILE`: a file with an API key or a token, used if no API key is set.
     pub async fn from_env() -> Result<Self, ConnectError> {
         ClientBuilder::from_env()?.connect().await
     }
 
-    /// For more settings than addresses.
+    /// Returns a builder for configuring TLS, credentials, timeouts and retries.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
@@ -87,7 +89,7 @@ impl Client {
         }
     }
 
-    /// Asks address after address, round after round, until one answers.
+    /// Tries each address in turn, with backoff between rounds, until one responds.
     async fn reach_any(
         &self,
         attempts: &mut BTreeMap<String, Refusal>,
@@ -105,7 +107,7 @@ impl Client {
                             why: refusal.message,
                         });
                     }
-                    // A node may not have heard yet of a key that is new.
+                    // Retried a few times first: a new key may not have reached the node yet.
                     Err(refusal)
                         if refusal.reason() == reason::NOT_AUTHENTICATED
                             && backoff.failures() >= REFUSALS_MAX =>
@@ -119,14 +121,14 @@ impl Client {
         }
     }
 
-    /// The connections there are so far, and whether calls are let through on them.
+    /// Returns the circuit breaker state of each broker address used so far.
     pub fn connections(&self) -> Vec<ConnectionState> {
         self.shared.connections.states()
     }
 }
 
 impl ClientBuilder {
-    /// Connects: succeeds as soon as one of the addresses has told about its cluster.
+    /// Connects to the cluster. Succeeds as soon as one bootstrap address responds.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let config = self.read()?;
         let runtime =

@@ -1,6 +1,4 @@
-//! How a client is set up: addresses, TLS, timeouts, retries.
-//!
-//! Owns: [`ClientBuilder`], [`RetryPolicy`] and the reading of address lists. Never: connections.
+//! Client configuration: bootstrap addresses, TLS, credentials, timeouts and retries.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,27 +12,28 @@ use crate::env::Env;
 use crate::error::ConnectError;
 use crate::proof::{Proof, Shown};
 
-/// The port that brokers listen on for clients unless told otherwise.
+/// The default port of a broker's gRPC listener.
 pub const DEFAULT_PORT: u16 = 7420;
-/// The environment variable that [`Client::from_env`](crate::Client::from_env) reads.
+/// The environment variable from which [`Client::from_env`](crate::Client::from_env) reads the
+/// bootstrap addresses.
 pub const SERVERS_VARIABLE: &str = "HIGHWATER_SERVERS";
 
-/// The environment variables that [`Client::from_env`](crate::Client::from_env) reads beside it, all of them paths of PEM files: authorities to believe,
-/// and the client's own certificate and key.
+/// The variables with the paths of PEM files: trusted CAs, the client certificate and its key.
 const CA_FILE_VARIABLE: &str = "HIGHWATER_CA_FILE";
 const CERT_FILE_VARIABLE: &str = "HIGHWATER_CERT_FILE";
 const KEY_FILE_VARIABLE: &str = "HIGHWATER_KEY_FILE";
-/// And the one that holds an API key.
+/// The variable that holds an API key.
 const API_KEY_VARIABLE: &str = "HIGHWATER_API_KEY";
-/// Or the file that holds one, or a token.
+/// The variable with the path of a file that holds an API key or a token.
 const API_KEY_FILE_VARIABLE: &str = "HIGHWATER_API_KEY_FILE";
 
-/// How long to wait between tries: doubling from the first to the longest, each shortened by a random part of up to half.
+/// Exponential backoff between retries. Each delay doubles up to the maximum, and jitter shortens
+/// it by up to half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Wait after the first failure.
+    /// The delay after the first failure.
     pub backoff_first: Duration,
-    /// The longest wait.
+    /// The maximum delay.
     pub backoff_max: Duration,
 }
 
@@ -46,14 +45,14 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The wait after this many failures in a row (1 for the first).
+    /// Returns the delay after this many consecutive failures (1 for the first).
     pub(crate) fn backoff(&self, failures: u32, env: &Env) -> Duration {
         let doublings = failures.saturating_sub(1).min(16);
         env.jittered((self.backoff_first * (1 << doublings)).min(self.backoff_max))
     }
 }
 
-/// Everything a client is told before it connects.
+/// A client's settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientConfig {
     pub(crate) bootstrap: Vec<String>,
@@ -64,9 +63,9 @@ pub(crate) struct ClientConfig {
     pub(crate) retry: RetryPolicy,
     pub(crate) breaker: BreakerPolicy,
     pub(crate) seed: Option<u64>,
-    /// `None`: connections are in plain text.
+    /// `None` for plaintext connections.
     pub(crate) tls: Option<ClientTlsConfig>,
-    /// What every call shows, so that brokers know who calls.
+    /// The credentials sent with every call.
     pub(crate) authorization: Option<Shown>,
 }
 
@@ -112,22 +111,23 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Addresses to begin with: `host:port` separated by commas, with or without `highwater://` before them, or `https://` for
-    /// TLS. One that answers is enough; the others of the cluster are learned from it. `unix:PATH` is a broker's socket for
-    /// administrators. Default: `127.0.0.1:7420`.
+    /// Sets the bootstrap addresses. Default: `127.0.0.1:7420`.
+    ///
+    /// The value is a comma-separated list of `host:port`, optionally prefixed with `highwater://`,
+    /// or with `https://` for TLS. One reachable address is enough, because the client discovers
+    /// the other nodes. `unix:PATH` connects to a broker's admin socket.
     pub fn servers(mut self, servers: impl Into<String>) -> Self {
         self.servers = servers.into();
         self
     }
 
-    /// TLS, with the authorities in this PEM file instead of the system's: only brokers whose certificates come from one of
-    /// them are believed.
+    /// Enables TLS and trusts only the CAs in this PEM file, instead of the system's.
     pub fn tls_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.tls.ca = Some(path.into());
         self
     }
 
-    /// TLS, showing brokers this certificate, which belongs to this key; both are PEM files.
+    /// Enables TLS and presents this client certificate. The certificate and its key are PEM files.
     pub fn tls_identity_files(
         mut self,
         certificate: impl Into<PathBuf>,
@@ -137,25 +137,27 @@ impl ClientBuilder {
         self
     }
 
-    /// Shows brokers this API key, as `broker-cli user key add` printed it.
+    /// Authenticates with an API key, as printed by `broker-cli user key add`.
     pub fn api_key(mut self, key: impl Into<String>) -> Self {
         self.proof = Some(Proof::Key(key.into()));
         self
     }
 
-    /// Shows brokers the API key or the identity provider's token in this file, which is read again from time to time: renewed tokens count.
+    /// Authenticates with the API key or identity provider token in this file. The file is reread
+    /// periodically, so renewed tokens take effect.
     pub fn api_key_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.proof = Some(Proof::KeyFile(path.into()));
         self
     }
 
-    /// Shows brokers that this is a user, by its password.
+    /// Authenticates with a user name and password.
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.proof = Some(Proof::User(name.into(), password.into()));
         self
     }
 
-    /// What the environment says of servers and TLS, where it says something: see [`Client::from_env`](crate::Client::from_env).
+    /// Creates a builder from the environment variables that
+    /// [`Client::from_env`](crate::Client::from_env) lists.
     pub fn from_env() -> Result<Self, ConnectError> {
         let read = |name| {
             let value = std::env::var(name).ok().map(|value| typed::value(&value).to_owned());
@@ -184,52 +186,54 @@ impl ClientBuilder {
         }
     }
 
-    /// Free text that shows up in the brokers' logs, for example the service's name.
+    /// Sets free text that identifies the client in broker logs, such as the service's name.
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.config.client_id = client_id.into();
         self
     }
 
-    /// How long `connect` tries, and how long one TCP connection may take to come up (at most 5 s of it). Default: 10 s.
+    /// Sets how long `connect` keeps trying. It also limits each TCP connection attempt, up to 5 s.
+    /// Default: 10 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.config.connect_timeout = timeout;
         self
     }
 
-    /// How long an administrative call may take, retries included. Default: 10 s.
+    /// Sets the timeout of an administrative call, including retries. Default: 10 s.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.config.request_timeout = timeout;
         self
     }
 
-    /// After how long consumers look for new partitions although nothing failed. Default: 30 s.
+    /// Sets how often consumers check for new partitions while nothing fails. Default: 30 s.
     pub fn metadata_age_max(mut self, age: Duration) -> Self {
         self.config.metadata_age_max = age;
         self
     }
 
-    /// When calls to a broker stop being made for a while because they keep failing; each address has a circuit breaker of its
-    /// own, [`Client::connections`](crate::Client::connections) shows them. Default: opens after three failures in ten seconds if they are
-    /// half of the calls or more, or if four fifths took longer than 1.5 s, and lets one call try again after
-    /// 250 ms.
+    /// Sets the policy of the circuit breaker that guards each broker address.
+    /// [`Client::connections`](crate::Client::connections) returns their states.
+    ///
+    /// By default a breaker opens if, of at least three calls in ten seconds, half failed or 80%
+    /// took 1.5 s or longer. It allows one probe after 250 ms.
     pub fn connection_breaker(mut self, policy: BreakerPolicy) -> Self {
         self.config.breaker = policy;
         self
     }
 
-    /// How long to wait between tries. Default: 20 ms doubling to 1 s, jittered.
+    /// Sets the backoff between retries. Default: 20 ms doubling to 1 s, with jitter.
     pub fn retry_policy(mut self, policy: RetryPolicy) -> Self {
         self.config.retry = policy;
         self
     }
 
-    /// Makes the client's random choices (jitter) repeatable.
+    /// Seeds the client's random choices, such as jitter, to make them repeatable.
     pub fn seed(mut self, seed: u64) -> Self {
         self.config.seed = Some(seed);
         self
     }
 
-    /// The configuration that was asked for, with the files that it names.
+    /// Validates the settings and loads the files that they refer to.
     pub(crate) fn read(self) -> Result<ClientConfig, ConnectError> {
         let Self { servers, tls, proof, mut config } = self;
         let (scheme, bootstrap) = parse_servers(&servers)?;
@@ -240,7 +244,7 @@ impl ClientBuilder {
     }
 }
 
-/// The files that TLS is set up with.
+/// The paths of the TLS files.
 #[derive(Clone, Debug, Default)]
 struct TlsFiles {
     ca: Option<PathBuf>,
@@ -249,7 +253,7 @@ struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// What connections are encrypted with, if scheme or files ask for it.
+    /// Loads the TLS configuration, or returns `None` if neither the scheme nor a file enables TLS.
     fn read(self, scheme: Scheme, servers: &str) -> Result<Option<ClientTlsConfig>, ConnectError> {
         let is_asked = self.ca.is_some() || self.identity.is_some();
         match scheme {
@@ -271,14 +275,14 @@ impl TlsFiles {
         if let Some((certificate, key)) = &self.identity {
             tls = tls.identity(identity(certificate, key)?);
         }
-        // Looks at what was read; nothing is connected.
+        // This only validates the configuration; it does not connect.
         match Endpoint::from_static("https://localhost").tls_config(tls.clone()) {
             Ok(_) => Ok(Some(tls)),
             Err(error) => Err(self.unusable(&error)),
         }
     }
 
-    /// What the library says of files that are whole by themselves: that they do not go together.
+    /// Builds the error for files that are valid individually but do not match each other.
     fn unusable(&self, error: &dyn std::error::Error) -> ConnectError {
         let identity = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
         let named: Vec<String> =
@@ -291,7 +295,7 @@ impl TlsFiles {
     }
 }
 
-/// The authorities that this machine trusts. Small containers have none.
+/// Loads the system's trusted CAs. Minimal container images have none.
 fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
     let tls = ClientTlsConfig::new().with_native_roots();
     match Endpoint::from_static("https://localhost").tls_config(tls.clone()) {
@@ -307,13 +311,13 @@ fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
     }
 }
 
-/// The certificates of this file, each of which counts.
+/// Loads every certificate in a file as a trusted CA.
 fn authorities(path: &Path) -> Result<Certificate, ConnectError> {
     let blocks = pem::certificates(&read_file(path)?).map_err(|why| unusable_file(path, why))?;
     Ok(Certificate::from_pem(together(&blocks)))
 }
 
-/// A certificate with its intermediates, and its key.
+/// Loads a certificate chain and its key.
 fn identity(certificate: &Path, key: &Path) -> Result<Identity, ConnectError> {
     let chain = pem::certificates(&read_file(certificate)?);
     let chain = chain.map_err(|why| unusable_file(certificate, why))?;
@@ -325,7 +329,7 @@ fn together(blocks: &[pem::Block]) -> String {
     blocks.iter().map(pem::Block::to_pem).collect()
 }
 
-/// Reads a file as it is named, or else as a shell would have understood that name.
+/// Reads a file. If that fails, retries with the path interpreted as a shell would.
 fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
     let read =
         |path: &Path| std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
@@ -339,24 +343,24 @@ fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
     })
 }
 
-/// `why` says what is wrong with the file, and repeats nothing of what is in it.
+/// Builds the error for an unusable file. `why` must not quote the file's contents.
 fn unusable_file(path: &Path, why: String) -> ConnectError {
     ConnectError::InvalidOption { what: "tls file", value: path.display().to_string(), why }
 }
 
-/// An error with what caused it.
+/// Formats an error with its chain of sources.
 fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-/// What the address of a socket on this machine begins with, for administrators.
+/// The address prefix of a broker's admin socket.
 pub(crate) const SOCKET: &str = "unix:";
 
-/// What an address list begins with.
+/// The scheme of an address list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scheme {
-    /// Nothing that says whether connections are encrypted.
+    /// No scheme, or `highwater://`: TLS is used if a TLS file is configured.
     None,
     /// `http://`
     Plain,
@@ -364,8 +368,8 @@ enum Scheme {
     Tls,
 }
 
-/// Reads an address list into `host:port` strings: with blanks, a comma or a line end behind the last one, and the scheme before the first
-/// or before each.
+/// Parses an address list into `host:port` strings. Accepts whitespace, a trailing comma or
+/// newline, and a scheme on the first address or on each.
 fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
     let invalid = |why: &str| ConnectError::InvalidOption {
         what: "servers",
@@ -405,7 +409,7 @@ fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
     Ok((scheme.unwrap_or(Scheme::None), addresses))
 }
 
-/// The scheme that an address begins with, if it does, and the rest of it.
+/// Splits an address into its scheme, if any, and the rest.
 fn split_scheme(address: &str) -> Result<(Option<Scheme>, &str), String> {
     let Some((scheme, rest)) = address.split_once("://") else { return Ok((None, address)) };
     match scheme.to_ascii_lowercase().as_str() {
@@ -418,7 +422,7 @@ fn split_scheme(address: &str) -> Result<(Option<Scheme>, &str), String> {
     }
 }
 
-/// An address list as it may be shown: without what stands before an `@`.
+/// Redacts everything before an `@` in each address, for use in errors.
 fn without_passwords(servers: &str) -> String {
     let shown = servers.split(',').map(|part| match part.rsplit_once('@') {
         Some((_, host)) => format!("...@{host}"),
@@ -427,7 +431,7 @@ fn without_passwords(servers: &str) -> String {
     shown.collect::<Vec<_>>().join(",")
 }
 
-/// `host:port` of `host` or `host:port`; `None` if it is neither.
+/// Normalizes `host` or `host:port` to `host:port`. Returns `None` for anything else.
 fn with_port(part: &str) -> Option<String> {
     let (host, port) = match part.strip_prefix('[') {
         Some(v6) => {
@@ -450,25 +454,25 @@ fn with_port(part: &str) -> Option<String> {
     plausible.then(|| format!("{host}:{port}"))
 }
 
-/// When to try again after failures in a row.
+/// Counts consecutive failures to schedule retries.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Counts a failure; the moment of the next try.
+    /// Records a failure and returns when to retry.
     pub(crate) fn failed(&mut self, policy: &RetryPolicy, env: &Env) -> Instant {
         self.failures = self.failures.saturating_add(1);
         env.now() + policy.backoff(self.failures, env)
     }
 
-    /// Failures since the last success.
+    /// Returns the number of failures since the last success.
     pub(crate) fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// Forgets the failures.
+    /// Resets the backoff.
     pub(crate) fn succeeded(&mut self) {
         self.failures = 0;
     }
@@ -534,7 +538,7 @@ mod tests {
         assert!(error.contains("nonsense.pem"), "{error}");
         let error = read(with_ca(&nonsense), Scheme::Plain).unwrap_err().to_string();
         assert!(error.contains("https://"), "{error}");
-        // What holds no authority is not taken for one that has signed nothing.
+        // A file without a certificate is an error, not an empty set of CAs.
         for (content, why) in [
             (&b""[..], "is empty"),
             (&[0x30, 3, 2, 1, 5], "-inform der"),

@@ -1,11 +1,12 @@
-//! Connections to brokers, as many for each address as its streams need, and the generated stubs on top of them.
+//! The connection pool: HTTP/2 and TLS settings, a circuit breaker for each address, and the gRPC
+//! stubs.
 //!
-//! Owns: HTTP/2 settings, TLS, message limits, what shares a connection, and a circuit breaker for each address. Never: retries; a channel
-//! reconnects by itself with the next call.
+//! Nothing is retried here; a channel reconnects on its next call.
 //!
-//! Streams of one connection share its window and its limit on streams. So batches travel on connections of their own: a broker reads them
-//! only as fast as its disk takes them, and heartbeats must not wait behind them. And a connection that carries many streams gets no more of
-//! them: one more would wait for another to end.
+//! The streams of a connection share its flow-control window and its stream limit. Produce streams
+//! therefore use separate connections: a broker reads batches only as fast as its disk accepts
+//! them, and heartbeats must not queue after them. The number of streams on a connection is also
+//! capped, because a stream over the peer's limit would wait for another to end.
 
 mod admin_socket;
 mod guarded;
@@ -40,43 +41,45 @@ use crate::proof::Shown;
 use admin_socket::AdminSocket;
 pub(crate) use guarded::{Guarded, Waits};
 
-/// Unread bytes of one stream that a broker may send ahead.
+/// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// The same for all streams of a connection together.
+/// The HTTP/2 receive window of one connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// Largest message in either direction: a batch of 4 MiB with room around it.
+/// The largest message in either direction: a 4 MiB batch with headroom.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// Largest HTTP/2 frame accepted: one that holds a batch of the usual size is not put together again.
+/// The largest HTTP/2 frame accepted. A typical batch fits in one and needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
-/// The longest a TCP connection may take to come up, so that another address gets its turn.
+/// Caps the TCP connect timeout, to leave time for other addresses.
 const TCP_CONNECT_MAX: Duration = Duration::from_secs(5);
-/// A peer that is gone without a word is noticed after these two together, while a call is open. Without one there are no pings: servers
-/// that are strict about them close the connection.
+/// While a call is open, a dead peer is detected after the interval plus the timeout. Idle
+/// connections are not pinged, because strict servers close connections that are.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The system asks a silent peer so often before the connection is given up; also when no call is open, and during TLS's handshake.
+/// The number of unanswered TCP keepalive probes before a connection is dropped. This also covers
+/// idle connections and the TLS handshake.
 const TCP_KEEPALIVE_RETRIES: u32 = 3;
-/// Long-lived streams on one connection. Brokers take 1,024 and proxies often 100; calls need room beside them.
+/// The most long-lived streams on one connection. Brokers allow 1,024 and proxies often 100, and
+/// unary calls need room too.
 const STREAMS_MAX: usize = 64;
 
-/// What the client says it is.
+/// The client's name and version, as sent to brokers.
 pub(crate) const CLIENT_VERSION: &str = concat!("highwater-client/", env!("CARGO_PKG_VERSION"));
 /// The highest feature level the client understands.
 pub(crate) const FEATURE_LEVEL: u32 = 1;
 
-/// A connection to a broker, as its circuit breaker sees it.
+/// The circuit breaker state of one broker address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionState {
-    /// Where the broker is: `host:port`.
+    /// The broker's address, as `host:port`.
     pub address: String,
-    /// Closed is well; while it is open, calls to this address fail at once.
+    /// Normally closed. While the breaker is open, calls to this address fail immediately.
     pub state: BreakerState,
 }
 
-/// What a stream carries, see the module.
+/// The class of a stream. The two classes never share a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Traffic {
-    /// Batches to a broker.
+    /// Produce streams.
     Publishing,
     /// Everything else.
     Rest,
@@ -86,7 +89,7 @@ pub(crate) enum Traffic {
 #[derive(Debug)]
 struct Line {
     channel: Guarded,
-    /// Shared by the places that are taken.
+    /// Cloned by each [`StreamSlot`], so the reference count gives the number of streams.
     places: Arc<()>,
 }
 
@@ -96,7 +99,7 @@ impl Line {
     }
 }
 
-/// A long-lived stream's place on a connection, taken for as long as this lives.
+/// A long-lived stream's slot on a connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) channel: Guarded,
@@ -111,14 +114,14 @@ struct Lines {
     rest: Vec<Line>,
 }
 
-/// Connections by address, and the runtime that they live on.
+/// The connections by address, and the generation of the runtime that drives them.
 #[derive(Debug, Default)]
 struct Table {
     lines: BTreeMap<Arc<str>, Lines>,
     home: u64,
 }
 
-/// See the module.
+/// A client's connections to all brokers.
 #[derive(Debug)]
 pub(crate) struct Connections {
     client_id: String,
@@ -148,12 +151,12 @@ impl Connections {
         }
     }
 
-    /// The longest a connection may take to come up.
+    /// Returns the timeout for establishing a connection.
     pub(crate) fn connect_timeout(&self) -> Duration {
         self.connect_timeout
     }
 
-    /// What the client says of itself at the start of every stream.
+    /// Returns the identification that the client sends at the start of every stream.
     pub(crate) fn client_info(&self) -> v1::ClientInfo {
         v1::ClientInfo {
             client_id: self.client_id.clone(),
@@ -162,7 +165,7 @@ impl Connections {
         }
     }
 
-    /// The connections there are, by address.
+    /// Returns the breaker state of each address.
     pub(crate) fn states(&self) -> Vec<ConnectionState> {
         let table = self.table.lock();
         let state = |(address, lines): (&Arc<str>, &Lines)| ConnectionState {
@@ -172,7 +175,7 @@ impl Connections {
         table.lines.iter().map(state).collect()
     }
 
-    /// The channel to an address, for calls that end soon; connects with its first call.
+    /// Returns the channel for short calls to an address. It connects on first use.
     pub(crate) fn channel(&self, address: &Arc<str>) -> Result<Guarded, Refusal> {
         self.with_lines(address, |lines| {
             lines.rest.retain(|line| !line.channel.has_ended());
@@ -183,7 +186,7 @@ impl Connections {
         })
     }
 
-    /// A place for a stream that stays.
+    /// Reserves a slot for a long-lived stream, adding a connection if all are full.
     pub(crate) fn place(&self, address: &Arc<str>, traffic: Traffic) -> Result<Place, Refusal> {
         self.with_lines(address, |lines| {
             let breaker = Arc::clone(&lines.breaker);
@@ -192,7 +195,7 @@ impl Connections {
                 Traffic::Rest => &mut lines.rest,
             };
             all.retain(|line| !line.channel.has_ended());
-            // The first one stays; others go with their last stream.
+            // Keep the first connection, and drop the others once they have no streams.
             let mut index = 0;
             all.retain(|line| {
                 index += 1;
@@ -219,7 +222,7 @@ impl Connections {
         let (_, home) = self.env.home();
         let mut table = self.table.lock();
         if table.home != home {
-            // What served them ended with the runtime.
+            // The connections' tasks ended with the previous runtime.
             *table = Table { home, ..Table::default() };
         }
         let lines = table.lines.entry(address.clone()).or_insert_with(|| Lines {
@@ -229,7 +232,7 @@ impl Connections {
         });
         let outcome = act(lines);
         if lines.rest.is_empty() && lines.publishing.is_empty() {
-            // It is no address.
+            // The address is invalid.
             table.lines.remove(address);
         }
         outcome
@@ -241,7 +244,7 @@ impl Connections {
             let text = format!("'{address}' is not an address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
-        // The channel starts a task of its own.
+        // The channel spawns a task.
         let (runtime, _) = self.env.home();
         let _here = runtime.enter();
         let channel = endpoint.connect_lazy();
@@ -251,7 +254,7 @@ impl Connections {
         Ok(Line { channel, places: Arc::default() })
     }
 
-    /// Opens a stream of batches at `path`, by the way that copies none of them. The place must live as long as the stream.
+    /// Opens a zero-copy stream of batches at `path`. The slot must outlive the stream.
     pub(crate) async fn open<Q, A>(
         &self,
         place: &Place,
@@ -272,7 +275,7 @@ impl Connections {
             _ if address.starts_with(SOCKET) => Endpoint::from_shared(address.to_owned())?,
             None => Endpoint::from_shared(format!("http://{address}"))?,
             Some(tls) => {
-                // Without a limit of its own the handshake would wait for as long as the peer says nothing.
+                // Without its own timeout, the handshake would wait forever for a silent peer.
                 let tls = tls.clone().timeout(self.connect_timeout);
                 Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?
             }
@@ -295,46 +298,38 @@ impl Connections {
     }
 }
 
-/// The consumer service over a channel.
 pub(crate) fn consumer_service(channel: Guarded) -> ConsumerServiceClient<Guarded> {
     ConsumerServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The topic service over a channel.
 pub(crate) fn topic_service(channel: Guarded) -> TopicServiceClient<Guarded> {
     TopicServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The group service over a channel.
 pub(crate) fn group_service(channel: Guarded) -> GroupServiceClient<Guarded> {
     GroupServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The registry of services over a channel.
 pub(crate) fn registry_service(channel: Guarded) -> RegistryServiceClient<Guarded> {
     RegistryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The service of questions over a channel.
 pub(crate) fn ask_service(channel: Guarded) -> AskServiceClient<Guarded> {
     AskServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The service of users and rights over a channel.
 pub(crate) fn access_service(channel: Guarded) -> AccessServiceClient<Guarded> {
     AccessServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The ACL service over a channel.
 pub(crate) fn acl_service(channel: Guarded) -> AclServiceClient<Guarded> {
     AclServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The cluster service over a channel.
 pub(crate) fn cluster_service(channel: Guarded) -> ClusterServiceClient<Guarded> {
     ClusterServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -364,7 +359,7 @@ mod tests {
         Connections::new(&config(tls), env)
     }
 
-    /// A peer that hangs must not keep a channel from trying again for ever.
+    /// A hung peer must not block the channel from reconnecting.
     #[tokio::test]
     async fn a_peer_that_never_answers_in_the_tls_handshake_is_given_up() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -376,7 +371,7 @@ mod tests {
             let answer = tokio::time::timeout(Duration::from_secs(60), call).await;
             let refusal = Refusal::from_status(&answer.expect("it ends").unwrap_err());
             assert!(refusal.is_retriable() && !refusal.may_have_been_written(), "{refusal}");
-            // It did try.
+            // The client did connect.
             listener.accept().await.unwrap();
         }
     }

@@ -1,7 +1,4 @@
-//! The seam to the outside: time, randomness and tasks.
-//!
-//! Owns: the only places in the client that read a clock, draw randomness or start tasks, and on which runtime tasks run. Never: any
-//! knowledge of what runs on them.
+//! The client's only access to clocks, randomness and task spawning.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::future::Future;
@@ -19,32 +16,34 @@ use tokio::time::Instant;
 
 use crate::tasks::Task;
 
-/// What `Duration::MAX` and its like come to: longer than any process lives, and so short that it can be added to a moment.
+/// Stands in for an infinite duration: longer than any process lives, yet safe to add to an
+/// `Instant`.
 pub(crate) const NEVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 
-/// A time that a service set, as it can be reckoned with: who says `Duration::MAX` means never.
+/// Clamps a configured duration to [`NEVER`], so that `Duration::MAX` cannot overflow a deadline.
 pub(crate) fn bounded(time: Duration) -> Duration {
     time.min(NEVER)
 }
 
-/// The client's surroundings. Cheap to clone.
+/// The clock, random number generator and runtime of a client. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Env {
     home: Arc<RwLock<Home>>,
     random: Arc<Mutex<SmallRng>>,
-    /// What runs, for tests that end it.
+    /// The running tasks, so that tests can abort them.
     #[cfg(test)]
     running: Arc<Mutex<Vec<(Task, tokio::task::AbortHandle)>>>,
 }
 
-/// Where the client's tasks run. A client may outlive the runtime that it was made in: then it moves to the one that it is used in.
+/// The runtime on which the client's tasks run. A client that outlives its runtime moves to the one
+/// from which it is next used.
 #[derive(Debug)]
 struct Home {
     runtime: Handle,
-    /// Counts moves.
+    /// Incremented by each move.
     number: u64,
     has_ended: Arc<AtomicBool>,
-    /// Its end ends the task that watches the runtime.
+    /// Dropping this ends the task that watches the runtime.
     _watch: oneshot::Sender<()>,
 }
 
@@ -59,7 +58,7 @@ impl Home {
         let has_ended = Arc::new(AtomicBool::new(false));
         let last = Last(Arc::clone(&has_ended));
         let (watch, over) = oneshot::channel::<()>();
-        // A runtime that ends drops its tasks, and says nothing else.
+        // The only sign of a runtime's shutdown is that it drops its tasks.
         runtime.spawn(async move {
             let _last = last;
             _ = over.await;
@@ -73,7 +72,7 @@ impl Home {
 }
 
 impl Env {
-    /// The surroundings of a client on `runtime`; without a seed the operating system gives one.
+    /// Creates an environment on `runtime`. Without a seed, the operating system supplies one.
     pub(crate) fn new(runtime: Handle, seed: Option<u64>) -> Self {
         let random = seed.map_or_else(SmallRng::from_os_rng, SmallRng::seed_from_u64);
         Self {
@@ -84,12 +83,12 @@ impl Env {
         }
     }
 
-    /// Now, for durations and deadlines.
+    /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Instant {
         Instant::now()
     }
 
-    /// Milliseconds since the Unix epoch, for records' timestamps.
+    /// Returns the milliseconds since the Unix epoch.
     pub(crate) fn wall_ms(&self) -> i64 {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
@@ -101,14 +100,16 @@ impl Env {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        // On a runtime that has ended the future is dropped at once, by which it says so to whoever waits for it.
+        // A runtime that has shut down drops the future immediately, and its drop guards notify any
+        // waiters.
         let (runtime, _) = self.home();
         let handle = runtime.spawn(future);
         self.note(task, &handle);
         handle
     }
 
-    /// The client's runtime, and the how manieth it is.
+    /// Returns the client's runtime and its generation, first moving to the current runtime if the
+    /// previous one has shut down.
     pub(crate) fn home(&self) -> (Handle, u64) {
         let home = self.home.read();
         if !home.has_ended() {
@@ -136,7 +137,7 @@ impl Env {
         running.push((task, handle.abort_handle()));
     }
 
-    /// Ends all tasks of a kind without a word; answers how many there were.
+    /// Aborts all tasks of one kind, and returns how many there were.
     #[cfg(test)]
     pub(crate) fn kill(&self, task: Task) -> usize {
         let running = self.running.lock();
@@ -144,23 +145,24 @@ impl Env {
         found.map(|(_, handle)| handle.abort()).count()
     }
 
-    /// A duration between half of `duration` and all of it, so that many clients do not retry in step.
+    /// Returns a random duration between half of `duration` and all of it, so that clients do not
+    /// retry in lockstep.
     pub(crate) fn jittered(&self, duration: Duration) -> Duration {
         duration.mul_f64(self.random.lock().random_range(0.5..=1.0))
     }
 
-    /// A number below `end`; 0 if `end` is 0.
+    /// Returns a random number below `end`, or 0 if `end` is 0.
     pub(crate) fn below(&self, end: u32) -> u32 {
         if end == 0 { 0 } else { self.random.lock().random_range(0..end) }
     }
 
-    /// A number that nobody else has: 128 random bits.
+    /// Returns 128 random bits, for use as a unique id.
     pub(crate) fn unique(&self) -> u128 {
         self.random.lock().random()
     }
 }
 
-/// For the tasks of HTTP/2.
+/// Spawns the HTTP/2 connection tasks.
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Env {
     fn execute(&self, future: F) {
         self.spawn(Task::Connection, RepollOnce::new(future));

@@ -1,10 +1,9 @@
-//! What can go wrong, one enum for each kind of operation.
+//! The error types, one enum for each kind of operation, and [`Refusal`], which decodes a broker's
+//! errors.
 //!
-//! Owns: the error types and the one place that reads a broker's refusal ([`Refusal`]). Never: decides to retry; it only
-//! says whether that may help.
-//!
-//! Every error answers three questions: `is_retriable()` (may the same call succeed later?), `may_have_been_written()`
-//! (has it perhaps taken effect although it is an error?) and `reason()` (a word for programs; texts are for people).
+//! Each error has `is_retriable()` (the same call may succeed later), `may_have_been_written()` (it
+//! may have taken effect despite the error) and `reason()` (a machine-readable code; messages are
+//! for humans).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,15 +15,15 @@ use tonic_types::StatusExt;
 
 use crate::event::EncodeError;
 
-/// Reasons that brokers give, as they travel on the wire. New ones may appear with new versions.
+/// The machine-readable error reasons, as sent on the wire. Later versions may add more.
 pub mod reason {
     /// No topic has this name.
     pub const UNKNOWN_TOPIC: &str = "UNKNOWN_TOPIC";
-    /// The topic has fewer partitions.
+    /// The topic has no partition with this number.
     pub const UNKNOWN_PARTITION: &str = "UNKNOWN_PARTITION";
     /// The topic was deleted and created again.
     pub const TOPIC_ID_MISMATCH: &str = "TOPIC_ID_MISMATCH";
-    /// Another node leads the partition, or none does at the moment.
+    /// Another node leads the partition, or it currently has no leader.
     pub const NOT_LEADER: &str = "NOT_LEADER";
     /// The batch may or may not have been written.
     pub const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
@@ -36,7 +35,7 @@ pub mod reason {
     pub const OUT_OF_ORDER_SEQUENCE: &str = "OUT_OF_ORDER_SEQUENCE";
     /// A newer instance of the producer has written.
     pub const PRODUCER_FENCED: &str = "PRODUCER_FENCED";
-    /// The partition does not remember the producer.
+    /// The partition has no state for this producer.
     pub const UNKNOWN_PRODUCER: &str = "UNKNOWN_PRODUCER";
     /// The offset is not in the log.
     pub const OFFSET_OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
@@ -46,77 +45,78 @@ pub mod reason {
     pub const NOT_COORDINATOR: &str = "NOT_COORDINATOR";
     /// No consumer group has this name.
     pub const UNKNOWN_GROUP: &str = "UNKNOWN_GROUP";
-    /// The consumer group has members, and only they may change its progress.
+    /// The consumer group has members, and only they may change its committed offsets.
     pub const GROUP_NOT_EMPTY: &str = "GROUP_NOT_EMPTY";
-    /// The caller is no member of its consumer group any more.
+    /// The caller is no longer a member of its consumer group.
     pub const MEMBER_FENCED: &str = "MEMBER_FENCED";
-    /// No such instance of a service is announced, or its lease has ended.
+    /// The service instance is not registered, or its lease has expired.
     pub const UNKNOWN_INSTANCE: &str = "UNKNOWN_INSTANCE";
-    /// Nobody answers for the service. No instance has got the question.
+    /// The service has no instances. The request was not delivered.
     pub const NO_RESPONDERS: &str = "NO_RESPONDERS";
-    /// All instances of the service had as many questions as they take. None has got this one.
+    /// Every instance of the service is at its concurrency limit. The request was not delivered.
     pub const BUSY: &str = "BUSY";
-    /// The instance that had the question went away; it may have handled it.
+    /// The instance that received the request was lost. It may have handled the request.
     pub const RESPONDER_LOST: &str = "RESPONDER_LOST";
-    /// No answer came in time; the question may have been handled, or the call may have taken effect.
+    /// No response arrived in time. The request may have taken effect.
     pub const DEADLINE_EXCEEDED: &str = "DEADLINE_EXCEEDED";
-    /// A limit of the broker is reached for now.
+    /// A broker limit is temporarily exhausted.
     pub const OVERLOADED: &str = "OVERLOADED";
     /// The broker's disk is full.
     pub const DISK_FULL: &str = "DISK_FULL";
-    /// The replica holds damaged data.
+    /// The replica holds corrupt data.
     pub const QUARANTINED: &str = "QUARANTINED";
-    /// The node has not joined its cluster yet, or stops.
+    /// The node has not joined its cluster yet, or is shutting down.
     pub const NOT_READY: &str = "NOT_READY";
-    /// Nothing came of it in time, and nothing was written.
+    /// The request timed out, and nothing was written.
     pub const TIMEOUT: &str = "TIMEOUT";
-    /// A topic of this name exists.
+    /// A topic with this name already exists.
     pub const TOPIC_EXISTS: &str = "TOPIC_EXISTS";
-    /// A field of the request is not allowed.
+    /// A field of the request is invalid.
     pub const INVALID_ARGUMENT: &str = "INVALID_ARGUMENT";
-    /// A later version brings this.
+    /// The broker's version does not support the request.
     pub const UNIMPLEMENTED: &str = "UNIMPLEMENTED";
-    /// A defect or a fault of the broker's machine.
+    /// A bug, or a fault of the broker's machine.
     pub const INTERNAL: &str = "INTERNAL";
-    /// Not from a broker: the connection failed or broke.
+    /// Raised by the client: the connection failed or broke.
     pub const CONNECTION: &str = "CONNECTION";
-    /// Not from a broker: calls to this one kept failing, and for a moment none is made. Nothing was sent.
+    /// Raised by the client: the broker's circuit breaker is open. Nothing was sent.
     pub const CIRCUIT_OPEN: &str = "CIRCUIT_OPEN";
-    /// Not from a broker: a task of the client ended unasked, most often with the runtime that it ran on.
+    /// Raised by the client: a background task died, usually because its runtime shut down.
     pub const STOPPED: &str = "STOPPED";
-    /// Say who calls: what was shown is missing, wrong, or does not hold any more.
+    /// The credentials are missing, wrong or no longer valid.
     pub const NOT_AUTHENTICATED: &str = "NOT_AUTHENTICATED";
-    /// The caller has no right to this. The message names the right and how it is given.
+    /// The caller lacks a permission. The message names it and explains how to grant it.
     pub const NOT_ALLOWED: &str = "NOT_ALLOWED";
 }
 
-/// Where a partition's leader is, as a broker that does not lead it knows.
+/// A partition's leader, as reported by a broker that does not lead it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderHint {
     /// The leader's node id.
     pub node_id: u64,
-    /// Its address for clients; empty if not known.
+    /// The leader's client address; empty if unknown.
     pub address: String,
 }
 
-/// A broker's "no", or the connection's: the status of a call, or the failure of one batch in a stream.
+/// An error from a broker or the connection: the status of a failed call, or the failure of one
+/// batch in a stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} ({reason})")]
 pub struct Refusal {
     /// The gRPC status code.
     pub code: Code,
-    /// The machine-readable reason, see [`reason`]; the code's name if the broker gave none.
+    /// The machine-readable [`reason`], or the name of the status code if the broker sent none.
     pub reason: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
-    /// Facts that go with the reason.
+    /// Details that accompany the reason.
     pub metadata: BTreeMap<String, String>,
     retriable: bool,
     may_have_been_written: bool,
 }
 
 impl Refusal {
-    /// Reads the status of a failed call.
+    /// Converts the status of a failed call.
     pub fn from_status(status: &tonic::Status) -> Self {
         let info = status.get_details_error_info();
         let code = status.code();
@@ -124,7 +124,8 @@ impl Refusal {
             return Self::of_transport(status);
         };
         let (retriable, may_have_been_written) = judge(&info.reason);
-        // A broker may know better whether this one passes: a limit that was reached does not.
+        // The broker can override the default, for example for a limit that will not clear with
+        // time.
         let retriable = info.metadata.get("retriable").map_or(retriable, |said| said == "true");
         Self {
             code,
@@ -136,7 +137,8 @@ impl Refusal {
         }
     }
 
-    /// Reads a status that names no reason: not the broker's own refusal, but the transport's or a proxy's.
+    /// Converts a status without a reason, which comes from the transport or a proxy rather than a
+    /// broker.
     fn of_transport(status: &tonic::Status) -> Self {
         let code = status.code();
         let (fault, may_have_been_written) = match was_not_taken(status) {
@@ -154,7 +156,7 @@ impl Refusal {
         }
     }
 
-    /// Reads the failure of one item in a stream.
+    /// Converts the failure of one item in a stream.
     pub fn from_detail(detail: &v1::ErrorDetail) -> Self {
         Self {
             code: Code::from_i32(detail.code),
@@ -166,7 +168,7 @@ impl Refusal {
         }
     }
 
-    /// A failure of the connection rather than of the request; whether the request arrived is not known.
+    /// Creates a connection error. Whether the request arrived is unknown.
     pub(crate) fn connection(message: impl Into<String>) -> Self {
         Self {
             code: Code::Unavailable,
@@ -178,7 +180,7 @@ impl Refusal {
         }
     }
 
-    /// A task of the client ended unasked: with its runtime, or by a panic.
+    /// Creates the error for a background task that died with its runtime or panicked.
     pub(crate) fn stopped(who: &str) -> Self {
         Self {
             code: Code::Unavailable,
@@ -192,18 +194,18 @@ impl Refusal {
         }
     }
 
-    /// The same, worth another try.
+    /// Marks the error as retriable.
     pub(crate) fn worth_another_try(mut self) -> Self {
         self.retriable = true;
         self
     }
 
-    /// Whether it says that the topic of this name is not the one that was meant: it is gone, or another one has its name.
+    /// Returns whether the topic was deleted or re-created.
     pub(crate) fn is_about_another_topic(&self) -> bool {
         matches!(self.reason(), reason::TOPIC_ID_MISMATCH | reason::UNKNOWN_TOPIC)
     }
 
-    /// A refusal by the client itself, before anything was sent.
+    /// Creates an error that the client raises before sending anything.
     pub(crate) fn local(reason: &str, code: Code, message: impl Into<String>) -> Self {
         let (retriable, _) = judge(reason);
         Self {
@@ -216,38 +218,38 @@ impl Refusal {
         }
     }
 
-    /// The same, known to have come before anything was sent.
+    /// Marks the request as certainly not written.
     pub(crate) fn nothing_sent(mut self) -> Self {
         self.may_have_been_written = false;
         self
     }
 
-    /// Whether the same request may succeed when it is tried again.
+    /// Returns whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         self.retriable
     }
 
-    /// Whether the request may have taken effect.
+    /// Returns whether the request may have taken effect.
     pub fn may_have_been_written(&self) -> bool {
         self.may_have_been_written
     }
 
-    /// Whether it is about who calls, and not about what was asked for.
+    /// Returns whether this is an authentication or authorization error.
     pub(crate) fn is_about_the_caller(&self) -> bool {
         matches!(self.reason(), reason::NOT_AUTHENTICATED | reason::NOT_ALLOWED)
     }
 
-    /// Whether a broker said so, rather than that none could be asked.
+    /// Returns false if the broker could not be reached.
     pub(crate) fn is_an_answer(&self) -> bool {
         !matches!(self.reason(), reason::CONNECTION | reason::CIRCUIT_OPEN)
     }
 
-    /// The machine-readable reason.
+    /// Returns the machine-readable reason.
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
-    /// Who leads instead, if the broker said so.
+    /// Returns the current leader, if the broker reported one.
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         let node_id = self.metadata.get("leader_node_id")?.parse().ok().filter(|id| *id != 0)?;
         let address = self.metadata.get("leader_address").cloned().unwrap_or_default();
@@ -255,7 +257,8 @@ impl Refusal {
     }
 }
 
-/// What a reason means, for calls whose status does not carry the two flags: (retriable, may have been written).
+/// Returns `(retriable, may_have_been_written)` for a reason, since a call's status does not carry
+/// these flags.
 fn judge(word: &str) -> (bool, bool) {
     match word {
         reason::NOT_LEADER
@@ -278,20 +281,22 @@ fn judge(word: &str) -> (bool, bool) {
     }
 }
 
-/// Whose fault a failure is that comes from no broker.
+/// The scope of a failure that did not come from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// The connection's, or that of something on the way: another try may go well, also with another broker.
+    /// The connection or an intermediary failed. A retry may succeed, also on another broker.
     Connection,
-    /// A matter of the moment.
+    /// A temporary condition.
     Moment,
-    /// The call's own: the same again would end the same.
+    /// The call itself is at fault, and a retry would fail the same way.
     Call,
 }
 
-/// What a status code says that came without a broker's word for the reason: whose fault it is, and whether the call may have taken effect.
-/// It may have wherever somebody may have said so of the *answer*: gRPC libraries call one that is too large RESOURCE_EXHAUSTED or
-/// OUT_OF_RANGE, for example.
+/// Classifies a status code without a reason: returns the fault and whether the call may have taken
+/// effect.
+///
+/// It may have whenever the code could describe the *response*. For example, gRPC libraries report
+/// an oversized response as RESOURCE_EXHAUSTED or OUT_OF_RANGE.
 fn transport_says(code: Code) -> (Fault, bool) {
     match code {
         Code::Unavailable | Code::Unknown | Code::Cancelled => (Fault::Connection, true),
@@ -307,17 +312,19 @@ fn transport_says(code: Code) -> (Fault, bool) {
     }
 }
 
-/// What HTTP/2 says of a call that a peer did not take because it closes the connection in order (GOAWAY with NO_ERROR, RFC 9113, 6.8). Only
-/// the text tells: the type belongs to a library that this crate does not name.
+/// The HTTP/2 error for a call that the peer did not accept because it was shutting down gracefully
+/// (GOAWAY with NO_ERROR, RFC 9113, 6.8). It is matched by text because this crate does not depend
+/// on the library that defines the error type.
 const NOT_TAKEN: &str = "connection error received: not a result of an error";
 
-/// Whether the call certainly had no effect: there was no connection to send it on, or its peer did not take it.
+/// Returns whether the call certainly had no effect: connecting failed, or the peer did not accept
+/// it.
 fn was_not_taken(status: &tonic::Status) -> bool {
     let mut sources = std::iter::successors(std::error::Error::source(status), |it| it.source());
     sources.any(|it| it.is::<tonic::ConnectError>() || it.to_string().starts_with(NOT_TAKEN))
 }
 
-/// The name of a status code as gRPC spells it.
+/// Returns gRPC's name for a status code, such as `NOT_FOUND`.
 fn code_name(code: Code) -> String {
     let camel = format!("{code:?}");
     let mut name = String::with_capacity(camel.len() + 4);
@@ -330,7 +337,7 @@ fn code_name(code: Code) -> String {
     name
 }
 
-/// A status' message with the messages of what caused it, which is where "connection refused" hides.
+/// Formats a status message with its sources, which hold details such as "connection refused".
 fn with_sources(status: &tonic::Status) -> String {
     let mut text = status.message().to_owned();
     let mut source = std::error::Error::source(status);
@@ -347,32 +354,32 @@ fn with_sources(status: &tonic::Status) -> String {
     if text.is_empty() { "no message".to_owned() } else { text }
 }
 
-/// No connection to a cluster.
+/// The error of connecting to a cluster.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// The address list or another option cannot be understood.
+    /// The address list or another option is invalid.
     #[error("{what} '{value}': {why}")]
     InvalidOption {
-        /// Which option.
+        /// The option's name.
         what: &'static str,
         /// Its value.
         value: String,
-        /// What is wrong and what would be right.
+        /// What is wrong, and how to fix it.
         why: String,
     },
-    /// A broker answered that it does not know who calls.
+    /// A broker rejected the credentials.
     #[error("not let in: {0}")]
     NotLetIn(Refusal),
-    /// None of the addresses answered in time.
+    /// No address responded in time.
     #[error("no broker answered within {after:?}: {}", list(.attempts))]
     Unreachable {
-        /// How long it was tried.
+        /// The connect timeout.
         after: Duration,
-        /// The last failure of each address.
+        /// The last error from each address.
         attempts: Vec<(String, Refusal)>,
     },
-    /// Called outside of a tokio runtime.
+    /// The call was made outside a Tokio runtime.
     #[error("a client needs a tokio runtime: connect from within one")]
     NoRuntime,
 }
@@ -384,17 +391,17 @@ fn list(attempts: &[(String, Refusal)]) -> String {
 }
 
 impl ConnectError {
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later.
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
     }
 
-    /// Always false: connecting writes nothing.
+    /// Returns false: connecting writes nothing.
     pub fn may_have_been_written(&self) -> bool {
         false
     }
 
-    /// A word for programs.
+    /// Returns the machine-readable [`reason`].
     pub fn reason(&self) -> &str {
         match self {
             Self::InvalidOption { .. } => reason::INVALID_ARGUMENT,
@@ -405,43 +412,44 @@ impl ConnectError {
     }
 }
 
-/// An event that was not acknowledged. Cheap to clone: all events of a batch share its fate.
+/// The error of an event that was not acknowledged. Cheap to clone, since all events of a batch
+/// share it.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// The broker refused the batch for good.
+    /// The batch was rejected and is not retried.
     #[error("refused by the broker: {refusal}")]
     Refused {
-        /// Why.
+        /// The cause.
         refusal: Refusal,
-        /// Whether an earlier try of the same batch may have been written.
+        /// Whether an attempt to send the batch may have been written.
         may_have_been_written: bool,
     },
-    /// The delivery timeout ended before an acknowledgement came.
+    /// The delivery timeout expired before an acknowledgement arrived.
     #[error("not acknowledged within {after:?}{}{}", outcome(*.may_have_been_written), last_text(.last))]
     TimedOut {
         /// The delivery timeout.
         after: Duration,
-        /// Whether the event may have been written all the same.
+        /// Whether the event may have been written anyway.
         may_have_been_written: bool,
-        /// The last obstacle, if there was one.
+        /// The last error before the timeout, if any.
         last: Option<Refusal>,
     },
-    /// The broker no longer knows where this producer's sequence stands, and an earlier try may have been written: to send
-    /// it again could duplicate it.
+    /// The broker lost track of this producer's sequence, and an earlier attempt may have been
+    /// written. Sending the event again could duplicate it.
     #[error("the producer's sequence broke: {refusal}; the event may have been written")]
     SequenceBroken {
-        /// What the broker said.
+        /// The last error.
         refusal: Refusal,
     },
     /// The record can never be sent: it is too large or malformed.
     #[error("the record cannot be encoded: {source}")]
     InvalidRecord {
-        /// What is wrong with it.
+        /// The encoder's error.
         #[from]
         source: std::sync::Arc<BatchError>,
     },
-    /// The typed event cannot be written as bytes.
+    /// The typed event cannot be serialized.
     #[error(transparent)]
     NotEncoded(#[from] EncodeError),
     /// The record is larger than the topic allows.
@@ -452,13 +460,14 @@ pub enum SendError {
         /// The topic's limit.
         bytes_max: usize,
     },
-    /// The topic or the partition cannot be found, or no broker can say.
+    /// The topic or partition does not exist, or its metadata cannot be fetched.
     #[error("cannot route the event: {0}")]
     Unroutable(Refusal),
-    /// `try_send` only: the bytes bound is reached, or the topic's metadata has not been learned yet.
+    /// Only from `try_send`: `unacked_bytes_max` is reached, or the topic's metadata has not been
+    /// fetched yet.
     #[error("the producer is full for now")]
     Full,
-    /// The producer was closed before this event was admitted.
+    /// The producer was closed before it accepted the event.
     #[error("the producer is closed")]
     Closed,
 }
@@ -472,7 +481,8 @@ fn last_text(last: &Option<Refusal>) -> String {
 }
 
 impl SendError {
-    /// Whether sending the event again may succeed. If [`SendError::may_have_been_written`] too, that may duplicate it.
+    /// Returns whether sending the event again may succeed. If [`SendError::may_have_been_written`]
+    /// is also true, that may duplicate it.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused { refusal, .. } | Self::Unroutable(refusal) => refusal.is_retriable(),
@@ -484,7 +494,7 @@ impl SendError {
         }
     }
 
-    /// Whether the event may be in the log although this is an error.
+    /// Returns whether the event may be in the log despite the error.
     pub fn may_have_been_written(&self) -> bool {
         match self {
             Self::Refused { may_have_been_written, .. }
@@ -494,7 +504,7 @@ impl SendError {
         }
     }
 
-    /// A word for programs: the broker's, or what it would have been.
+    /// Returns the machine-readable [`reason`]: the broker's, or the equivalent for a local error.
     pub fn reason(&self) -> &str {
         match self {
             Self::Refused { refusal, .. }
@@ -509,7 +519,7 @@ impl SendError {
         }
     }
 
-    /// The broker's own words, if it had any.
+    /// Returns the underlying broker or connection error, if there is one.
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
             Self::Refused { refusal, .. }
@@ -521,30 +531,31 @@ impl SendError {
     }
 }
 
-/// Events that could not be read.
+/// The error of a subscription or a consumer group member.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConsumeError {
-    /// The broker refuses to go on with a partition. The others go on; `seek` revives this one.
+    /// A partition failed permanently. The others continue, and `seek` restarts this one.
     #[error("partition {partition} of '{topic}' ended: {refusal}")]
     PartitionEnded {
         /// The topic.
         topic: String,
         /// The partition.
         partition: u32,
-        /// Why, for example OFFSET_OUT_OF_RANGE.
+        /// The cause, such as `OFFSET_OUT_OF_RANGE`.
         refusal: Refusal,
     },
-    /// The partition has not been reachable for this long. The consumer keeps trying: reading on continues without a gap.
+    /// A partition has been unreachable for the stall timeout. The consumer keeps retrying, and
+    /// resumes without a gap.
     #[error("partition {partition} of '{topic}' unreachable for {silent:?}: {last}")]
     Stalled {
         /// The topic.
         topic: String,
         /// The partition.
         partition: u32,
-        /// How long.
+        /// How long the partition has been unreachable.
         silent: Duration,
-        /// The last obstacle.
+        /// The last error.
         last: Refusal,
     },
     /// `cluster recover` truncated the log before the position. Reading continues at
@@ -563,55 +574,56 @@ pub enum ConsumeError {
         /// The next offset now.
         truncated_to: i64,
     },
-    /// A batch arrived damaged. The partition stops; `seek` revives it.
+    /// A corrupt batch arrived. The partition stops until `seek` restarts it.
     #[error("partition {partition} of '{topic}': damaged batch at offset {offset}: {source}")]
     Damaged {
         /// The topic.
         topic: String,
         /// The partition.
         partition: u32,
-        /// Offset up to which everything had been read.
+        /// The first offset that was not delivered.
         offset: i64,
-        /// What is wrong with it.
+        /// The decoder's error.
         source: std::sync::Arc<BatchError>,
     },
-    /// The subscription could not begin.
+    /// The subscription could not be started.
     #[error("cannot subscribe to '{topic}': {refusal}")]
     CannotSubscribe {
         /// The topic.
         topic: String,
-        /// Why.
+        /// The cause.
         refusal: Refusal,
     },
-    /// Another process took this member's place in its consumer group: one with the same static id. Nothing follows.
+    /// Another process with the same static id replaced this member of the consumer group. The
+    /// stream ends.
     #[error("fenced from consumer group '{group}': {refusal}")]
     Fenced {
         /// The group.
         group: String,
-        /// What the coordinator said.
+        /// The coordinator's error.
         refusal: Refusal,
     },
-    /// The consumer group's coordinator has not been reachable for so long that this member does not count as one any more: what it
-    /// was reading goes to others. It keeps trying to come back.
+    /// The membership expired or the coordinator revoked it, so the partitions go to other members.
+    /// The consumer keeps trying to rejoin.
     #[error("lost the membership of consumer group '{group}': {last}")]
     MembershipLost {
         /// The group.
         group: String,
-        /// The last obstacle.
+        /// The last error.
         last: Refusal,
     },
-    /// Progress could not be stored; it will be tried again in the background.
+    /// Offsets could not be committed. The commit is retried in the background.
     #[error("progress was not stored: {refusal}")]
     NotCommitted {
-        /// Why.
+        /// The cause.
         refusal: Refusal,
     },
-    /// The task that reads ended unasked: with the runtime that it ran on, or by a panic. Nothing follows; subscribe again.
+    /// The background task died with its runtime or panicked. The stream ends; subscribe again.
     #[error("reading '{topic}' ended: {refusal}")]
     Stopped {
         /// The topic.
         topic: String,
-        /// What is known of it.
+        /// The cause.
         refusal: Refusal,
     },
     /// The subscription does not have this partition.
@@ -625,7 +637,8 @@ pub enum ConsumeError {
 }
 
 impl ConsumeError {
-    /// Whether reading on may succeed without doing anything else.
+    /// Returns whether polling the stream again, or repeating the call, may succeed without other
+    /// action.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Stalled { .. } | Self::MembershipLost { .. } | Self::Truncated { .. } => true,
@@ -640,12 +653,12 @@ impl ConsumeError {
         }
     }
 
-    /// Always false: reading writes nothing.
+    /// Returns false: reading writes nothing.
     pub fn may_have_been_written(&self) -> bool {
         false
     }
 
-    /// A word for programs.
+    /// Returns the machine-readable [`reason`].
     pub fn reason(&self) -> &str {
         match self {
             Self::PartitionEnded { refusal, .. }
@@ -661,14 +674,14 @@ impl ConsumeError {
     }
 }
 
-/// An administrative call or a unary fetch that failed.
+/// The error of an administrative call or a unary fetch.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// A broker refused, or none could be reached in time.
+    /// A broker rejected the call, or none could be reached in time.
     #[error("{0}")]
     Refused(Refusal),
-    /// The answer makes no sense, for example lacks a part that must be there.
+    /// The response is invalid, for example because a required field is missing.
     #[error("malformed answer: {what}")]
     Malformed {
         /// What is wrong.
@@ -677,7 +690,7 @@ pub enum AdminError {
 }
 
 impl AdminError {
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.is_retriable(),
@@ -685,7 +698,7 @@ impl AdminError {
         }
     }
 
-    /// Whether the change may have been made although this is an error.
+    /// Returns whether the change may have been applied despite the error.
     pub fn may_have_been_written(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.may_have_been_written(),
@@ -693,7 +706,7 @@ impl AdminError {
         }
     }
 
-    /// A word for programs.
+    /// Returns the machine-readable [`reason`].
     pub fn reason(&self) -> &str {
         match self {
             Self::Refused(refusal) => refusal.reason(),
@@ -701,7 +714,7 @@ impl AdminError {
         }
     }
 
-    /// The gRPC status code.
+    /// Returns the gRPC status code.
     pub fn code(&self) -> Code {
         match self {
             Self::Refused(refusal) => refusal.code,
@@ -709,7 +722,7 @@ impl AdminError {
         }
     }
 
-    /// The broker's own words.
+    /// Returns the underlying broker or connection error, if there is one.
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
             Self::Refused(refusal) => Some(refusal),

@@ -1,12 +1,10 @@
-//! The end of a task that listens, told to whoever it listens for.
-//!
-//! Owns: that it is told however the task ends. Never: what follows from it.
+//! A drop guard that notifies a driver when a stream's task ends, however it ends.
 
 use tokio::sync::mpsc;
 
 use crate::error::Refusal;
 
-/// Says when it is dropped that the stream is gone: nothing follows.
+/// Sends the stream's final `Lost` event when dropped.
 pub(crate) struct LastWord<H> {
     id: u64,
     pub(crate) heard: mpsc::UnboundedSender<(u64, H)>,
@@ -15,7 +13,7 @@ pub(crate) struct LastWord<H> {
 }
 
 impl<H> LastWord<H> {
-    /// `what` names the stream for people, if its task ends without a reason.
+    /// `what` names the stream in the error that is sent if the task dies.
     pub(crate) fn new(
         id: u64,
         heard: mpsc::UnboundedSender<(u64, H)>,
@@ -25,7 +23,7 @@ impl<H> LastWord<H> {
         Self { id, heard, lost, why: Refusal::stopped(what) }
     }
 
-    /// Ends with this reason.
+    /// Reports that the stream ended with this error.
     pub(crate) fn say(mut self, why: Refusal) {
         self.why = why;
     }
@@ -33,7 +31,7 @@ impl<H> LastWord<H> {
 
 impl<H> Drop for LastWord<H> {
     fn drop(&mut self) {
-        // The driver may have gone first.
+        // The driver may already be gone.
         _ = self.heard.send((self.id, (self.lost)(self.why.clone())));
     }
 }

@@ -1,7 +1,4 @@
-//! Highwater's client: publish events, read them, administer topics.
-//!
-//! Owns: the connection to a cluster, batching, retries, deduplication's client half, subscriptions. Never: knows the
-//! broker's code; everything goes through the wire contract in `highwater-proto`.
+//! The Rust client for Highwater: publish events, consume them and administer the cluster.
 //!
 //! # Publish
 //!
@@ -12,7 +9,7 @@
 //! let client = Client::connect("highwater://127.0.0.1:7420").await?;
 //! let producer = client.producer("orders").build();
 //!
-//! // Admitted: this is where a slow cluster is felt.
+//! // Queued. This waits if the cluster cannot keep up.
 //! let ticket = producer.send(Record::new("order placed").with_key("customer-7")).await?;
 //! // Durable: a majority of the replicas has it on disk.
 //! let ack = ticket.await?;
@@ -20,7 +17,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # Read
+//! # Consume
 //!
 //! ```no_run
 //! use futures::StreamExt;
@@ -36,9 +33,10 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Services that handle typed events use [`event`] and [`worker`], which builds on all of this; those that need an answer at once [`ask`] one another.
+//! [`event`] adds typed events, [`worker`] runs handlers for them, and [`ask`] provides request and
+//! response between services.
 //!
-//! # A whole round
+//! # A complete example
 //!
 //! ```
 //! use futures::StreamExt;
@@ -56,7 +54,7 @@
 //!
 //! let producer = client.producer("orders").build();
 //! for number in 0..10 {
-//!     // Tickets may be dropped: `flush` tells of what failed.
+//!     // Tickets may be dropped: `flush` reports any failure.
 //!     drop(producer.send((format!("customer-{number}"), "order placed")).await?);
 //! }
 //! producer.flush().await?;
@@ -70,14 +68,16 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # What can be relied on
+//! # Guarantees
 //!
-//! - An event whose ticket gave an [`Ack`] with [`Acks::QuorumFsync`] is never lost, and is in the log once, however often
-//!   the client had to send it (idempotent producers, the default).
-//! - Events of one producer are in a partition in the order in which `send` admitted them.
-//! - A subscription gives each event of a partition once and in order, across reconnects, restarts and leader changes.
-//! - Every wait has a deadline; every error says whether to retry ([`SendError::is_retriable`]) and whether the event may
-//!   have been written all the same ([`SendError::may_have_been_written`]).
+//! - An event that was acknowledged with [`Acks::QuorumFsync`] is never lost. With an idempotent
+//!   producer (the default), it is in the log once, however often the client retried.
+//! - A producer's events are appended to each partition in the order in which `send` accepted them.
+//! - A subscription delivers each event of a partition once and in order, across reconnects, broker
+//!   restarts and leader changes.
+//! - Every wait has a deadline. Every error reports whether a retry may succeed
+//!   ([`SendError::is_retriable`]) and whether the event may have been written anyway
+//!   ([`SendError::may_have_been_written`]).
 
 mod access;
 mod acl;
@@ -134,7 +134,7 @@ pub use producer::{Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
-/// The gRPC status codes that refusals carry.
+/// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;
 pub use types::{
     BrokerDescription, ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched,

@@ -1,8 +1,7 @@
-//! What the client knows of the cluster: addresses and partition leaders.
+//! The client's cache of node addresses and partition leaders.
 //!
-//! A node may be behind: it has just started, or is cut off. What such a node says is old, and never takes away what others have told.
-//!
-//! Owns: the cache and its refreshing, one at a time for all who ask. Never: talks to a partition's leader.
+//! Concurrent refreshes are coalesced. A node that has just started or is cut off has stale
+//! metadata, which never overwrites newer metadata from other nodes.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -20,20 +19,20 @@ use crate::connections::{Connections, cluster_service};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
 
-/// The longest one node may take to answer before the next is asked.
+/// The timeout of one request to one node.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
-/// After so long without an answer the next node is asked too: one that is stopped or cut off must not hold up who it was that
-/// took over from it.
+/// The delay after which the request is also sent to the next node, so that a dead leader does not
+/// delay the discovery of its successor.
 const HEDGE: Duration = Duration::from_millis(200);
-/// How long a topic that no node knows may still be on its way to them, right after its creation.
+/// How long a newly created topic may take to reach the nodes.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_millis(500);
-/// How long nodes may say, without a majority of them and without contradiction, that a topic is another one by now, before that is believed.
+/// How long a minority of nodes must report a new topic id, uncontradicted, before it is accepted.
 const ANOTHER_TOPIC_PATIENCE: Duration = Duration::from_secs(2);
-/// A topic that was told so lately is given to new producers and consumers without asking again.
+/// The age up to which a cached topic is used without a refresh.
 const FRESH: Duration = Duration::from_secs(1);
-/// How long a new producer or consumer waits to hear whether a topic that is known is still the same.
+/// How long a new producer or consumer waits for the refresh of a cached topic.
 const RENEWAL_MAX: Duration = Duration::from_millis(500);
-/// How long a node that did not answer is asked last.
+/// How long a node that did not respond is tried last.
 const PENALTY: Duration = Duration::from_secs(5);
 
 /// A partition's leader.
@@ -44,10 +43,10 @@ pub(crate) struct Leader {
     pub(crate) address: Arc<str>,
 }
 
-/// A topic as of one moment.
+/// A snapshot of a topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicView {
-    /// Counts answers; a higher one is newer.
+    /// Increases with every cache update.
     pub(crate) generation: u64,
     pub(crate) id: String,
     pub(crate) record_bytes_max: usize,
@@ -56,25 +55,25 @@ pub(crate) struct TopicView {
 }
 
 impl TopicView {
-    /// Number of partitions.
+    /// Returns the number of partitions.
     pub(crate) fn partitions(&self) -> u32 {
         u32::try_from(self.leaders.len()).unwrap_or(u32::MAX)
     }
 }
 
-/// Which address comes first, see [`Metadata::candidates`].
+/// The order in which [`Metadata::candidates`] returns addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Steady,
     Turns,
 }
 
-/// The cache.
+/// The metadata cache.
 #[derive(Debug)]
 pub(crate) struct Metadata {
     env: Env,
     state: Mutex<State>,
-    /// Held while a question is under way, so that many who miss the same thing ask once.
+    /// Held during a refresh, so that concurrent callers share one request.
     asking: tokio::sync::Mutex<()>,
 }
 
@@ -84,21 +83,21 @@ struct State {
     nodes: BTreeMap<u64, Arc<str>>,
     topics: HashMap<String, Known>,
     generation: u64,
-    /// Where the next question about a topic goes first.
+    /// The index of the first node in round-robin order.
     turn: usize,
-    /// Where administrative calls go first: drawn once, so that clients spread over nodes.
+    /// The index of the first node in sticky order. It is random, to spread clients over the nodes.
     steady: usize,
     failed: HashMap<Arc<str>, Instant>,
 }
 
-/// What is known of a topic's name.
+/// The cache entry for a topic name.
 #[derive(Debug)]
 struct Known {
     view: Arc<TopicView>,
     told_at: Instant,
-    /// Ids of topics that had the name before; they never come back.
+    /// The ids of deleted topics that had this name. Ids are never reused.
     former: HashSet<String>,
-    /// Another id that was told, and since when nobody has contradicted.
+    /// A different id that a node reported, and since when no node has contradicted it.
     doubt: Option<(String, Instant)>,
 }
 
@@ -119,26 +118,26 @@ impl Metadata {
         Self { env, state: Mutex::new(state), asking: tokio::sync::Mutex::default() }
     }
 
-    /// The topic as last seen.
+    /// Returns a topic's cached metadata.
     pub(crate) fn cached(&self, topic: &str) -> Option<Arc<TopicView>> {
         self.state.lock().topics.get(topic).map(|known| known.view.clone())
     }
 
-    /// Where a node is, as last seen.
+    /// Returns a node's cached address.
     pub(crate) fn address_of(&self, node_id: u64) -> Option<Arc<str>> {
         self.state.lock().nodes.get(&node_id).cloned()
     }
 
-    /// Every address there is, the one whose turn it is first and those that failed lately last.
+    /// Returns all known addresses in the order to try them, with recently failed ones last.
     ///
-    /// With `Order::Turns` another one is first each time: a node that is cut off from the others knows old leaders only, and
-    /// must not be the only one asked. With `Order::Steady` the same is first each time, so that what one call has changed the
-    /// next call sees.
+    /// `RoundRobin` starts at a different node each time, so that a node that is cut off and knows
+    /// only old leaders is not the only one queried. `Sticky` always starts at the same node, so
+    /// that a call sees the previous call's changes.
     pub(crate) fn candidates(&self, order: Order) -> Vec<Arc<str>> {
         let now = self.env.now();
         let mut state = self.state.lock();
         let mut addresses: Vec<Arc<str>> = state.nodes.values().cloned().collect();
-        // A bootstrap address may be an alias of a node; it is still worth asking when nothing else answers.
+        // A bootstrap address may be an alias of a node, but is still useful as a last resort.
         for address in &state.bootstrap {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
@@ -162,7 +161,7 @@ impl Metadata {
         addresses
     }
 
-    /// Notes how a node did, for the order of [`Metadata::candidates`].
+    /// Records whether a node responded, which affects the order of [`Metadata::candidates`].
     pub(crate) fn note(&self, address: &Arc<str>, answered: bool) {
         let now = self.env.now();
         let mut state = self.state.lock();
@@ -173,7 +172,7 @@ impl Metadata {
         }
     }
 
-    /// The topic, asked for if it is not in the cache; tries until `deadline`.
+    /// Returns a topic's metadata, fetching it if it is not cached. Retries until `deadline`.
     pub(crate) async fn lookup(
         &self,
         connections: &Connections,
@@ -203,8 +202,8 @@ impl Metadata {
         }
     }
 
-    /// A topic that is known, asked for again if that was a while ago: it may have been deleted and created again. If nobody answers soon, what
-    /// is known will do.
+    /// Refreshes a cached topic unless it is fresh, since it may have been re-created. Falls back
+    /// to the cached view if the refresh fails or is slow.
     async fn renewed(
         &self,
         connections: &Connections,
@@ -222,9 +221,10 @@ impl Metadata {
         }
     }
 
-    /// The topic as it is now: asks node after node, unless somebody else's question was answered since generation `seen`.
+    /// Fetches a topic's metadata from one node after another, unless the cache is already newer
+    /// than generation `seen`.
     ///
-    /// Fails with UNKNOWN_TOPIC if it is sure that it does not exist, else with the last obstacle.
+    /// Fails with `UNKNOWN_TOPIC` if the topic does not exist, and otherwise with the last error.
     pub(crate) async fn refresh(
         &self,
         connections: &Connections,
@@ -268,7 +268,7 @@ impl Metadata {
         self.state.lock().conclude(poll, topic, self.env.now())
     }
 
-    /// Asks one node who is in the cluster.
+    /// Fetches the list of nodes from one address.
     pub(crate) async fn probe(
         &self,
         connections: &Connections,
@@ -287,7 +287,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Asks one node about a topic.
+    /// Fetches a topic's metadata from one node.
     async fn ask<'a>(
         &self,
         connections: &Connections,
@@ -316,26 +316,26 @@ impl Metadata {
     }
 }
 
-/// What the nodes say that were asked one after the other.
+/// The responses collected during one refresh.
 #[derive(Debug, Default)]
 struct Poll {
     says_unknown: bool,
-    /// Nodes that say so.
+    /// The number of nodes that do not know the topic.
     unknown: usize,
-    /// Nodes by the id of the other topic of which they tell.
+    /// For each id that differs from the cached one, the number of nodes that report it.
     others: HashMap<String, usize>,
     another: Option<v1::TopicMetadata>,
     obstacle: Option<Refusal>,
 }
 
-/// Some node tells of another topic of the name, and it is not clear yet which is the newer.
+/// Builds the error for nodes that disagree on a topic's id.
 fn behind(topic: &str) -> Refusal {
     let text = format!("nodes do not agree on which topic '{topic}' is; one of them is behind");
     Refusal::local(reason::NOT_READY, Code::Unavailable, text)
 }
 
 impl State {
-    /// Takes in what one node says of a topic; answers with it if that settles the matter.
+    /// Applies one node's response. Returns the topic if that completes the refresh.
     fn hear(
         &mut self,
         poll: &mut Poll,
@@ -344,7 +344,7 @@ impl State {
         said: Option<v1::TopicMetadata>,
         now: Instant,
     ) -> Option<Arc<TopicView>> {
-        // Under another name a node might be counted twice.
+        // Only advertised addresses vote, because an alias could count a node twice.
         let vote = usize::from(self.nodes.values().any(|node| node == address));
         let Some(said) = said else {
             poll.says_unknown = true;
@@ -369,7 +369,7 @@ impl State {
         }
     }
 
-    /// What follows when every node was asked and none settled it.
+    /// Decides the outcome of a refresh that no single response completed.
     fn conclude(
         &mut self,
         poll: Poll,
@@ -392,14 +392,15 @@ impl State {
         );
         let unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
         let unknown = poll.says_unknown.then_some(unknown);
-        // A name that has never been heard of is mistyped, as a rule. A topic that was there is only gone if most say so.
+        // A name that was never seen is usually a typo. A cached topic counts as deleted only if a
+        // majority of the nodes agrees.
         let is_believed = !self.topics.contains_key(topic) || poll.unknown * 2 > self.nodes.len();
         let refusal =
             if is_believed { unknown.or(poll.obstacle) } else { poll.obstacle.or(unknown) };
         Err(refusal.unwrap_or_else(|| Refusal::connection("no address to ask")))
     }
 
-    /// Takes in a topic that is known, or new.
+    /// Inserts or updates a topic.
     fn update(&mut self, said: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
         self.generation += 1;
         let name = said.name.clone();
@@ -412,7 +413,7 @@ impl State {
         view
     }
 
-    /// Takes in another topic in the place of the one that had the name.
+    /// Replaces a deleted topic with the new one of the same name.
     fn replace(&mut self, said: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
         let name = said.name.clone();
         let before = self.topics.remove(&name);
@@ -425,7 +426,7 @@ impl State {
     }
 }
 
-/// A unary call's answer, if it comes in time.
+/// Awaits a unary call with a timeout.
 pub(crate) async fn within<T>(
     patience: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -437,8 +438,8 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// A topic as a node describes it, except that a leader known from a higher epoch stays, and partitions that it does not know: the node is
-/// behind.
+/// Merges a node's metadata into the previous view. The node may be stale, so leaders from later
+/// epochs and partitions that it omits are kept.
 fn view_of(
     topic: v1::TopicMetadata,
     before: Option<&TopicView>,
@@ -449,7 +450,7 @@ fn view_of(
     let count = topic.partitions.len();
     leaders.resize(leaders.len().max(count), None);
     for partition in topic.partitions {
-        // Numbers are dense; anything else is a confused broker, whose word is ignored.
+        // Partition numbers are dense. Ignore one that is out of range.
         let Some(slot) = leaders.get_mut(partition.partition as usize) else { continue };
         let known = before.and_then(|before| before.leaders.get(partition.partition as usize));
         let known = known.cloned().flatten();
@@ -494,7 +495,7 @@ mod tests {
         assert_eq!(ids, [2, 2]);
     }
 
-    /// Three nodes, and the topic as the first of them told of it.
+    /// Returns a cache with three nodes and the topic as the first node reported it.
     fn three(now: Instant) -> State {
         let nodes = (1..=3).map(|node| (node, Arc::from(format!("h{node}:1")))).collect();
         let mut state = State { nodes, ..State::default() };
@@ -507,7 +508,7 @@ mod tests {
         Some(v1::TopicMetadata { id: id.into(), ..topic(&[(1, 1)]) })
     }
 
-    /// What comes of it when nodes are asked one after the other, and how many were.
+    /// Runs a refresh with these responses. Returns its result and the number of responses used.
     fn asked(
         state: &mut State,
         answers: &[(u64, Option<v1::TopicMetadata>)],
@@ -542,16 +543,16 @@ mod tests {
     fn a_node_that_tells_of_another_topic_is_not_believed_alone() {
         let now = now();
         let mut state = three(now);
-        // Somebody knows better.
+        // Another node contradicts it.
         let answers = [(2, another("old")), (1, Some(topic(&[(1, 1), (2, 1)])))];
         assert_eq!(asked(&mut state, &answers, now).0.unwrap().id, "a");
-        // Nobody else answers: it may be old for a while.
+        // No other node responds, so the new id is accepted only after a delay.
         let alone = [(2, another("b"))];
         let refusal = asked(&mut state, &alone, now).0.unwrap_err();
         assert!(refusal.is_retriable(), "{refusal}");
         let later = now + ANOTHER_TOPIC_PATIENCE;
         assert_eq!(asked(&mut state, &alone, later).0.unwrap().id, "b");
-        // What it has replaced never comes back.
+        // The replaced id is never accepted again.
         let back = [(1, another("a")), (2, another("a")), (3, another("a"))];
         assert!(
             asked(&mut state, &back, later + ANOTHER_TOPIC_PATIENCE).0.unwrap_err().is_retriable()

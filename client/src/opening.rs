@@ -1,6 +1,4 @@
-//! Streams that any node can serve: opened at one node after the other.
-//!
-//! Owns: whose turn it is, how long each node has, and the pauses. Never: what a stream carries.
+//! Opens streams that any node can serve, failing over from node to node.
 
 use std::sync::Arc;
 
@@ -9,7 +7,8 @@ use crate::config::Backoff;
 use crate::error::Refusal;
 use crate::metadata::{ATTEMPT_MAX, Order};
 
-/// Asks each node once, until one opens the stream. `what` it is to do completes the sentence "ADDRESS did not ...".
+/// Tries each node once, until one opens the stream. `what` completes the error message "ADDRESS
+/// did not ...".
 pub(crate) async fn open_once<T, Opening>(
     shared: &Shared,
     what: &str,
@@ -39,7 +38,7 @@ where
     Err(last)
 }
 
-/// Asks all of them again and again, for as long as one request may take.
+/// Repeats [`open_once`] with backoff, up to the request timeout.
 pub(crate) async fn open_in_time<T, Opening>(
     shared: &Shared,
     what: &str,

@@ -1,6 +1,5 @@
-//! What operators ask before they take something away, and how a group that lost its majority comes back.
-//!
-//! Owns: these calls of [`Admin`] and their answers. Never: decides what is safe; the cluster does.
+//! The [`Admin`] calls for operators: safety checks before maintenance, and recovery after the loss
+//! of a quorum.
 
 use highwater_proto::v1;
 
@@ -9,59 +8,62 @@ use crate::connections::cluster_service;
 use crate::error::AdminError;
 use crate::types::ClusterHealth;
 
-/// Whether the next step of an operator is safe; from [`Admin::check_health`].
+/// Whether maintenance can proceed safely, as returned by [`Admin::check_health`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthCheck {
-    /// Whether it is.
+    /// Whether it is safe to proceed.
     pub is_safe: bool,
-    /// Why it is not.
+    /// The problems that make it unsafe.
     pub problems: Vec<HealthProblem>,
-    /// What is on its way, for people. The cluster as a whole is safe once there is none.
+    /// Human-readable descriptions of operations in progress. The cluster as a whole is not safe
+    /// until they finish.
     pub in_progress: Vec<String>,
-    /// What an operator should know, and what is in the way of nothing.
+    /// Information for the operator that does not affect safety.
     pub notices: Vec<String>,
 }
 
-/// Something that is wrong with the cluster.
+/// A problem with the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthProblem {
-    /// What, and what to do about it, for people.
+    /// A human-readable description of the problem and how to fix it.
     pub text: String,
-    /// It stays until somebody does something: waiting is in vain.
+    /// Whether the problem persists until an operator acts.
     pub needs_operator: bool,
 }
 
-/// Copies of a partition, or of the cluster's metadata; from [`Admin::copies`] and [`Admin::recover`].
+/// The surviving copies of a partition or of the cluster's metadata, as returned by
+/// [`Admin::copies`] and [`Admin::recover`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Copies {
-    /// Those on nodes that answer, the one that has most first.
+    /// The copies on nodes that responded, the most complete first.
     pub copies: Vec<ReplicaCopy>,
-    /// Nodes that held a copy and do not answer: they may have had more.
+    /// Nodes that held a copy and did not respond. Their copies may be more complete.
     pub silent_nodes: Vec<u64>,
 }
 
-/// What a node has of a partition, or of the cluster's metadata.
+/// One node's copy of a partition or of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicaCopy {
-    /// The node.
+    /// The node's id.
     pub node: u64,
-    /// The leader epoch of its last entry: of two copies the one with the higher epoch has all that was acknowledged later.
+    /// The leader epoch of the last entry. Of two copies, the one with the higher epoch is more
+    /// recent.
     pub leader_epoch: u64,
-    /// Index of its last entry.
+    /// The log index of the last entry.
     pub last_index: u64,
-    /// The next offset; 0 for metadata.
+    /// The log end offset; 0 for metadata.
     pub end_offset: i64,
-    /// It was set aside when another replica took its place.
+    /// Whether the copy was set aside when another replica replaced it.
     pub is_set_aside: bool,
-    /// Why it cannot be used; empty if it can.
+    /// Why the copy is unusable; empty if it is usable.
     pub damage: String,
 }
 
-/// What [`Admin::copies`] and [`Admin::recover`] are about.
+/// The Raft group that [`Admin::copies`] and [`Admin::recover`] operate on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lost<'a> {
@@ -71,7 +73,7 @@ pub enum Lost<'a> {
     Metadata,
 }
 
-/// What a broker of the first release says of its cluster.
+/// Derives a health check from the report of a first-release broker, which has no such call.
 impl From<ClusterHealth> for HealthCheck {
     fn from(health: ClusterHealth) -> Self {
         let problem = |text| HealthProblem { text, needs_operator: false };
@@ -85,8 +87,8 @@ impl From<ClusterHealth> for HealthCheck {
 }
 
 impl Admin {
-    /// Whether nothing is wrong and nothing on its way, so that the next node may be touched; with `without_node` whether the cluster
-    /// can do without that one for now.
+    /// Checks that the cluster has no problems and no operations in progress, so that maintenance
+    /// can move to the next node. With `without_node`, checks whether that node can be stopped now.
     pub async fn check_health(&self, without_node: Option<u64>) -> Result<HealthCheck, AdminError> {
         let request = v1::CheckHealthRequest { without_node_id: without_node.unwrap_or(0) };
         let answer = self
@@ -106,13 +108,15 @@ impl Admin {
         })
     }
 
-    /// What is left of a partition or of the metadata; changes nothing.
+    /// Lists the surviving copies of a partition or of the metadata. Changes nothing.
     pub async fn copies(&self, of: Lost<'_>) -> Result<Copies, AdminError> {
         self.ask_to_recover(of, 0, Repeat::Freely).await
     }
 
-    /// Makes the copy on one node the whole truth, after a majority of the replicas was lost for good. What only the others had is gone.
-    /// Refused while a majority is alive.
+    /// Makes the copy on `from_node` authoritative after a majority of the replicas was lost
+    /// permanently.
+    ///
+    /// Data that only the other replicas held is lost. Fails while a majority is alive.
     pub async fn recover(&self, of: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
         self.ask_to_recover(of, from_node, Repeat::UnlessItMayHaveHappened).await
     }

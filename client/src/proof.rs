@@ -1,6 +1,6 @@
-//! What a client shows so that brokers know who it is.
+//! The client's credentials and the `authorization` header that carries them.
 //!
-//! Owns: the form of it. Never: shows a secret in a `Debug` form or an error.
+//! Secrets never appear in `Debug` output or errors.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -16,10 +16,10 @@ use tonic::codegen::http::HeaderValue;
 
 use crate::error::ConnectError;
 
-/// How old what was read from a file may be: tokens of identity providers are renewed in place.
+/// How often a key file is reread, because identity providers renew tokens in place.
 const FILE_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// An API key or token, the file that it is in, or a user with a password.
+/// An API key or token, a file that holds one, or a user name and password.
 #[derive(Clone)]
 pub(crate) enum Proof {
     Key(String),
@@ -34,10 +34,10 @@ impl fmt::Debug for Proof {
 }
 
 impl Proof {
-    /// The value of the header `authorization`.
+    /// Builds the value of the `authorization` header.
     pub(crate) fn header(&self) -> Result<HeaderValue, ConnectError> {
         let (what, text) = match self {
-            // Files end with a line end, and `docker --env-file` keeps quotes.
+            // Files end with a newline, and `docker --env-file` keeps quotes.
             Self::Key(key) => ("API key", format!("Bearer {}", typed::value(key))),
             Self::KeyFile(path) => {
                 let text =
@@ -72,7 +72,7 @@ impl Proof {
     }
 }
 
-/// What every call shows.
+/// The cached `authorization` header that is sent with every call.
 #[derive(Clone, Debug)]
 pub(crate) struct Shown {
     proof: Proof,
@@ -86,7 +86,8 @@ impl Shown {
         Ok(Self { proof, header })
     }
 
-    /// The value of the header `authorization` now. A file that cannot be read leaves it as it was: brokers say what is wrong with it.
+    /// Returns the header value, rereading the key file if that is due. If the file cannot be read,
+    /// the previous value stays, and the brokers report when it is no longer valid.
     pub(crate) fn header(&self, now: Instant) -> HeaderValue {
         let mut header = self.header.lock();
         let is_old = header.1.is_none_or(|read_at| now >= read_at + FILE_AGE_MAX);

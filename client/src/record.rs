@@ -1,6 +1,5 @@
-//! Events as services hold them: [`Record`] to publish, [`Event`] as read, [`Ack`] as promised.
-//!
-//! Owns: plain data and conversions into it. Never: encoding (the batch codec does that) or I/O.
+//! The basic data types: a [`Record`] to publish, its [`Ack`], and the [`Event`] that consumers
+//! receive.
 
 use std::sync::Arc;
 
@@ -10,17 +9,17 @@ pub use highwater_proto::batch::Compression;
 use highwater_proto::batch::RecordView;
 use highwater_proto::v1;
 
-/// An attribute beside an event's value. Keys may repeat; order is kept.
+/// A key-value attribute of an event. Keys may repeat, and their order is preserved.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Header {
     /// The header's name.
     pub key: String,
-    /// The header's value; absent is different from empty.
+    /// The header's value. `None` is distinct from an empty value.
     pub value: Option<Bytes>,
 }
 
 impl Header {
-    /// A header with a value.
+    /// Creates a header with a value.
     pub fn new(key: impl Into<String>, value: impl Into<Bytes>) -> Self {
         Self { key: key.into(), value: Some(value.into()) }
     }
@@ -36,25 +35,25 @@ impl Header {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Record {
-    /// Decides the partition; absent means any.
+    /// The key, which selects the partition. Without one, any partition is used.
     pub key: Option<Bytes>,
-    /// The event itself; absent is a tombstone in compacted topics.
+    /// The payload. `None` is a tombstone in compacted topics.
     pub value: Option<Bytes>,
-    /// Attributes beside the value.
+    /// The headers.
     pub headers: Vec<Header>,
-    /// Create time in milliseconds since the Unix epoch; absent means now.
+    /// The creation time in milliseconds since the Unix epoch. `None` means the time of sending.
     pub timestamp_ms: Option<i64>,
-    /// The partition, whatever the key says.
+    /// An explicit partition, which overrides the key.
     pub partition: Option<u32>,
 }
 
 impl Record {
-    /// A record with this value and nothing else.
+    /// Creates a record with only a value.
     pub fn new(value: impl Into<Bytes>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
-    /// A record without a value: in compacted topics it deletes what the key stood for.
+    /// Creates a record without a value, which deletes the key in a compacted topic.
     pub fn tombstone(key: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..Self::default() }
     }
@@ -71,7 +70,7 @@ impl Record {
         self
     }
 
-    /// Sets the create time, in milliseconds since the Unix epoch.
+    /// Sets the creation time, in milliseconds since the Unix epoch.
     pub fn with_timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);
         self
@@ -83,7 +82,7 @@ impl Record {
         self
     }
 
-    /// Bytes of key, value and headers.
+    /// Returns the total size of the key, value and headers.
     pub fn payload_bytes(&self) -> usize {
         let headers = self
             .headers
@@ -130,17 +129,18 @@ impl<K: Into<Bytes>, V: Into<Bytes>> From<(K, V)> for Record {
     }
 }
 
-/// How far an event must have come before its publisher is told.
+/// How durable an event must be before it is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Acks {
-    /// A majority of the replicas has fsynced it. Only this is covered by the promise that an acknowledged event is never
-    /// lost.
+    /// A majority of the replicas has fsynced the event. Only this level guarantees that an
+    /// acknowledged event is never lost.
     #[default]
     QuorumFsync,
-    /// A majority of the replicas holds it, perhaps not yet synced.
+    /// A majority of the replicas holds the event, but may not have fsynced it.
     Quorum,
-    /// The leader has appended it; its offset is provisional. Like [`Acks::Quorum`] this gets ahead of the disks by 32 MiB of a partition;
-    /// from then on acknowledgements wait for them.
+    /// The leader has appended the event, and its offset is provisional. As with [`Acks::Quorum`],
+    /// acknowledgements may run up to 32 MiB per partition ahead of the disks, and then wait for
+    /// them.
     Leader,
 }
 
@@ -187,47 +187,48 @@ impl std::fmt::Display for Acks {
     }
 }
 
-/// The promise: the event is in the log at this offset, as durable as `reached` says.
+/// The acknowledgement of an event: where it is in the log, and how durable it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
     /// The partition.
     pub partition: u32,
     /// The event's offset. Provisional with [`Acks::Leader`].
     pub offset: i64,
-    /// The leader epoch it was appended in.
+    /// The leader epoch in which the event was appended.
     pub epoch: u64,
-    /// True if an earlier try had written it already; the offset is that one's.
+    /// Whether an earlier attempt had already written the event. `offset` is then the original
+    /// offset.
     pub duplicate: bool,
     /// The durability reached.
     pub reached: Acks,
-    /// When the leader appended it, in milliseconds since the Unix epoch.
+    /// When the leader appended the event, in milliseconds since the Unix epoch.
     pub append_time_ms: i64,
 }
 
-/// One event as read.
+/// A consumed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: u32,
-    /// Position in the partition.
+    /// The offset in the partition.
     pub offset: i64,
-    /// Create time in milliseconds since the Unix epoch.
+    /// The creation time in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
     /// The key, if it has one.
     pub key: Option<Bytes>,
-    /// The value; absent is a tombstone.
+    /// The payload. `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// Attributes beside the value.
+    /// The headers.
     pub headers: Vec<Header>,
 }
 
 impl Event {
-    /// A record of a stored batch.
+    /// Converts a record of a stored batch.
     pub(crate) fn stored(topic: &Arc<str>, partition: u32, record: RecordView) -> Self {
         let header = |(key, value): (Bytes, Option<Bytes>)| Header {
-            // Brokers take text only.
+            // Brokers accept only UTF-8 header keys.
             key: String::from_utf8_lossy(&key).into_owned(),
             value,
         };
@@ -242,12 +243,12 @@ impl Event {
         }
     }
 
-    /// The value as text, if it is UTF-8.
+    /// Returns the value as text, if it is UTF-8.
     pub fn value_str(&self) -> Option<&str> {
         self.value.as_deref().and_then(|value| std::str::from_utf8(value).ok())
     }
 
-    /// The key as text, if it is UTF-8.
+    /// Returns the key as text, if it is UTF-8.
     pub fn key_str(&self) -> Option<&str> {
         self.key.as_deref().and_then(|key| std::str::from_utf8(key).ok())
     }

@@ -1,6 +1,5 @@
-//! Keeps one producer's or consumer's picture of its topic fresh.
-//!
-//! Owns: when to ask for metadata again, and what a "no such topic" means. Never: what follows for the partitions.
+//! Schedules the metadata refreshes of one producer or consumer, and decides when its topic counts
+//! as deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,24 +13,25 @@ use crate::error::{Refusal, reason};
 use crate::metadata::TopicView;
 use crate::tasks::Task;
 
-/// The longest wait between two looks at the metadata while something is wrong: this bounds how long a new leader goes
+/// The longest interval between refreshes during a failure, which bounds how long a new leader goes
 /// unnoticed.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-/// How long every node may say that the topic does not exist before that is believed.
+/// How long refreshes must keep failing with `UNKNOWN_TOPIC` before the topic counts as deleted.
 const UNKNOWN_TOPIC_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What an answer means.
+/// The result of a refresh.
 #[derive(Debug)]
 pub(crate) enum MetadataUpdate {
-    /// The topic as it is now.
+    /// The topic's current metadata.
     View(Arc<TopicView>),
-    /// Nobody could say; it will be asked again.
+    /// The refresh failed and will be retried.
     Obstacle(Refusal),
-    /// The topic does not exist any more.
+    /// The topic was deleted.
     Gone(Refusal),
 }
 
-/// See the module. The owner's task drives it: [`Refresher::turn`] in every turn, [`Refresher::answer`] in its select.
+/// The refresh schedule of one topic. Its owner calls [`Refresher::tick`] in every iteration and
+/// awaits [`Refresher::next_result`] in its `select!`.
 #[derive(Debug)]
 pub(crate) struct Refresher {
     client: Client,
@@ -40,7 +40,7 @@ pub(crate) struct Refresher {
     wanted: bool,
     asking: bool,
     not_before: Instant,
-    /// When to look although nothing is wrong.
+    /// The time of the next periodic refresh.
     due: Instant,
     backoff: Backoff,
     unknown_since: Option<Instant>,
@@ -48,12 +48,12 @@ pub(crate) struct Refresher {
     answers: mpsc::UnboundedReceiver<Result<Arc<TopicView>, Refusal>>,
 }
 
-/// The answer to a question, which comes in any case: that of a task that died is an error.
+/// Delivers a refresh's result, or an error if the task dies first.
 struct Reply(Option<mpsc::UnboundedSender<Result<Arc<TopicView>, Refusal>>>);
 
 impl Reply {
     fn send(mut self, answer: Result<Arc<TopicView>, Refusal>) {
-        // Whoever asked may be gone.
+        // The receiver may be gone.
         _ = self.0.take().map(|asker| asker.send(answer));
     }
 }
@@ -69,7 +69,7 @@ impl Refresher {
     pub(crate) fn new(client: Client, topic: String) -> Self {
         let now = client.shared.env.now();
         let due = now + client.shared.config.metadata_age_max;
-        // At most one question is out at a time.
+        // At most one refresh is in flight.
         let (answers_in, answers) = mpsc::unbounded_channel();
         Self {
             client,
@@ -86,22 +86,22 @@ impl Refresher {
         }
     }
 
-    /// Something is wrong: look soon.
+    /// Requests a refresh as soon as the backoff allows.
     pub(crate) fn want(&mut self) {
         self.wanted = true;
     }
 
-    /// What was learned elsewhere counts too.
+    /// Records that the owner already has this view.
     pub(crate) fn knows(&mut self, view: &TopicView) {
         self.generation = view.generation;
     }
 
-    /// What was learned was new: the next wait is short again.
+    /// Resets the backoff, because a refresh brought a change.
     pub(crate) fn was_new(&mut self) {
         self.backoff.succeeded();
     }
 
-    /// Asks if it is time to; returns when it will be.
+    /// Starts a refresh if one is due. Otherwise returns when the next one is.
     pub(crate) fn turn(&mut self, now: Instant) -> Option<Instant> {
         if self.asking {
             return None;
@@ -124,16 +124,16 @@ impl Refresher {
         None
     }
 
-    /// Waits for the answer to a question; for ever if none was asked.
+    /// Waits for the result of a refresh. Never completes if none is in flight.
     pub(crate) async fn answer(&mut self) -> Result<Arc<TopicView>, Refusal> {
         match self.answers.recv().await {
             Some(answer) => answer,
-            // Cannot be: `answers_in` is ours.
+            // Unreachable: `self` holds a sender.
             None => std::future::pending().await,
         }
     }
 
-    /// Says what an answer means.
+    /// Classifies the result of a refresh and schedules the next.
     pub(crate) fn judge(&mut self, answer: Result<Arc<TopicView>, Refusal>) -> MetadataUpdate {
         self.asking = false;
         let shared = &self.client.shared;
@@ -163,7 +163,7 @@ impl Refresher {
     }
 }
 
-/// The earlier of two moments, where there are any.
+/// Returns the earlier of two optional deadlines.
 pub(crate) fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),

@@ -1,6 +1,7 @@
-//! Traces as OpenTelemetry records them, if the service wants that: the feature `opentelemetry`.
+//! OpenTelemetry spans, enabled by the `opentelemetry` feature.
 //!
-//! Owns: which of two files with the same functions is there. Without the feature nothing is recorded, and nothing is left of the calls.
+//! `recorded` and `absent` have the same interface. Without the feature, the calls compile to
+//! nothing.
 
 #[cfg(not(feature = "opentelemetry"))]
 mod absent;
@@ -15,8 +16,11 @@ pub(crate) use recorded::{Followed, Processing, Publishing, after, received};
 use crate::event::{self, TraceContext};
 
 impl TraceContext {
-    /// Runs a future as this step of a trace: what is published in it comes after it. For services that record steps of their own; a handler's
-    /// events come after the step that published the event which it handles otherwise.
+    /// Runs a future with this trace context, so that the events it publishes become children of
+    /// this span.
+    ///
+    /// Use it in services that record their own spans. Otherwise, the events that a handler
+    /// publishes continue from the span that published the event being handled.
     ///
     /// ```
     /// # async fn handle(own_step: u64) {

@@ -16,18 +16,18 @@ use crate::metadata::within;
 use crate::record::Event;
 use crate::types::{Start, TopicListing};
 
-/// Bytes in front of what a batch counts to its length.
+/// The end of a batch's length field, which counts only the bytes after it.
 const LENGTH_ENDS_AT: usize = 12;
 
-/// A batch whose checksum is right.
+/// A record batch in its stored form, with a verified checksum.
 #[derive(Clone, Debug)]
 pub struct StoredBatch(BatchView);
 
-/// What [`Admin::fetch_batches`] found.
+/// The result of [`Admin::fetch_batches`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FetchedBatches {
-    /// The batches, in order. The first may begin before the offset that was asked for.
+    /// The batches, in order. The first may start before the requested offset.
     pub batches: Vec<StoredBatch>,
     /// Where the next fetch should start.
     pub next_offset: i64,
@@ -57,48 +57,50 @@ pub struct CommittedOffset {
 }
 
 impl StoredBatch {
-    /// How long the batch is that begins with these bytes; `None` if they do not begin one.
+    /// Returns the total length of the batch that starts with `head`, or `None` if `head` is too
+    /// short or has an invalid length field.
     pub fn length(head: &[u8]) -> Option<usize> {
         let length = head.get(8..LENGTH_ENDS_AT)?.try_into().ok().map(i32::from_be_bytes)?;
         usize::try_from(length).ok().map(|it| it + LENGTH_ENDS_AT).filter(|it| *it >= HEADER_BYTES)
     }
 
-    /// Takes exactly one batch. The error is for people.
+    /// Parses exactly one batch. The error is a human-readable message.
     pub fn parse(bytes: Bytes) -> Result<Self, String> {
         BatchView::parse(bytes).map(Self).map_err(|error| error.to_string())
     }
 
-    /// Its bytes, as they are stored.
+    /// Returns the stored bytes.
     pub fn bytes(&self) -> &Bytes {
         self.0.bytes()
     }
 
-    /// How many records it holds. Compaction may have left fewer than it has offsets.
+    /// Returns the number of records. After compaction, it may be less than the number of offsets.
     pub fn record_count(&self) -> u64 {
         u64::try_from(self.0.header().record_count).unwrap_or_default()
     }
 
-    /// The offset of its first record.
+    /// Returns the batch's base offset.
     pub fn first_offset(&self) -> i64 {
         self.0.header().base_offset
     }
 
-    /// The offset behind it.
+    /// Returns the offset after the batch.
     pub fn next_offset(&self) -> i64 {
         self.0.header().last_offset() + 1
     }
 
-    /// The leader epoch in which it was appended.
+    /// Returns the leader epoch in which the batch was appended.
     pub fn leader_epoch(&self) -> i32 {
         self.0.header().leader_epoch
     }
 
-    /// Its CRC-32C, which covers everything except the base offset, length and leader epoch.
+    /// Returns the CRC-32C, which covers everything except the base offset, length and leader
+    /// epoch.
     pub fn crc(&self) -> u32 {
         self.0.header().crc
     }
 
-    /// The latest timestamp of its records, in milliseconds since the Unix epoch.
+    /// Returns the latest record timestamp, in milliseconds since the Unix epoch.
     pub fn max_timestamp_ms(&self) -> i64 {
         self.0.header().max_timestamp_ms
     }
@@ -118,7 +120,7 @@ impl StoredBatch {
             && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
     }
 
-    /// Its events. The error is for people.
+    /// Decodes the batch's events. The error is a human-readable message.
     pub fn events(&self, topic: &Arc<str>, partition: u32) -> Result<Vec<Event>, String> {
         let records = self.0.records().map_err(|error| error.to_string())?;
         let event = |record| Event::stored(topic, partition, record);
@@ -127,7 +129,7 @@ impl StoredBatch {
 }
 
 impl Admin {
-    /// Reads batches of a partition as they are stored, about `bytes_max` of them. Any node takes it.
+    /// Reads about `bytes_max` bytes of a partition's stored batches, through any node.
     pub async fn fetch_batches(
         &self,
         topic: &str,
@@ -176,8 +178,8 @@ impl Admin {
         })
     }
 
-    /// Lists topics on the metadata leader. [`Admin::list_topics`] asks any node, and one that is
-    /// lagging or cut off omits the newest topics and partitions.
+    /// Lists topics on the metadata leader. [`Admin::list_topics`] queries any node, and one that
+    /// is lagging or cut off omits the newest topics and partitions.
     pub async fn list_topics_at_leader(&self) -> Result<Vec<TopicListing>, AdminError> {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + shared.config.request_timeout;
@@ -190,7 +192,7 @@ impl Admin {
                     let channel = shared.connections.channel(&Arc::from(leader.address.as_str()));
                     let mut service = topic_service(channel.map_err(AdminError::Refused)?);
                     let list = service.list(v1::TopicServiceListRequest::default());
-                    // Leaves time to ask the next leader if this one hangs.
+                    // Leaves time to try the next leader if this one hangs.
                     match within(shared.config.request_timeout / 2, list).await {
                         Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
                         Err(refusal) => refusal,
@@ -251,10 +253,11 @@ impl Admin {
         .map(drop)
     }
 
-    /// Puts batches back where they were: the partition must end at `from`, and ends at `to` afterwards. Offsets that no batch holds stay
-    /// without a record. All of it is written, or nobody knows ([`AdminError::may_have_been_written`]), or nothing.
+    /// Appends batches at their original offsets. The partition must end at `from`, and ends at
+    /// `to` afterwards. Offsets that no batch covers remain gaps.
     ///
-    /// Needs the right to administer the topic. One call takes some 7 MiB.
+    /// The write is atomic, but its outcome may be unknown ([`AdminError::may_have_been_written`]).
+    /// It requires the admin permission on the topic. One call accepts about 7 MiB.
     pub async fn restore_batches(
         &self,
         topic: &str,

@@ -1,40 +1,45 @@
-//! Every task that the client and its workers start, and what the death of each does to whoever waits for it.
+//! The kinds of background task, and what happens when each one dies.
 //!
-//! Owns: the list. Never: starts one (`env` does, and takes a name from here). The tests of this module end each of them and hold what
-//! is written beside it.
-//!
-//! A task dies unasked when the runtime that it runs on ends, or by a panic. The rule: whoever waits for it hears an error, and what is
-//! asked for next works again wherever it is asked.
+//! A task dies when its runtime shuts down or it panics. The rule is that every caller waiting on
+//! it gets an error, and the next operation works again, on whichever runtime it is called. This
+//! module's tests abort each kind of task and check the behaviour documented here.
 
 /// A kind of task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Task {
-    /// Of HTTP/2: one connection to a broker. Calls on it fail as on any connection that broke; the next call makes another.
+    /// Drives one HTTP/2 connection. Its calls fail as on any broken connection, and the next call
+    /// reconnects.
     Connection,
-    /// Asks for metadata once. Events expire with their delivery timeout, readers say that they are stalled.
+    /// Refreshes a topic's metadata once. The refresh fails; if that persists, events time out and
+    /// consumers report a stall.
     Question,
-    /// Moves a producer's batches. Tickets and `flush` fail at once, and say whether the events may have been written; the next `send`
-    /// starts another.
+    /// Sends a producer's batches. Tickets and `flush` fail immediately, reporting whether the
+    /// events may have been written. The next `send` starts a new task.
     Producer,
-    /// Listens to one produce stream. The producer takes the stream for lost: what was sent on it goes again.
+    /// Reads one produce stream. The producer treats the stream as lost and resends its batches.
     ProduceStream,
-    /// Reads for one subscription. The stream of events gives an error, then ends.
+    /// Drives one subscription. The event stream yields an error, then ends.
     Consumer,
-    /// Listens to one subscribe stream. The subscription takes it for lost and goes on where it was.
+    /// Reads one subscribe stream. The subscription treats the stream as lost and resumes from its
+    /// position.
     SubscribeStream,
-    /// Keeps a member in its group. The stream of events gives an error, then ends; a commit or a join under way fails.
+    /// Runs a group member's session. The event stream yields an error, then ends, and a pending
+    /// commit or join fails.
     Member,
-    /// Keeps a list of a service's instances up to date. `changed` and `wait_for_any` begin anew.
+    /// Watches a service's instances. `changed` and `wait_for_any` restart it.
     Instances,
-    /// Keeps an instance announced. `is_held` turns false when the lease is over, and `close` fails.
+    /// Renews an instance's lease. `is_held` turns false when the lease expires, and `close` fails.
     Registration,
-    /// Takes questions for a service. Who has asked hears RESPONDER_LOST, and `close` fails; `answer` begins anew.
+    /// Receives a service's requests. Callers get `RESPONDER_LOST`, and `close` fails. Calling
+    /// `answer` again starts a new task.
     Responder,
-    /// Answers one question. The asker gets the error FAILED.
+    /// Handles one request. The caller gets the error `FAILED`.
     Answer,
-    /// Reads one topic for a worker. The worker fails with [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
+    /// Reads one topic for a worker. The worker fails with
+    /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
     WorkerReader,
-    /// Handles events of one key for a worker, or one event without a key. The worker fails in the same way: the events come again.
+    /// Handles a worker's events for one key, or one event without a key. The worker fails in the
+    /// same way, and the events are redelivered.
     WorkerLane,
 }
 

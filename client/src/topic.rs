@@ -1,7 +1,5 @@
-//! Finding a topic before anything is done with it.
-//!
-//! Owns: how long a topic that is not there is waited for, and that what is begun anew is told the truth of now. Never: follows the topic
-//! afterwards (`refresher` does).
+//! The initial topic lookup of a new producer or consumer. `refresher` keeps the metadata current
+//! afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +10,17 @@ use crate::client::Client;
 use crate::error::{Refusal, reason};
 use crate::metadata::TopicView;
 
-/// How long a topic that was known may be on its way to all nodes, when it has been created again.
+/// How long a re-created topic may take to reach all nodes.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// How long to wait for news of a topic that is known.
+/// The timeout for refreshing a cached topic.
 const RENEWAL_MAX: Duration = Duration::from_secs(1);
 
-/// The topic as it is now. One that nobody knows is waited for as long as `patience` says; anything else until `deadline`.
+/// Returns a topic's current metadata. Waits up to `patience` for an unknown topic to be created,
+/// and retries other errors until `deadline`.
 ///
-/// What is remembered of the name may be another topic's, which was deleted since. It is taken only where no node answers.
+/// The cache may describe a deleted topic with the same name, so it is used only if the refresh
+/// fails.
 pub(crate) async fn find(
     client: &Client,
     topic: &str,

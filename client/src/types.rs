@@ -1,6 +1,4 @@
-//! What administration and positions look like to services.
-//!
-//! Owns: plain data and its conversion from protobuf. Never: I/O.
+//! The types for administration and read positions, and their conversions from protobuf.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,11 +16,12 @@ pub enum Start {
     /// At the first retained record.
     #[default]
     Earliest,
-    /// Behind the last readable record: only what is committed from now on.
+    /// After the last readable record, so that only new records are read.
     Latest,
     /// At the record with this offset.
     Offset(i64),
-    /// At the first record whose timestamp is at or after this many milliseconds since the Unix epoch.
+    /// At the first record whose timestamp is at or after this many milliseconds since the Unix
+    /// epoch.
     Timestamp(i64),
 }
 
@@ -53,7 +52,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic with the cluster's defaults.
+    /// Describes a topic with the cluster's defaults.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), ..Self::default() }
     }
@@ -77,12 +76,12 @@ impl NewTopic {
     }
 }
 
-/// A topic in a list.
+/// A summary of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
     /// Its name.
     pub name: String,
-    /// Its id; a topic deleted and created again has another one.
+    /// Its id, which changes if the topic is deleted and re-created.
     pub id: String,
     /// Number of partitions.
     pub partitions: u32,
@@ -131,18 +130,18 @@ impl TopicDescription {
     }
 }
 
-/// How a partition is doing.
+/// The health of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionState {
-    /// Not known: its leader did not answer.
+    /// Its leader did not respond.
     Unknown,
     /// All replicas are in sync.
     Healthy,
-    /// It has a leader and a quorum, but a replica lags or is away.
+    /// It has a leader and a quorum, but a replica is lagging or offline.
     UnderReplicated,
     /// It has no leader.
     Leaderless,
-    /// A replica found damaged data and waits for repair.
+    /// A replica found corrupt data and is waiting for repair.
     Quarantined,
 }
 
@@ -182,7 +181,7 @@ pub struct PartitionDescription {
     pub size_bytes: u64,
     /// Its state.
     pub state: PartitionState,
-    /// Replicas that are out of service because of what is on their disks.
+    /// Replicas that are out of service because of their stored data.
     pub quarantined: Vec<QuarantinedReplica>,
 }
 
@@ -199,14 +198,14 @@ impl PartitionDescription {
     }
 }
 
-/// A replica that neither votes nor serves until it is mended. Its data is kept.
+/// A replica that neither votes nor serves until it is repaired. Its data is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuarantinedReplica {
     /// Its node.
     pub node: u64,
-    /// Why, for people.
+    /// The human-readable cause.
     pub why: String,
-    /// How its repair goes, for people; empty before it has begun.
+    /// The human-readable progress of the repair; empty until it starts.
     pub repair: String,
 }
 
@@ -217,18 +216,18 @@ pub struct TopicOption {
     pub key: String,
     /// Its default.
     pub default_value: String,
-    /// Accepted values, for people.
+    /// A human-readable description of the accepted values.
     pub bounds: String,
     /// What it does, in a sentence.
     pub description: String,
 }
 
-/// A broker's word about itself.
+/// The identity and version of the broker that responded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerDescription {
-    /// The cluster's id; empty while no cluster has been founded.
+    /// The cluster's id; empty until the cluster is bootstrapped.
     pub cluster_id: String,
-    /// The node that answered.
+    /// The broker's node id.
     pub node_id: u64,
     /// Its version.
     pub version: String,
@@ -241,11 +240,11 @@ pub struct BrokerDescription {
 pub struct NodeDescription {
     /// Its id.
     pub id: u64,
-    /// Where clients reach it.
+    /// Its address for clients.
     pub address: String,
-    /// Where other nodes reach it.
+    /// Its address for other nodes.
     pub internal_address: String,
-    /// Whether the answering node has had a message from it lately.
+    /// Whether the responding node has recently received a message from it.
     pub alive: bool,
     /// Number of partitions it leads.
     pub leaders: u32,
@@ -253,20 +252,20 @@ pub struct NodeDescription {
     pub replicas: u32,
     /// Its version; empty if not known.
     pub version: String,
-    /// Whether it stays.
+    /// Its membership state.
     pub state: NodeState,
-    /// The rack it stands in; empty if nobody says.
+    /// Its rack; empty if none is configured.
     pub rack: String,
 }
 
-/// Whether a node stays in the cluster.
+/// The membership state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// The broker does not say.
+    /// The broker did not report a state.
     Unknown,
-    /// It is a member.
+    /// The node is a regular member.
     Active,
-    /// It is to leave, and its replicas are on their way to other nodes.
+    /// The node is being removed, and its replicas are moving to other nodes.
     Draining,
 }
 
@@ -280,25 +279,25 @@ impl std::fmt::Display for NodeState {
     }
 }
 
-/// What would make the cluster even.
+/// The moves that would balance the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebalancePlan {
-    /// Partitions whose nodes change; none if the cluster is even.
+    /// The partitions to move; empty if the cluster is balanced.
     pub moves: Vec<PlannedMove>,
-    /// How many of them were put on their way.
+    /// The number of moves that were started.
     pub started: u32,
 }
 
-/// A partition whose nodes change.
+/// A planned change of a partition's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// Ids of its nodes now, the preferred leader first.
+    /// The current node ids, the preferred leader first.
     pub from: Vec<u64>,
-    /// Ids of its nodes by the plan.
+    /// The planned node ids.
     pub to: Vec<u64>,
 }
 
@@ -314,10 +313,10 @@ impl From<v1::RebalanceResponse> for RebalancePlan {
     }
 }
 
-/// Who is in the cluster.
+/// The cluster's nodes and size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterInfo {
-    /// Who answered.
+    /// The broker that responded.
     pub broker: BrokerDescription,
     /// Node id of the metadata group's leader, if there is one.
     pub metadata_leader: Option<u64>,
@@ -327,39 +326,40 @@ pub struct ClusterInfo {
     pub topics: u32,
     /// Number of partitions.
     pub partitions: u32,
-    /// Ids of nodes that have left; never used again.
+    /// Ids of removed nodes, which are never reused.
     pub removed_nodes: Vec<u64>,
 }
 
-/// Whether the cluster is well.
+/// The health of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// True if every node is alive and every partition has a leader and all its replicas in sync.
     pub healthy: bool,
-    /// What is wrong, for people; empty when healthy.
+    /// Human-readable descriptions of the problems; empty when healthy.
     pub problems: Vec<String>,
     /// Number of partitions without a leader.
     pub leaderless_partitions: u32,
-    /// Number of partitions with a replica that lags or is away.
+    /// Number of partitions with a replica that is lagging or offline.
     pub under_replicated_partitions: u32,
     /// Ids of nodes that are not alive.
     pub dead_nodes: Vec<u64>,
-    /// What is on its way, for people: partitions that move, nodes that leave.
+    /// Human-readable descriptions of operations in progress, such as partition moves and node
+    /// removals.
     pub in_progress: Vec<String>,
 }
 
 /// Addresses and partition leaders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterMetadata {
-    /// Who answered.
+    /// The broker that responded.
     pub broker: BrokerDescription,
     /// All nodes, by id.
     pub nodes: Vec<NodeDescription>,
-    /// The topics asked for that exist.
+    /// The requested topics that exist.
     pub topics: Vec<TopicRouting>,
 }
 
-/// Where a topic's partitions are led.
+/// The leaders of a topic's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRouting {
     /// Its name.
@@ -372,25 +372,25 @@ pub struct TopicRouting {
     pub record_bytes_max: u32,
 }
 
-/// Where a partition is led.
+/// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionRouting {
     /// Its number.
     pub partition: u32,
     /// Node id of the leader, if there is one.
     pub leader: Option<u64>,
-    /// The leader epoch this is known from.
+    /// The leader epoch.
     pub epoch: u64,
 }
 
-/// What to read with [`crate::Admin::fetch`].
+/// The options of [`crate::Admin::fetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchOptions {
     /// Where to start.
     pub start: Start,
-    /// About how many bytes to return at the most; at least one batch comes.
+    /// The approximate maximum size of the result. At least one batch is returned.
     pub bytes_max: u32,
-    /// How many records to return at the most; 0 means no limit.
+    /// The maximum number of records; 0 means no limit.
     pub records_max: u32,
     /// How long to wait for a first record; at most a minute.
     pub wait_max: Duration,
@@ -408,7 +408,7 @@ impl Default for FetchOptions {
     }
 }
 
-/// What [`crate::Admin::fetch`] read.
+/// The result of [`crate::Admin::fetch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     /// The records, in order.
@@ -419,7 +419,7 @@ pub struct Fetched {
     pub high_watermark: i64,
     /// First retained offset.
     pub log_start_offset: i64,
-    /// The leader epoch of the node that answered.
+    /// The leader epoch of the node that responded.
     pub leader_epoch: u64,
 }
 
@@ -428,7 +428,7 @@ fn known(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
 }
 
-/// Names numbered things in a message: `partition 3`, `partitions 0, 3`. Long lists are cut short.
+/// Formats a list for a message: `partition 3`, `partitions 0, 3`. Long lists are truncated.
 pub(crate) fn numbered(noun: &str, numbers: &[u32]) -> String {
     const NAMED_MAX: usize = 20;
     let named: Vec<String> = numbers.iter().take(NAMED_MAX).map(u32::to_string).collect();
@@ -440,7 +440,7 @@ pub(crate) fn numbered(noun: &str, numbers: &[u32]) -> String {
     }
 }
 
-/// A message part that must be there.
+/// Unwraps a required field of a response.
 pub(crate) fn required<T>(part: Option<T>, what: &str) -> Result<T, AdminError> {
     part.ok_or_else(|| AdminError::Malformed { what: format!("no {what} in the answer") })
 }

@@ -1,6 +1,5 @@
-//! `#[derive(Event)]` of highwater-client, which re-exports it; use it from there.
-//!
-//! Owns: reading the attribute, and errors that point at what is wrong. Never: what an event is.
+//! The `#[derive(Event)]` macro. Use it through `highwater-client`, which re-exports it and defines
+//! the trait.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
@@ -8,14 +7,14 @@ use syn::meta::ParseNestedMeta;
 use syn::spanned::Spanned;
 use syn::{Data, DeriveInput, Error, Fields, LitInt, LitStr, Result};
 
-/// See `highwater_client::event`.
+/// Implements the `Event` trait. `highwater_client::event` documents the `#[event(...)]` options.
 #[proc_macro_derive(Event, attributes(event))]
 pub fn derive_event(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     let input = syn::parse_macro_input!(input as DeriveInput);
     expand(&input).unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// What `#[event(...)]` says.
+/// The options of the `#[event(...)]` attribute.
 #[derive(Default)]
 struct Options {
     name: Option<LitStr>,
@@ -97,7 +96,7 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
     })
 }
 
-/// Names end up in headers, in other services' code and in people's mouths.
+/// Restricts names to a simple form, because they appear in headers and in other services' code.
 fn check_name(name: &LitStr) -> Result<()> {
     let text = name.value();
     let is_fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_' || c == '-';
@@ -137,7 +136,7 @@ fn key_of(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
             quote!(#index)
         }
     };
-    // Spanned, so that a field without a text is what the compiler points at.
+    // Spanned, so that the compiler points at the field if its type does not implement `ToString`.
     Ok(quote_spanned! { field.ty.span() =>
         ::core::option::Option::Some(::std::string::ToString::to_string(&self.#member).into())
     })
@@ -147,7 +146,8 @@ fn key_of(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
 mod tests {
     use super::*;
 
-    /// What is said of a struct with this attribute; a test of the compiler's own output would compile all of this workspace again.
+    /// Returns the error for a struct with this attribute. Checking the compiler's own output
+    /// instead would rebuild the whole workspace.
     fn said_of(attribute: &str) -> String {
         let text = format!("{attribute} struct Placed {{ order_id: String, amount: u64 }}");
         expand(&syn::parse_str(&text).unwrap()).unwrap_err().to_string()

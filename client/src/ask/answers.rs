@@ -1,4 +1,4 @@
-//! The answers of all instances of a service.
+//! The stream of responses to a request that was sent to every instance of a service.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,13 +11,13 @@ use v1::ask_all_response::Message;
 use super::{AskError, Payload, Service, payload};
 use crate::error::Refusal;
 
-/// What the instances of a service say, as it comes: a `Stream` that ends when all have answered or the time is over; from
-/// [`Service::ask_all`].
+/// The responses to [`Service::ask_all`], in order of arrival. The stream ends when every instance
+/// has responded or the timeout expires.
 #[derive(Debug)]
 pub struct Answers<A> {
     service: Service,
     read: fn(&Service, Payload) -> Result<A, AskError>,
-    /// None after the end.
+    /// `None` once the stream has ended.
     stream: Option<Streaming<v1::AskAllResponse>>,
     silent: Vec<String>,
 }
@@ -31,7 +31,7 @@ impl<A> Answers<A> {
         Self { service, read, stream: Some(stream), silent: Vec::new() }
     }
 
-    /// After the end: ids of the instances that were there and did not answer.
+    /// Returns the ids of the instances that did not respond. Empty until the stream has ended.
     pub fn silent(&self) -> &[String] {
         &self.silent
     }
@@ -55,7 +55,7 @@ impl<A> Stream for Answers<A> {
                         (self.stream, self.silent) = (None, end.silent_ids);
                         return Poll::Ready(None);
                     }
-                    // A message of a later version.
+                    // A message type from a later version.
                     None => continue,
                 },
                 Some(Err(status)) => Refusal::from_status(&status),

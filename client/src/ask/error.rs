@@ -1,21 +1,21 @@
-//! What can become of a question beside an answer.
+//! The errors of requests to services.
 
 use highwater_proto::v1;
 
 use crate::error::{Refusal, reason};
 
-/// A service's own error, as it goes to whoever asked.
+/// An application error that a service's handler returns to the caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{}{}{message}", .reason, if .reason.is_empty() || .message.is_empty() { "" } else { ": " })]
 pub struct ServiceError {
-    /// For programs; may be empty.
+    /// A machine-readable reason; may be empty.
     pub reason: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
 }
 
 impl ServiceError {
-    /// With a word for programs and a text for people.
+    /// Creates an error from a machine-readable reason and a human-readable message.
     pub fn new(reason: impl Into<String>, message: impl Into<String>) -> Self {
         Self { reason: reason.into(), message: message.into() }
     }
@@ -45,28 +45,28 @@ impl From<ServiceError> for v1::ServiceError {
     }
 }
 
-/// A question that was not answered.
+/// The error of a request to a service.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// The service answered with an error of its own.
+    /// The service's handler returned an error.
     #[error("the service answered with an error: {0}")]
     Service(ServiceError),
-    /// No answer came: see [`AskError::reason`].
+    /// No response arrived. [`AskError::reason`] gives the cause.
     #[error("{0}")]
     Refused(Refusal),
-    /// The question cannot be written as JSON.
+    /// The request cannot be serialized as JSON.
     #[error("the question cannot be written as JSON: {why}")]
     NotEncoded {
-        /// What is wrong with it.
+        /// The serializer's error.
         why: String,
     },
-    /// An answer came that is not what was expected.
+    /// The response cannot be deserialized as the expected type.
     #[error("the answer of service '{service}' cannot be read: {why}")]
     NotDecoded {
         /// The service.
         service: String,
-        /// What is wrong with it.
+        /// The deserializer's error.
         why: String,
     },
 }
@@ -76,7 +76,7 @@ impl AskError {
         Self::NotEncoded { why: error.to_string() }
     }
 
-    /// Whether the same question may be answered later.
+    /// Returns whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.is_retriable(),
@@ -84,7 +84,7 @@ impl AskError {
         }
     }
 
-    /// Whether somebody may have handled the question although this is an error.
+    /// Returns whether an instance may have handled the request despite the error.
     pub fn may_have_been_handled(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.may_have_been_written(),
@@ -93,8 +93,9 @@ impl AskError {
         }
     }
 
-    /// A word for programs: [`reason::NO_RESPONDERS`], [`reason::BUSY`], [`reason::RESPONDER_LOST`], [`reason::DEADLINE_EXCEEDED`], another
-    /// refusal's, or the service's own.
+    /// Returns the machine-readable reason: [`reason::NO_RESPONDERS`], [`reason::BUSY`],
+    /// [`reason::RESPONDER_LOST`], [`reason::DEADLINE_EXCEEDED`], another [`reason`], or the one
+    /// that the handler returned.
     pub fn reason(&self) -> &str {
         match self {
             Self::Service(error) => &error.reason,

@@ -1,6 +1,6 @@
-//! Questions to services, and answering them: by name, without an address.
+//! Request and response between services, addressed by name.
 //!
-//! Owns: the public face, how questions and answers are written, and which node is asked. Never: who gets a question; the cluster decides.
+//! The cluster routes each request to an instance of the service, so callers need no addresses.
 //!
 //! ```
 //! # #[tokio::main]
@@ -30,7 +30,7 @@
 //!     })
 //!     .await?;
 //!
-//! // Who needs it:
+//! // The caller:
 //! let price: Price = client.service("pricing").ask(&Item { name: "tea".into() }).await?;
 //! assert_eq!(price, Price { cents: 250 });
 //! # answering.close().await?;
@@ -38,12 +38,14 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # What can be relied on
+//! # Guarantees
 //!
-//! - A question is handled once at the most, unless the asker says that twice does [no harm](Service::idempotent).
-//! - It ends in time: with an answer, with the service's own error, or with an error that says whether somebody may have handled it.
-//! - If nobody is there, that is said at once.
-//! - Questions and answers are kept nowhere. What must outlive a crash belongs into a topic.
+//! - A request is handled at most once, unless the caller marks it as
+//!   [idempotent](Service::idempotent).
+//! - Every request completes within its timeout: with a response, with the handler's error, or with
+//!   an error that reports whether the request may have been handled.
+//! - If the service has no instances, the request fails immediately.
+//! - Requests and responses are not stored. Use a topic for anything that must survive a crash.
 
 mod answers;
 mod error;
@@ -70,21 +72,21 @@ pub use answers::Answers;
 pub use error::{AskError, ServiceError};
 pub use responder::Responder;
 
-/// How long to wait for an answer, unless said.
+/// The default timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// What a broker takes at the most.
+/// The longest timeout that a broker accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
-/// So much later the broker's own word for it has not come either.
+/// How long after the timeout the client still waits for the broker to report it.
 const GRACE: Duration = Duration::from_secs(1);
-/// Questions at once.
+/// The default number of requests that an instance handles concurrently.
 const CONCURRENCY: u32 = 16;
 
-/// A question or an answer as bytes, with what goes along.
+/// A raw request or response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Payload {
-    /// The question or the answer itself.
+    /// The body.
     pub value: Bytes,
-    /// What goes along, for example a content type.
+    /// Headers, such as the content type.
     pub headers: Vec<Header>,
 }
 
@@ -101,7 +103,7 @@ impl Payload {
     }
 }
 
-/// A service by its name, to ask or to answer for; from [`Client::service`]. Cheap to clone.
+/// A handle for calling or serving a named service, created by [`Client::service`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Service {
     client: Client,
@@ -112,7 +114,7 @@ pub struct Service {
 }
 
 impl Client {
-    /// A service, wherever its instances are.
+    /// Returns a handle for calling or serving the service with this name.
     pub fn service(&self, name: impl Into<String>) -> Service {
         Service {
             client: self.clone(),
@@ -125,25 +127,26 @@ impl Client {
 }
 
 impl Service {
-    /// How long to wait for an answer. Default: 5 s; 5 minutes are the most.
+    /// Sets how long to wait for a response, at most 5 minutes. Default: 5 s.
     pub fn timeout(mut self, time: Duration) -> Self {
         self.timeout = bounded(time).min(TIMEOUT_MAX);
         self
     }
 
-    /// Handling a question twice does no harm: if the instance that has it goes away, another one is asked.
+    /// Marks requests as safe to handle twice: if an instance is lost while handling one, the
+    /// request is sent to another.
     pub fn idempotent(mut self) -> Self {
         self.is_idempotent = true;
         self
     }
 
-    /// How many questions this process answers at once, from 1 to 1,000. Default: 16.
+    /// Sets how many requests this process handles concurrently, from 1 to 1,000. Default: 16.
     pub fn concurrency(mut self, questions: u32) -> Self {
         self.concurrency = questions.max(1);
         self
     }
 
-    /// Asks one instance, in JSON.
+    /// Sends a JSON request to one instance and returns its response.
     pub async fn ask<A: DeserializeOwned>(
         &self,
         question: &(impl Serialize + ?Sized),
@@ -152,7 +155,7 @@ impl Service {
         self.read(&self.ask_raw(question).await?)
     }
 
-    /// Asks one instance in any other form.
+    /// Sends a raw request to one instance and returns its response.
     pub async fn ask_raw(&self, question: impl Into<Payload>) -> Result<Payload, AskError> {
         let question = question.into();
         let answer = self
@@ -166,7 +169,8 @@ impl Service {
         payload(answer)
     }
 
-    /// Asks all instances that are there now, in JSON. Their answers come as they are given; who does not answer in time is left out.
+    /// Sends a JSON request to every current instance and streams the responses. Instances that do
+    /// not respond in time are left out.
     pub async fn ask_all<A: DeserializeOwned>(
         &self,
         question: &(impl Serialize + ?Sized),
@@ -175,7 +179,7 @@ impl Service {
         self.all(question, |service, answer| service.read(&answer)).await
     }
 
-    /// The same in any other form.
+    /// Sends a raw request to every current instance and streams the responses.
     pub async fn ask_all_raw(
         &self,
         question: impl Into<Payload>,
@@ -218,8 +222,10 @@ impl Service {
         })
     }
 
-    /// Asks one node after the other, as long as nobody can have got the question. No `AsyncFn`: one that borrows what is asked cannot be
-    /// proven to be `Send`, and nobody could ask from a task of its own.
+    /// Tries each node in turn, for as long as a retry is safe.
+    ///
+    /// `call` is not an `AsyncFn`: the compiler cannot prove that one which borrows the request is
+    /// `Send`, so requests could not be made from spawned tasks.
     async fn call<T, F>(&self, call: impl Fn(Guarded, Duration) -> F) -> Result<T, AskError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -253,14 +259,14 @@ impl Service {
         }
     }
 
-    /// Whether it was this node's fault, and another one may do better without doing it twice.
+    /// Returns whether the error is specific to the node, and retrying on another is safe.
     fn may_ask_another(&self, refusal: &Refusal) -> bool {
         let is_of_node = !refusal.is_an_answer() || refusal.reason() == reason::NOT_READY;
         is_of_node && (self.is_idempotent || !refusal.may_have_been_written())
     }
 }
 
-/// What an instance has said.
+/// Converts an instance's response into its payload or error.
 fn payload(said: v1::AskResponse) -> Result<Payload, AskError> {
     match said.answer.and_then(|answer| answer.outcome) {
         Some(v1::answer::Outcome::Reply(v1::Reply { value, headers })) => {

@@ -1,6 +1,7 @@
-//! Answering: a task that keeps a stream to some node, and one for each question.
+//! Serves requests to a service.
 //!
-//! Owns: the way from a question to a handler and back, and finding another node when the stream breaks. Never: what is answered.
+//! One task keeps a stream open to any node and reconnects when it breaks. Each request runs its
+//! handler in a separate task.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,44 +30,44 @@ use crate::opening::{open_in_time, open_once};
 use crate::record::Header;
 use crate::tasks::Task;
 
-/// What a node is asked to do.
+/// The action named in errors: "ADDRESS did not ...".
 const TAKE_IN: &str = "take the service in";
 
-/// What answers a question.
+/// A type-erased request handler.
 type Handler =
     Arc<dyn Fn(Payload) -> BoxFuture<'static, Result<Payload, ServiceError>> + Send + Sync>;
 
-/// Who waits for the end of answering.
+/// Notifies the caller of `close` that the responder has stopped.
 type Farewell = oneshot::Sender<()>;
 
-/// Answers questions for as long as it lives; from [`Service::answer`].
+/// A running instance of a service, created by [`Service::answer`].
 ///
-/// If its node goes away it answers through another one. Dropped, it stops at once, and who has asked hears that it went away;
-/// [`Responder::close`] answers first what it has taken.
+/// It reconnects through another node if its own is lost. Dropping it stops it immediately, and
+/// requests in progress fail with `RESPONDER_LOST`. [`Responder::close`] finishes them first.
 #[derive(Debug)]
 pub struct Responder {
     id: String,
     is_answering: Arc<AtomicBool>,
-    /// Its end, or somebody who waits, ends the task.
+    /// Stops the task when it is used or dropped.
     closing: oneshot::Sender<Farewell>,
 }
 
 impl Responder {
-    /// The instance's id in the registry.
+    /// Returns the instance's id in the registry.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether questions reach it. Not while it looks for another node.
+    /// Returns whether requests can reach this instance. False while it is reconnecting.
     pub fn is_answering(&self) -> bool {
         self.is_answering.load(Ordering::Relaxed)
     }
 
-    /// Takes no further questions, and returns when those at hand are answered.
+    /// Stops accepting requests and waits until those in progress have finished.
     pub async fn close(self) -> Result<(), AdminError> {
         let (farewell, gone) = oneshot::channel();
         _ = self.closing.send(farewell);
-        // Its task ends only when it is told to, or with the runtime.
+        // This fails only if the task has already died, usually with its runtime.
         gone.await.map_err(|_| {
             AdminError::Refused(Refusal::stopped("the task that answered for the service"))
         })
@@ -74,8 +75,8 @@ impl Responder {
 }
 
 impl Service {
-    /// Answers questions in JSON: they come to this process from now on, as to all others that answer for the service. Returns when the cluster
-    /// knows it.
+    /// Registers this process as an instance of the service, and serves JSON requests with
+    /// `handler`. Returns once the cluster has registered the instance.
     pub async fn answer<Q, A, E, F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
     where
         Q: DeserializeOwned + Send + 'static,
@@ -101,7 +102,7 @@ impl Service {
         .await
     }
 
-    /// Answers questions in any other form.
+    /// Serves raw requests with `handler`; otherwise like [`Service::answer`].
     pub async fn answer_raw<F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
     where
         F: Fn(Payload) -> Fut + Send + Sync + 'static,
@@ -129,7 +130,7 @@ impl Service {
     }
 }
 
-/// The task's side.
+/// The state of a responder's background task.
 struct Answering {
     client: Client,
     instance: v1::ServiceInstance,
@@ -138,17 +139,19 @@ struct Answering {
     is_answering: Arc<AtomicBool>,
 }
 
-/// A stream to a node that sends questions.
+/// A stream on which a node delivers requests.
 struct Line {
-    /// As many answers as there are questions at hand. The only sender that keeps the stream open, and the first field to go: a handler
-    /// that is stopped because the stream ends must not answer for itself any more.
+    /// Holds at most one response for each request in progress. This is the only sender that keeps
+    /// the stream open, and it must be dropped first: a handler that is aborted because the stream
+    /// ended must not respond.
     say: mpsc::UnboundedSender<v1::ServeRequest>,
     told: Streaming<v1::ServeResponse>,
     at_hand: AtHand,
     _place: Place,
 }
 
-/// Handlers that run. What is not answered when the stream ends, nobody waits for.
+/// The running handlers. They are aborted when the stream ends, since their responses could not be
+/// delivered.
 #[derive(Default)]
 struct AtHand(HashMap<u64, AbortHandle>);
 
@@ -158,7 +161,8 @@ impl Drop for AtHand {
     }
 }
 
-/// An answer that is owed: whatever happens to the handler, one is given, or the instance would have room for one question less.
+/// Sends a response when dropped, whatever happened to the handler. Otherwise the instance would
+/// lose one unit of concurrency.
 struct Owed {
     question_id: u64,
     say: mpsc::WeakUnboundedSender<v1::ServeRequest>,
@@ -173,7 +177,7 @@ impl Owed {
 
 impl Drop for Owed {
     fn drop(&mut self) {
-        // If the stream has ended, there is nobody to tell: the node says itself that the instance is lost.
+        // If the stream has ended, the node itself reports the instance as lost.
         let Some(say) = self.say.upgrade() else { return };
         let stopped = || {
             let why = "the handler panicked, or was stopped";
@@ -197,7 +201,7 @@ impl Answering {
                 lost = self.follow(&mut line) => lost,
                 waiting = &mut closed => {
                     if let Ok(waiting) = waiting {
-                        // Who is lost now has nobody to come back to.
+                        // Drain. If the stream breaks meanwhile, do not reconnect.
                         _ = line.say.send(said(Say::Leave(v1::ServeLeave {})));
                         self.follow(&mut line).await;
                         _ = waiting.send(());
@@ -233,7 +237,7 @@ impl Answering {
         }
     }
 
-    /// Answers what comes, until the stream ends.
+    /// Serves requests until the stream ends, and returns why it ended.
     async fn follow(&self, line: &mut Line) -> Refusal {
         loop {
             match line.told.message().await {
@@ -244,7 +248,7 @@ impl Answering {
                             handler.abort();
                         }
                     }
-                    // Also a message of a later version.
+                    // `None` is a message type from a later version.
                     Some(Told::Serving(_)) | None => {}
                 },
                 Ok(None) => return Refusal::connection("the node ended the stream"),
@@ -282,7 +286,7 @@ impl Answering {
         at_hand.insert(id, task.abort_handle());
     }
 
-    /// At whichever node takes the instance in.
+    /// Opens a stream to the first node that registers the instance.
     async fn open(&self) -> Result<Line, Refusal> {
         open_once(&self.client.shared, TAKE_IN, |address| self.open_at(address)).await
     }

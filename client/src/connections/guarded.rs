@@ -1,9 +1,8 @@
-//! A channel with a circuit breaker in front of it.
+//! A gRPC channel guarded by a circuit breaker.
 //!
-//! Owns: what counts as a call that failed. Never: when the breaker opens (`breaker` has the rule), or tries again.
-//!
-//! A call is over when its answer begins: for a stream that is its opening. What a broker refuses by its own word is no failure
-//! of the connection. What answers otherwise than gRPC does is no broker: a proxy, whose page must not be read as a message.
+//! A call counts as finished when its response headers arrive, which for a stream is when it opens.
+//! An error from a broker is not a connection failure. A response that is not gRPC is one: it comes
+//! from a proxy, and its body must not be decoded as a message.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,26 +22,27 @@ use crate::env::Env;
 use crate::error::reason;
 use crate::proof::Shown;
 
-/// An extension of a request: the broker may take so much longer, because it was told to wait.
+/// A request extension: how long the request asks the broker to wait. This time does not count
+/// towards a slow call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waits(pub(crate) Duration);
 
-/// See the module.
+/// A channel that checks a circuit breaker before each call, and adds the credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Guarded {
     address: Arc<str>,
     channel: Channel,
     breaker: Arc<CircuitBreaker>,
     env: Env,
-    /// What each call shows.
+    /// The credentials sent with each call.
     authorization: Option<Shown>,
     /// On the admin socket, the node that is to serve each call.
     target_node: Option<u64>,
-    /// The task behind the channel has ended: no call will ever go through.
+    /// Set when the channel's background task has ended, after which every call fails.
     has_ended: Arc<AtomicBool>,
 }
 
-/// A call under way. Given up after a time in which it should have been answered, it has failed; before, it does not count.
+/// A call in flight. If it is cancelled, it counts as a failure only if it was already slow.
 struct Call {
     pass: Option<Pass>,
     guarded: Guarded,
@@ -61,7 +61,7 @@ impl Guarded {
         Self { address, channel, breaker, env, authorization: None, target_node: None, has_ended }
     }
 
-    /// The same, with calls that show who makes them.
+    /// Sets the credentials sent with each call.
     pub(crate) fn showing(self, authorization: Option<Shown>) -> Self {
         Self { authorization, ..self }
     }
@@ -79,7 +79,7 @@ impl Guarded {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    /// What a call is told that is not made.
+    /// Builds the error for a call that the breaker blocks.
     fn refusal(&self) -> tonic::Status {
         let text = format!(
             "calls to {} kept failing and are not made for a while: its circuit breaker is {}",
@@ -92,7 +92,7 @@ impl Guarded {
 }
 
 impl Call {
-    /// Without the time that the broker was told to wait.
+    /// Returns the elapsed time, excluding the wait that the request asked for.
     fn took(&self, now: tokio::time::Instant) -> Duration {
         now.saturating_duration_since(self.began).saturating_sub(self.waits)
     }
@@ -124,14 +124,16 @@ impl Drop for Call {
     }
 }
 
-/// Whether an answer says that there is nobody who could answer: a gRPC status without a broker's word for the reason.
+/// Returns whether the status reports an unreachable service, without the error details that a
+/// broker would attach.
 fn is_from_nobody(headers: &http::HeaderMap) -> bool {
     let code = headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
     matches!(code, Some(Code::Unavailable | Code::Unknown | Code::Cancelled))
         && !headers.contains_key("grpc-status-details-bin")
 }
 
-/// What an answer means that is not gRPC's, by the table of gRPC (`http-grpc-status-mapping.md`); `None` if it is.
+/// Maps a non-gRPC response to a status, following gRPC's `http-grpc-status-mapping.md`. Returns
+/// `None` for a gRPC response.
 fn from_proxy(address: &str, answer: &http::Response<Body>) -> Option<tonic::Status> {
     let (status, headers) = (answer.status(), answer.headers());
     let content_type = headers.get(http::header::CONTENT_TYPE).map(http::HeaderValue::as_bytes);
@@ -160,7 +162,8 @@ impl Service<http::Request<Body>> for Guarded {
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        // Connections that fail are told by the calls on them.
+        // An error here means that the task has ended. Connection failures surface in calls
+        // instead.
         let ended = |error: tonic::transport::Error| {
             self.has_ended.store(true, Ordering::Release);
             error.into()
@@ -183,8 +186,9 @@ impl Service<http::Request<Body>> for Guarded {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
         let answer = self.channel.call(request);
-        // If the task behind the channel ended since it was ready, the request may lie in a queue that nobody reads or empties: its
-        // answer would be waited for until the request's time is over. From here on, the task's end is told by the answer.
+        // If the channel's task ended after `poll_ready`, the request may sit in a queue that is
+        // never drained, until it times out. After this check, the response future reports the
+        // task's end.
         let mut now = Context::from_waker(Waker::noop());
         if let Poll::Ready(Err(ended)) = self.poll_ready(&mut now) {
             call.over(true);

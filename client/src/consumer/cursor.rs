@@ -1,6 +1,5 @@
-//! One partition of a subscription, as the driver sees it: where to go on, and whether what arrives fits.
-//!
-//! Owns: the rule that nothing is skipped and nothing comes twice. Never: sockets, clocks, tasks.
+//! The driver's read position in one partition, and the checks that no record is skipped or
+//! repeated.
 
 use std::sync::Arc;
 
@@ -13,33 +12,35 @@ use crate::config::Backoff;
 use crate::error::Refusal;
 use crate::types::Start;
 
-/// See the module.
+/// The state of one partition of a subscription.
 ///
-/// Invariant: every record before `next` (from the place where the subscription began, or was sought to) has been handed over.
+/// Invariant: every record from the start position, or the last seek, up to `next` has been passed
+/// to the application's queue.
 #[derive(Debug)]
 pub(crate) struct Cursor {
-    /// Where to go on: the start asked for, then an offset as soon as the broker has said which one that is.
+    /// Where reading continues: the requested start, until the broker resolves it to an offset.
     pub(crate) next: Start,
     /// The latest leader epoch in which `next` is known to be valid.
     pub(crate) leader_epoch: Option<u64>,
     /// The lookup that must finish before the partition is read again.
     pub(crate) validation: Option<u64>,
-    /// Counts seeks.
+    /// Incremented by each seek.
     pub(crate) generation: u64,
-    /// The stream that reads it.
+    /// The id of the stream that reads the partition.
     pub(crate) stream: Option<u64>,
-    /// `Assigned` messages to wait for; what arrives before is of an earlier seek.
+    /// The number of `Assigned` messages still expected. Data that arrives before them belongs to
+    /// an earlier seek.
     pub(crate) awaiting: u32,
-    /// Nothing follows until a seek.
+    /// Whether the partition has stopped until the next seek.
     pub(crate) ended: bool,
-    /// Since when no leader has served it; None while one does.
+    /// Since when the partition has not been served; `None` while it is.
     pub(crate) silent_since: Option<Instant>,
     pub(crate) obstacle: Option<Refusal>,
     pub(crate) backoff: Backoff,
     pub(crate) retry_at: Option<Instant>,
-    /// Where it is read from, if that is not the leader: a replica in the client's rack.
+    /// The replica in the client's rack that serves the partition instead of the leader.
     pub(crate) near: Option<Arc<str>>,
-    /// Such a replica was left; until then only the leader is read.
+    /// After falling back from such a replica, only the leader is read until this time.
     pub(crate) near_again_at: Option<Instant>,
 }
 
@@ -62,7 +63,8 @@ impl Cursor {
         }
     }
 
-    /// Goes back to the leader until then, if it is read from a replica in the client's rack; false if it is not.
+    /// Falls back from the rack-local replica to the leader until `until`. Returns false if no such
+    /// replica was in use.
     pub(crate) fn leave_near(&mut self, until: Instant) -> bool {
         let was_near = self.near.take().is_some();
         if was_near {
@@ -71,7 +73,7 @@ impl Cursor {
         was_near
     }
 
-    /// Whether it may be put on a stream.
+    /// Returns whether the partition may be added to a stream.
     pub(crate) fn is_readable(&self) -> bool {
         !self.ended && self.validation.is_none()
     }
@@ -82,12 +84,12 @@ impl Cursor {
         may_span_recovery(self.leader_epoch?, epoch).then_some(epoch)
     }
 
-    /// Whether the place is fixed.
+    /// Returns whether the start position is resolved, or the partition has ended.
     pub(crate) fn is_placed(&self) -> bool {
         matches!(self.next, Start::Offset(_)) && self.silent_since.is_none() || self.ended
     }
 
-    /// The stream is gone or does not read it any more.
+    /// Detaches the partition from its stream, and records the error if there is one.
     pub(crate) fn detach(&mut self, now: Instant, obstacle: Option<Refusal>) {
         self.stream = None;
         self.awaiting = 0;
@@ -97,7 +99,8 @@ impl Cursor {
         }
     }
 
-    /// The broker said where reading begins. True if that fixes the place; an error if it is behind the place asked for.
+    /// Handles the broker's report of where reading starts. Returns true if it resolves the
+    /// position, and an error if it is past the requested offset.
     pub(crate) fn on_assigned(&mut self, assigned: &v1::Assigned) -> Result<bool, Gap> {
         self.awaiting = self.awaiting.saturating_sub(1);
         if self.awaiting > 0 {
@@ -107,7 +110,8 @@ impl Cursor {
             Start::Offset(offset) if assigned.offset > offset => {
                 return Err(Gap { expected: offset, found: assigned.offset });
             }
-            // A batch that begins before the offset may be announced by its beginning; the rest is skipped later.
+            // The broker may report the base offset of the batch that contains the position. The
+            // earlier records are skipped when decoding.
             Start::Offset(_) => {}
             Start::Earliest | Start::Latest | Start::Timestamp(_) => {
                 self.next = Start::Offset(assigned.offset);
@@ -119,7 +123,8 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Checks that batches go on where the last ones ended; moves the place behind them. Returns the place before.
+    /// Checks that the batches continue at the position, and advances it past them. Returns the
+    /// previous position.
     pub(crate) fn on_batches(&mut self, message: &v1::FetchedBatch) -> Result<i64, Gap> {
         let Start::Offset(from) = self.next else {
             return Err(Gap { expected: 0, found: message.next_offset });
@@ -128,7 +133,8 @@ impl Cursor {
         for batch in &message.batches {
             let unreadable = |_| Gap { expected: end, found: -1 };
             let header = BatchHeader::read(batch).map_err(unreadable)?;
-            // Only the first batch may begin early: the place asked for may lie within it. And compaction leaves gaps.
+            // Only the first batch may start early, since it may contain the position. Compaction
+            // leaves gaps.
             let follows = header.base_offset == end
                 || (end == from && header.base_offset < from)
                 || (message.has_gaps && header.base_offset > end);
@@ -151,7 +157,7 @@ fn epoch_of(header: &BatchHeader) -> Option<u64> {
     u64::try_from(header.leader_epoch).ok()
 }
 
-/// What arrived does not follow what came before.
+/// A discontinuity between the expected offset and the one received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     pub(crate) expected: i64,

@@ -1,11 +1,11 @@
-//! The one task behind a subscription: keeps one stream to each leader, and every partition on one of them.
+//! A subscription's background task: keeps one stream to each leader, grants credit and retries.
 //!
-//! Owns: streams, credit, when to try again. Never: decoding (`events` does that where the service reads) or the rule of
-//! continuity (`cursor` has it).
+//! `cursor` checks continuity, and `events` decodes records on the application's task.
 //!
-//! Credit: the bytes bound is split evenly among the streams. What brokers may still send and what waits here add up to no
-//! more than the bound, except that each broker's last message may exceed it, and that a stream which got its share when there
-//! were fewer streams keeps that until it has used it up: twice the bound at the worst.
+//! The byte budget (`credit_bytes`) is split evenly among the streams. Outstanding credit plus
+//! buffered bytes stays within it, with two exceptions. Each broker's last message may overshoot. A
+//! stream that received its share when there were fewer streams keeps it until it is used, which at
+//! worst doubles the budget.
 
 mod metadata;
 mod validation;
@@ -35,38 +35,39 @@ use crate::metadata::{Leader, TopicView};
 use crate::refresher::{Refresher, earliest};
 use crate::types::Start;
 
-/// Records are not what bounds a subscription here: more than any stream will carry.
+/// A record credit that is never exhausted: subscriptions are limited by bytes only.
 const RECORDS_UNBOUNDED: u64 = 1 << 50;
-/// How much more than its credit a broker may send before its stream is given up: one message.
+/// How far a broker may exceed its credit before its stream is dropped: one message.
 const OVERDRAFT_BYTES_MAX: i64 = 8 << 20;
-/// Happenings taken in at once.
+/// The most stream events handled in one iteration.
 const EVENTS_AT_ONCE: usize = 64;
-/// After so long without a word from a broker, which is more than two of its heartbeats, others are asked who leads.
+/// The silence (more than two broker heartbeats) after which metadata is refreshed to check for a
+/// new leader.
 const SUSPECT_AFTER: Duration = Duration::from_millis(2_500);
-/// So long after that they are asked again, and again, while the silence lasts.
+/// The interval between further refreshes while the silence lasts.
 const SUSPECT_AGAIN: Duration = Duration::from_millis(500);
 
-/// A stream and what is known of it.
+/// A stream to one broker, and its state.
 struct Line {
     stream: Stream,
     address: Arc<str>,
     opened: bool,
     last_heard: Instant,
-    /// When others were last asked because of the silence.
+    /// When the silence last triggered a metadata refresh.
     suspected: Option<Instant>,
-    /// Bytes that the broker may still send; below zero after a message that exceeded them.
+    /// The bytes that the broker may still send. Negative after a message that exceeded the credit.
     credit: i64,
 }
 
 impl Line {
-    /// Says that a partition is not to be read any more.
+    /// Asks the broker to stop sending a partition.
     fn stop(&self, topic: &str, partition: u32) {
         let topic = topic.to_owned();
         self.stream.send(Request::Stop(v1::StopPartition { topic, partition }));
     }
 }
 
-/// Where a partition is read from: the replica nearby, if there is one, or the leader.
+/// Returns the address to read a partition from: its rack-local replica, or else its leader.
 fn source<'a>(
     leaders: &'a [Option<Leader>],
     number: u32,
@@ -76,7 +77,7 @@ fn source<'a>(
     cursor.near.as_ref().or(leader.map(|leader| &leader.address))
 }
 
-/// What is asked for: a partition from the place on that its cursor has reached.
+/// Builds the request to read a partition from its cursor's position.
 fn wanted(
     settings: &Settings,
     topic_id: &str,
@@ -101,12 +102,13 @@ fn is_beyond_end(position: Start, refusal: &Refusal) -> bool {
         && matches!((position, end), (Start::Offset(position), Some(end)) if position > end)
 }
 
-/// See the module.
+/// The state of a subscription's background task.
 pub(crate) struct Driver {
     client: Client,
     settings: Settings,
     topic_id: String,
-    /// Partitions that were sought after they had ended, until it is known which topic has the name.
+    /// Ended partitions that a seek has restarted, until metadata shows whether the topic was
+    /// re-created.
     revived: BTreeSet<u32>,
     cursors: BTreeMap<u32, Cursor>,
     leaders: Vec<Option<Leader>>,
@@ -120,16 +122,17 @@ pub(crate) struct Driver {
     places: Places,
     items: mpsc::UnboundedSender<Item>,
     orders: mpsc::UnboundedReceiver<Order>,
-    /// Told when every partition's place is fixed.
+    /// Notified when every partition's start position is resolved.
     placed: Option<oneshot::Sender<()>>,
     heard_in: mpsc::UnboundedSender<(u64, Heard)>,
     heard: mpsc::UnboundedReceiver<(u64, Heard)>,
 }
 
-/// After so many refusals in a row, about a second, a caller that may not read is told so.
+/// The number of consecutive authentication or authorization errors (about a second) after which
+/// they are reported to the application.
 const REFUSALS_MAX: u32 = 6;
 
-/// The ends of a subscription that its driver holds.
+/// The driver's side of a subscription's channels and shared state.
 pub(crate) struct Ends {
     pub(crate) account: Arc<Account>,
     pub(crate) places: Places,
@@ -139,7 +142,7 @@ pub(crate) struct Ends {
 }
 
 impl Driver {
-    /// A driver for a topic that exists; `settings.partitions` have been checked against `view`.
+    /// Creates the driver. `settings.partitions` must have been checked against `view`.
     pub(crate) fn new(client: Client, settings: Settings, view: &TopicView, ends: Ends) -> Self {
         let now = client.shared.env.now();
         let refresher = Refresher::new(client.clone(), settings.topic.clone());
@@ -176,7 +179,7 @@ impl Driver {
         driver
     }
 
-    /// Runs until the service drops its end.
+    /// Runs until the application drops the subscription.
     pub(crate) async fn run(mut self) {
         let mut events = Vec::with_capacity(EVENTS_AT_ONCE);
         let mut alarm = Alarm::default();
@@ -192,7 +195,7 @@ impl Driver {
                 order = self.orders.recv() => match order {
                     Some(Order::Seek(seek)) => self.on_seek(&seek),
                     Some(Order::Stop(partition)) => self.on_stop(partition),
-                    // The service has dropped its end.
+                    // The application has dropped the subscription.
                     None => return,
                 },
                 answer = self.refresher.answer() => self.on_metadata(answer),
@@ -203,7 +206,8 @@ impl Driver {
         }
     }
 
-    /// Puts every partition on a stream, gives out credit, notices silence; returns when to look again at the latest.
+    /// Attaches partitions to streams, grants credit and detects silent brokers. Returns the next
+    /// deadline.
     fn turn(&mut self) -> Option<Instant> {
         let now = self.client.shared.env.now();
         let mut wake = self.give_up_silent(now);
@@ -215,19 +219,19 @@ impl Driver {
             && self.cursors.values().all(Cursor::is_placed)
             && let Some(placed) = self.placed.take()
         {
-            // Nobody may be waiting.
+            // The receiver may be gone.
             _ = placed.send(());
         }
         earliest(wake, self.refresher.turn(now))
     }
 
-    /// Gives up streams on which nothing was heard for too long.
+    /// Drops streams that have been silent for too long. Returns the next deadline.
     fn give_up_silent(&mut self, now: Instant) -> Option<Instant> {
         let heartbeat_timeout = self.settings.heartbeat_timeout;
         let suspect_after = SUSPECT_AFTER.min(heartbeat_timeout / 2);
         let mut wake = None;
         let (mut silent, mut suspect) = (Vec::new(), Vec::new());
-        // A stream that has not opened yet has a deadline of its own.
+        // A stream that is still opening has its own timeout.
         for (id, line) in self.lines.iter_mut().filter(|(_, line)| line.opened) {
             let until = line.last_heard + heartbeat_timeout;
             if until <= now {
@@ -239,7 +243,7 @@ impl Driver {
                 None => line.last_heard + suspect_after,
             };
             if look_at <= now {
-                // Perhaps somebody else leads by now, and this node is stopped or cut off.
+                // The node may be down or unreachable, with a new leader elected.
                 self.refresher.want();
                 suspect.push(*id);
                 line.suspected = Some(now);
@@ -256,20 +260,22 @@ impl Driver {
         wake
     }
 
-    /// Goes back to the leaders of what is read from replicas at the other end of a stream on which nothing is heard.
+    /// Falls back to the leaders for the partitions that a silent stream reads from rack-local
+    /// replicas.
     fn leave_replicas_of(&mut self, stream: u64, now: Instant) {
         let until = now + self.client.shared.config.metadata_age_max;
         let Some(line) = self.lines.get(&stream) else { return };
         for (number, cursor) in &mut self.cursors {
             if cursor.stream == Some(stream) && cursor.leave_near(until) {
                 cursor.detach(now, None);
-                // If it is only slow, it need not go on with this.
+                // The replica may only be slow, so ask it to stop.
                 line.stop(&self.settings.topic, *number);
             }
         }
     }
 
-    /// Asks the leaders of partitions whose replica nearby was left a while ago for another one.
+    /// Asks the leader for a rack-local replica again, for each partition whose fallback period has
+    /// ended.
     fn look_for_near(&mut self, now: Instant) -> Option<Instant> {
         let mut wake = None;
         for (number, cursor) in &mut self.cursors {
@@ -280,7 +286,7 @@ impl Driver {
             }
             cursor.near_again_at = None;
             if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
-                // The same place once more, now with the rack.
+                // Seek to the same position, this time with the rack.
                 cursor.awaiting += 1;
                 let wanted = wanted(&self.settings, &self.topic_id, *number, cursor);
                 line.stream.send(Request::Seek(wanted));
@@ -289,8 +295,8 @@ impl Driver {
         wake
     }
 
-    /// Opens streams for partitions that have none. A leader's stream carries all of its partitions: it is opened anew when
-    /// one comes along.
+    /// Opens streams for partitions that have none. One stream carries all of a broker's
+    /// partitions, so it is reopened when one is added.
     fn attach(&mut self, now: Instant) -> Option<Instant> {
         let mut wake = None;
         let mut wanting: BTreeSet<Arc<str>> = BTreeSet::new();
@@ -314,7 +320,7 @@ impl Driver {
                 _ => _ = wanting.insert(address.clone()),
             }
         }
-        // All that will be there, so that the first does not take everything.
+        // Count the streams about to open, so that the first does not take all the credit.
         let anew = wanting.iter().filter(|address| self.by_address.contains_key(*address)).count();
         let share = self.share(self.lines.len() + wanting.len() - anew);
         for address in wanting {
@@ -359,15 +365,17 @@ impl Driver {
         );
     }
 
-    /// A stream's part of the bound.
+    /// Returns one stream's share of the byte budget.
     fn share(&self, streams: usize) -> u64 {
         (self.settings.credit_bytes as u64 / streams.max(1) as u64).max(1)
     }
 
-    /// What of the bound is neither held here nor given out, when each stream has this share.
+    /// Returns the part of the budget that is neither buffered nor granted, given each stream's
+    /// share.
     fn free_credit(&self, share: u64) -> u64 {
         let held = self.account.look((share / 4).max(1));
-        // What a stream got when there were fewer counts only up to its share now: an idle stream must not starve others.
+        // Credit granted when there were fewer streams counts only up to the current share, so that
+        // an idle stream cannot starve the others.
         let given: u64 = self
             .lines
             .values()
@@ -376,13 +384,14 @@ impl Driver {
         (self.settings.credit_bytes as u64).saturating_sub(held).saturating_sub(given)
     }
 
-    /// Fills up the brokers' credit where it has run low.
+    /// Tops up the credit of streams that are running low.
     fn give_credit(&mut self) {
         let share = self.share(self.lines.len());
         let mut free = self.free_credit(share);
         for line in self.lines.values_mut() {
             let lacking = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(line.credit);
-            // After an overdraft the broker's own count is below zero too: make up for that, within what is free.
+            // After an overdraft the broker's count is negative too. Cover that, as far as the
+            // budget allows.
             let bytes = u64::try_from(lacking).unwrap_or(0).min(free);
             if bytes == 0 || (line.credit > 0 && bytes < share / 4) {
                 continue;
@@ -393,7 +402,8 @@ impl Driver {
         }
     }
 
-    /// Tells the service about partitions that have had no leader to read from for long.
+    /// Reports partitions that have not been served for the stall timeout. Returns the next
+    /// deadline.
     fn report_stalled(&mut self, now: Instant) -> Option<Instant> {
         let timeout = self.settings.stall_timeout;
         let mut wake = None;
@@ -421,7 +431,7 @@ impl Driver {
 
     fn on_heard(&mut self, stream: u64, heard: Heard) {
         let now = self.client.shared.env.now();
-        // What comes from a stream that was given up is not wanted: its partitions go on elsewhere.
+        // Ignore events from a dropped stream: its partitions are read elsewhere.
         let Some(line) = self.lines.get_mut(&stream) else { return };
         line.last_heard = now;
         line.suspected = None;
@@ -436,7 +446,7 @@ impl Driver {
         }
     }
 
-    /// The cursor that a message is about, if the stream that brought it reads that partition.
+    /// Returns a partition's cursor, if `stream` is the one that reads it.
     fn cursor(&mut self, stream: u64, partition: u32) -> Option<&mut Cursor> {
         self.cursors.get_mut(&partition).filter(|cursor| cursor.stream == Some(stream))
     }
@@ -506,7 +516,7 @@ impl Driver {
                 let batches = batch.batches;
                 let partition = number;
                 let chunk = Chunk { partition, generation, from, next_offset, batches, held };
-                // The service may have dropped its end.
+                // The application may have dropped the subscription.
                 _ = self.items.send(Item::Chunk(chunk));
             }
             Err(gap) => {
@@ -526,10 +536,11 @@ impl Driver {
         let shared = self.client.shared.clone();
         let goes_on = refusal.is_retriable() || self.is_for_the_group(&refusal);
         let Some(cursor) = self.cursor(stream, number) else { return };
-        // What a replica that does not lead refuses is for the leader to judge.
+        // An error from a follower is not final: retry on the leader.
         let goes_on = cursor.leave_near(now + shared.config.metadata_age_max) || goes_on;
         if cursor.awaiting > 1 {
-            // It concerns the place before a seek. Whether the broker still takes that seek is not known: ask anew.
+            // The error concerns the position before a seek. The broker may have ignored that seek,
+            // so resubscribe.
             cursor.detach(now, None);
             return;
         }
@@ -564,7 +575,8 @@ impl Driver {
         let known = redirect.leader_node_id != 0
             && self.follow(number, redirect.leader_node_id, redirect.leader_address);
         if let Some(cursor) = self.cursors.get_mut(&number) {
-            // The first hint is worth following at once; after that, nodes may be passing us back and forth.
+            // Follow the first hint immediately. Back off for later ones, which may be a redirect
+            // loop.
             cursor.retry_at = (!(first && known)).then_some(retry_at);
         }
         if !(first && known) {
@@ -572,7 +584,7 @@ impl Driver {
         }
     }
 
-    /// The leader sent a partition to a replica in the client's rack, and does not read it any more.
+    /// Handles the leader's redirect of a partition to a replica in the client's rack.
     fn read_near(&mut self, number: u32, node_id: u64, address: String, now: Instant) {
         let address = self.address_of(node_id, address);
         let is_avoided = |address: &Arc<str>| {
@@ -595,7 +607,7 @@ impl Driver {
         }
     }
 
-    /// Where a node is: as was said, or as is known here if nothing was.
+    /// Returns the address from a hint, or the node's cached address if the hint has none.
     fn address_of(&self, node_id: u64, said: String) -> Option<Arc<str>> {
         match said.is_empty() {
             true => self.client.shared.metadata.address_of(node_id),
@@ -603,7 +615,7 @@ impl Driver {
         }
     }
 
-    /// Takes in who leads a partition, by hearsay. False if nobody knows where that is.
+    /// Applies a leader hint. Returns false if the leader's address is unknown.
     fn follow(&mut self, number: u32, node_id: u64, address: String) -> bool {
         let address = self.address_of(node_id, address);
         let (Some(address), Some(slot)) = (address, self.leaders.get_mut(number as usize)) else {
@@ -614,7 +626,7 @@ impl Driver {
         true
     }
 
-    /// Ends a partition until a seek.
+    /// Stops a partition until the next seek, and reports the error.
     fn end(&mut self, number: u32, refusal: Refusal) {
         let Some(cursor) = self.cursors.get_mut(&number) else { return };
         cursor.ended = true;
@@ -626,7 +638,7 @@ impl Driver {
         _ = self.items.send(Item::Trouble { partition: number, generation, ends: true, error });
     }
 
-    /// Gives up a stream; its partitions go on where they were.
+    /// Drops a stream. Its partitions resume from their positions on another.
     fn lose(&mut self, stream: u64, refusal: &Refusal) {
         let Some(line) = self.lines.remove(&stream) else { return };
         tracing::debug!(address = %line.address, %refusal, "subscribe stream lost");
@@ -646,14 +658,14 @@ impl Driver {
         let entry = self.avoided.entry(line.address.clone());
         let (backoff, again_at) = entry.or_insert_with(|| (Backoff::default(), now));
         *again_at = backoff.failed(&shared.config.retry, &shared.env);
-        // A node may not have heard yet of a key or a right that is new.
+        // Retried a few times first: a new key or permission may not have reached the node yet.
         if refusal.is_about_the_caller() && backoff.failures() >= REFUSALS_MAX {
             detached.into_iter().for_each(|number| self.end(number, refusal.clone()));
         }
         self.refresher.want();
     }
 
-    /// Reads a partition no more.
+    /// Removes a partition from the subscription.
     fn on_stop(&mut self, partition: u32) {
         let Some(cursor) = self.cursors.remove(&partition) else { return };
         if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
@@ -661,7 +673,7 @@ impl Driver {
         }
     }
 
-    /// Begins a partition, for a member of a group: on the stream to its leader, if there is one.
+    /// Adds a partition for a group member, on the existing stream to its leader if there is one.
     fn begin(&mut self, partition: u32, now: Instant) {
         let mut cursor = Cursor::new(Start::Earliest, now);
         let leader = self.leaders.get(partition as usize).and_then(Option::as_ref);
@@ -669,15 +681,16 @@ impl Driver {
         self.cursors.insert(partition, cursor);
     }
 
-    /// The group reads another topic of the same name from now on. What was read of the one before has been taken away.
+    /// Switches a group member to a re-created topic. The old topic's partitions have already been
+    /// revoked.
     fn change_topic(&mut self, topic_id: &str) {
         topic_id.clone_into(&mut self.topic_id);
         self.leaders.clear();
         self.refresher.want();
     }
 
-    /// Whether a refusal says that the topic is not there any more. In a group, its coordinator says what follows: the partitions
-    /// are taken away, and those of a new topic of the name are given.
+    /// Returns whether this is a group member and the topic was deleted or re-created. The
+    /// coordinator handles that: it revokes the partitions and assigns those of the new topic.
     fn is_for_the_group(&self, refusal: &Refusal) -> bool {
         let gone = [reason::TOPIC_ID_MISMATCH, reason::UNKNOWN_TOPIC];
         self.settings.group.is_some() && gone.contains(&refusal.reason())
@@ -697,7 +710,8 @@ impl Driver {
         if std::mem::take(&mut cursor.ended) {
             cursor.detach(now, None);
             if self.settings.group.is_none() {
-                // It may have ended because the topic was deleted. Nobody is asked for it before that is known.
+                // It may have ended because the topic was deleted, so wait for fresh metadata
+                // before reading.
                 self.revived.insert(seek.partition);
                 self.leaders.clear();
                 self.refresher.want();
@@ -705,7 +719,7 @@ impl Driver {
         }
         let line = cursor.stream.and_then(|stream| self.lines.get(&stream));
         if let (Some(_), Some(line)) = (cursor.near.take(), line) {
-            // Only the leader knows where some places are.
+            // Only the leader can resolve some positions.
             line.stop(&self.settings.topic, seek.partition);
             cursor.detach(now, None);
         }

@@ -1,6 +1,5 @@
-//! The service's end of a subscription: a stream of events, or of whole batches.
-//!
-//! Owns: decoding, and the order in which partitions' events are given. Never: talks to brokers.
+//! The application's side of a subscription: decodes batches and yields them as events or as whole
+//! batches.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -18,10 +17,12 @@ use crate::record::Event;
 use crate::spans::received;
 use crate::types::Start;
 
-/// The events of a subscription: each event once, in order within each partition, across reconnects and leader changes.
+/// A subscription's stream of events. Each event is delivered once, in order within its partition,
+/// across reconnects and leader changes.
 ///
-/// An `Err` item does not end the stream; it ends when every partition has ended (see [`ConsumeError`]), and a seek revives
-/// it, also where another topic has the name by now. Dropping it ends the subscription.
+/// An `Err` item does not end the stream. It ends when every partition has ended (see
+/// [`ConsumeError`]), and [`Events::seek`] restarts it, even if the topic has been re-created.
+/// Dropping the stream ends the subscription.
 ///
 /// ```no_run
 /// # async fn run(client: highwater_client::Client) -> Result<(), highwater_client::ConsumeError> {
@@ -42,18 +43,18 @@ pub struct Events {
     orders: mpsc::UnboundedSender<Order>,
     places: Places,
     current: Option<Current>,
-    /// Comes after what `next_batch` gave.
+    /// An error to return after the events that preceded it.
     trouble: Option<ConsumeError>,
-    /// Nobody reads any more, and the service has been told.
+    /// Whether the driver has died and that has been reported.
     has_stopped: bool,
 }
 
-/// The chunk that events are taken from.
+/// The chunk being decoded.
 #[derive(Debug)]
 struct Current {
     partition: u32,
     generation: u64,
-    /// The next offset to give.
+    /// The next offset to yield.
     position: i64,
     next_offset: i64,
     batches: std::vec::IntoIter<Bytes>,
@@ -68,7 +69,7 @@ impl Current {
         Self { partition, generation, position: from, next_offset, batches, records: None, held }
     }
 
-    /// The next record that is wanted.
+    /// Decodes the next record at or after the position.
     fn next(&mut self) -> Result<Option<RecordView>, BatchError> {
         loop {
             let Some(records) = &mut self.records else {
@@ -98,8 +99,8 @@ impl Events {
         Self { topic, items, orders, places, current: None, trouble: None, has_stopped: false }
     }
 
-    /// The next whole batch, for speed: all events of one partition that arrived together and were not yet taken one by one.
-    /// `None` when every partition has ended.
+    /// Returns the remaining events that arrived together for one partition, or `None` when every
+    /// partition has ended. This is faster than taking events one at a time.
     pub async fn next_batch(&mut self) -> Option<Result<EventBatch, ConsumeError>> {
         std::future::poll_fn(|context| self.poll_next_batch(context)).await
     }
@@ -141,7 +142,8 @@ impl Events {
         }
     }
 
-    /// The next event of the chunk at hand; None if it is used up (and then there is none at hand any more).
+    /// Returns the next event of the current chunk. Releases the chunk and returns `None` if it is
+    /// exhausted.
     fn next_of_current(&mut self) -> Option<Result<Event, ConsumeError>> {
         let current = self.current.as_mut()?;
         let partition = current.partition;
@@ -156,7 +158,7 @@ impl Events {
                 let offset = current.position;
                 self.put_down(|place| {
                     place.position = Some(offset);
-                    // What follows the damage must not be given: there would be a gap.
+                    // Yielding anything after the corrupt batch would leave a gap.
                     place.ended = true;
                 });
                 let (topic, source) = (self.topic.to_string(), Arc::new(source));
@@ -165,7 +167,7 @@ impl Events {
         }
     }
 
-    /// Lets go of the chunk at hand.
+    /// Releases the current chunk and updates its partition's state.
     fn put_down(&mut self, update: impl FnOnce(&mut Place)) {
         let Some(current) = self.current.take() else { return };
         let mut places = self.places.lock();
@@ -175,12 +177,13 @@ impl Events {
         }
     }
 
-    /// Takes the next chunk in hand, or tells of trouble; None if every partition has ended.
+    /// Makes the next chunk current, or returns the next error. `None` means that every partition
+    /// has ended.
     fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<(), ConsumeError>>> {
         loop {
             let item = match self.items.poll_recv(context) {
                 Poll::Ready(Some(item)) => item,
-                // The driver ends before this only where nobody asked it to.
+                // The driver exits before the stream is dropped only if its task died.
                 Poll::Ready(None) if !std::mem::replace(&mut self.has_stopped, true) => {
                     let topic = self.topic.to_string();
                     let refusal = Refusal::stopped("the subscription");
@@ -196,7 +199,7 @@ impl Events {
             match item {
                 Item::Chunk(chunk) => {
                     let place = places.get(&chunk.partition);
-                    // What was asked for before a seek is not wanted any more.
+                    // Discard chunks that were requested before a seek.
                     if place.is_some_and(|it| it.generation == chunk.generation && !it.ended) {
                         drop(places);
                         self.current = Some(Current::new(chunk));
@@ -218,14 +221,14 @@ impl Events {
         }
     }
 
-    /// Offset of the next event that this stream will give of a partition; `None` if it is not known yet, or the partition is
-    /// not part of the subscription.
+    /// Returns the offset of the next event from a partition, or `None` if it is not known yet or
+    /// the partition is not part of the subscription.
     pub fn position(&self, partition: u32) -> Option<i64> {
         let place = self.places.lock().get(&partition).copied()?;
         self.with_current(partition, &place)
     }
 
-    /// All known positions, by partition.
+    /// Returns all known positions, by partition.
     pub fn positions(&self) -> BTreeMap<u32, i64> {
         let places = self.places.lock();
         let known = places.iter().filter_map(|(partition, place)| {
@@ -240,19 +243,21 @@ impl Events {
         current.map_or(place.position, |current| Some(current.position))
     }
 
-    /// First offset of a partition that was not readable yet when its broker last said something; `None` if it has not said
-    /// anything yet. With [`Events::position`] it tells how far behind this reader is.
+    /// Returns a partition's high watermark as last reported by its broker, if it has reported one.
+    /// Subtract [`Events::position`] to get the lag.
     pub fn high_watermark(&self, partition: u32) -> Option<i64> {
         self.places.lock().get(&partition)?.high_watermark
     }
 
-    /// Partitions that have ended: their last error has been given, and nothing follows without a seek.
+    /// Returns the partitions that have ended. Their final error has been delivered, and they yield
+    /// nothing more until a seek.
     pub fn ended(&self) -> Vec<u32> {
         let places = self.places.lock();
         places.iter().filter(|(_, place)| place.ended).map(|(partition, _)| *partition).collect()
     }
 
-    /// Continues a partition somewhere else; also revives one that has ended. Events already waiting here are dropped.
+    /// Moves a partition's position and discards its buffered events. Also restarts a partition
+    /// that has ended.
     pub fn seek(&mut self, partition: u32, to: Start) -> Result<(), ConsumeError> {
         let mut places = self.places.lock();
         let Some(place) = places.get_mut(&partition) else {
@@ -268,17 +273,17 @@ impl Events {
         let generation = place.generation;
         drop(places);
         self.current.take_if(|current| current.partition == partition);
-        // The driver lives as long as this end, unless the runtime stopped; then the stream says so.
+        // This fails only if the driver has died, which the stream reports.
         _ = self.orders.send(Order::Seek(Seek { partition, to, generation, topic_id: None }));
         Ok(())
     }
 
-    /// Whether nobody reads any more, and the service has been told.
+    /// Returns whether the driver has died and that has been reported.
     pub(crate) fn has_stopped(&self) -> bool {
         self.has_stopped
     }
 
-    /// The next event, if it is at hand and of this reading of this partition.
+    /// Returns the next event of the current chunk, if the chunk has this partition and generation.
     pub(crate) fn next_at_hand(&mut self, partition: u32, generation: u64) -> Option<Event> {
         let is_it = |it: &&Current| (it.partition, it.generation) == (partition, generation);
         if self.trouble.is_some() || self.current.as_ref().filter(is_it).is_none() {
@@ -293,12 +298,12 @@ impl Events {
         }
     }
 
-    /// How many seeks the partition of the last event had seen when that was asked for.
+    /// Returns the seek generation of the current chunk.
     pub(crate) fn generation_at_hand(&self) -> Option<u64> {
         self.current.as_ref().map(|current| current.generation)
     }
 
-    /// The topic.
+    /// Returns the topic's name.
     pub fn topic(&self) -> &str {
         &self.topic
     }
@@ -326,7 +331,8 @@ impl Stream for Events {
     }
 }
 
-/// Events of one partition that arrived together, in order. Keys and values point into the received bytes.
+/// Events of one partition that arrived together, in order. Keys and values share the receive
+/// buffer.
 #[derive(Debug)]
 pub struct EventBatch {
     partition: u32,
@@ -336,37 +342,37 @@ pub struct EventBatch {
 }
 
 impl EventBatch {
-    /// The partition.
+    /// Returns the partition.
     pub fn partition(&self) -> u32 {
         self.partition
     }
 
-    /// How many seeks the partition had seen when this was asked for.
+    /// Returns the seek generation in which the batch was requested.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Number of events.
+    /// Returns the number of events.
     pub fn len(&self) -> usize {
         self.events.len()
     }
 
-    /// Whether there are none (never so for a batch that `next_batch` gave).
+    /// Returns whether the batch is empty. `next_batch` never returns an empty batch.
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
 
-    /// Bytes as received, compressed if they were.
+    /// Returns the size as received, before decompression.
     pub fn encoded_bytes(&self) -> usize {
         self.encoded_bytes
     }
 
-    /// The events.
+    /// Returns the events.
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// The events, taken.
+    /// Consumes the batch and returns its events.
     pub fn into_events(self) -> Vec<Event> {
         self.events
     }

@@ -1,6 +1,4 @@
-//! Reading: [`ConsumerBuilder`] says what, [`Events`] is the stream.
-//!
-//! Owns: the public face and its settings. Never: streams to brokers (`driver`).
+//! Consuming a topic: [`ConsumerBuilder`] configures a subscription, and [`Events`] is its stream.
 
 mod cursor;
 mod driver;
@@ -28,17 +26,18 @@ use driver::{Driver, Ends};
 pub use events::{EventBatch, Events};
 use queue::{Account, Order};
 
-/// The least that a reader has to be patient: with none it would complain, or connect anew, without a pause.
+/// The minimum stall and heartbeat timeout. With zero, the driver would report stalls or reconnect
+/// in a busy loop.
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// Says what to read; from [`Client::consumer`]. Clones subscribe independently.
+/// Configures a subscription; created by [`Client::consumer`]. Clones subscribe independently.
 #[derive(Clone, Debug)]
 pub struct ConsumerBuilder {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
 }
 
-/// What a consumer was told.
+/// A consumer's settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) topic: String,
@@ -49,13 +48,13 @@ pub(crate) struct Settings {
     pub(crate) group: Option<String>,
     pub(crate) stall_timeout: Duration,
     pub(crate) heartbeat_timeout: Duration,
-    /// Empty: only leaders are read.
+    /// If empty, only leaders are read.
     pub(crate) rack: String,
     pub(crate) topic_wait: Duration,
 }
 
 impl Client {
-    /// Reads a topic.
+    /// Returns a builder for a subscription to `topic`.
     pub fn consumer(&self, topic: impl Into<String>) -> ConsumerBuilder {
         ConsumerBuilder::new(self.clone(), topic.into())
     }
@@ -78,67 +77,73 @@ impl ConsumerBuilder {
         Self { client, settings }
     }
 
-    /// Reads only these partitions. Default: all, also those that are added later.
+    /// Reads only these partitions. Default: all, including those added later.
     pub fn partitions(mut self, partitions: impl IntoIterator<Item = u32>) -> Self {
         self.settings.partitions = Some(partitions.into_iter().collect());
         self
     }
 
-    /// Where to start. Default: [`Start::Earliest`]. Partitions that are added later start at their beginning.
+    /// Sets the start position. Default: [`Start::Earliest`]. Partitions that are added later are
+    /// always read from their start.
     pub fn start(mut self, start: Start) -> Self {
         self.settings.start = start;
         self
     }
 
-    /// Where to start in one partition; goes before [`ConsumerBuilder::start`].
+    /// Sets the start position of one partition, overriding [`ConsumerBuilder::start`].
     pub fn start_at(mut self, partition: u32, start: Start) -> Self {
         self.settings.starts.insert(partition, start);
         self
     }
 
-    /// About how many bytes may wait here, read and not yet taken. Default: 8 MiB. One batch of each broker may exceed it.
+    /// Sets roughly how many bytes are buffered ahead of the application. Each broker may exceed
+    /// this by one batch. Default: 8 MiB.
     pub fn credit_bytes(mut self, bytes: usize) -> Self {
         self.settings.credit_bytes = bytes.max(1);
         self
     }
 
-    /// How long a partition may be unreachable before the stream says so ([`ConsumeError::Stalled`]), and again after as
-    /// long. It keeps trying all the while. Default: 30 s.
+    /// Sets how long a partition may be unreachable before the stream yields
+    /// [`ConsumeError::Stalled`]. The error repeats at this interval while the consumer keeps
+    /// retrying. Default: 30 s.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
         self.settings.stall_timeout = bounded(timeout).max(MOMENT);
         self
     }
 
-    /// How long a broker may send nothing, not even a heartbeat, before the connection is given up and made anew. Brokers
-    /// send something at least every two seconds; after 2.5 s, or half of this if that is less, others are asked whether
-    /// somebody else leads by now. Default: 15 s.
+    /// Sets how long a broker may be silent before the consumer reconnects. Default: 15 s.
+    ///
+    /// Brokers send data or a heartbeat at least every two seconds. After 2.5 s of silence, or half
+    /// of this timeout if that is less, the consumer checks for a new leader.
     pub fn heartbeat_timeout(mut self, silence: Duration) -> Self {
         self.settings.heartbeat_timeout = bounded(silence).max(MOMENT);
         self
     }
 
-    /// The name that [`heartbeat_timeout`](Self::heartbeat_timeout) had.
+    /// The former name of [`heartbeat_timeout`](Self::heartbeat_timeout).
     #[deprecated(note = "it is called heartbeat_timeout")]
     pub fn silence_max(self, silence: Duration) -> Self {
         self.heartbeat_timeout(silence)
     }
 
-    /// Reads each partition from a replica in this rack (`node.rack` of the brokers), where there is one that is in sync, and from its
-    /// leader otherwise: that spares the way between racks. Events come as they are committed there, a moment later than on the
-    /// leader, in the same order. Default: everything is read from the leaders.
+    /// Prefers in-sync replicas in this rack (the brokers' `node.rack`), to avoid cross-rack
+    /// traffic. Default: read from leaders only.
+    ///
+    /// A partition without such a replica is read from its leader. A replica delivers the same
+    /// events in the same order, slightly later than the leader.
     pub fn rack(mut self, rack: impl Into<String>) -> Self {
         self.settings.rack = rack.into();
         self
     }
 
-    /// How long to wait for a topic that does not exist yet, for services that start before their topics. Default: half a second, the time in
-    /// which all nodes learn of a new one; then `subscribe` fails with UNKNOWN_TOPIC.
+    /// Sets how long `subscribe` waits for the topic to be created before it fails with
+    /// `UNKNOWN_TOPIC`. Default: 500 ms, the time that a new topic needs to reach every node.
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.settings.topic_wait = bounded(time);
         self
     }
 
-    /// Begins to read without a partition; a member of a group orders what to read as it goes.
+    /// Starts a subscription without partitions. A group member adds them as they are assigned.
     pub(crate) async fn subscribe_to_nothing(mut self) -> Result<Reading, ConsumeError> {
         self.settings.partitions = Some(Vec::new());
         let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
@@ -146,8 +151,10 @@ impl ConsumerBuilder {
         Ok(self.begin(&view, placed))
     }
 
-    /// Begins to read. When it returns, the topic exists and, for [`Start::Latest`] and [`Start::Timestamp`], every partition's
-    /// place is fixed: an event published afterwards will be read.
+    /// Starts the subscription.
+    ///
+    /// On success the topic exists, and [`Start::Latest`] and [`Start::Timestamp`] have been
+    /// resolved to offsets in every partition, so any event published afterwards is delivered.
     pub async fn subscribe(self) -> Result<Events, ConsumeError> {
         let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
         check_partitions(&self.settings, &view).map_err(|refusal| self.refused(refusal))?;
@@ -178,7 +185,7 @@ impl ConsumerBuilder {
         found.map_err(Refusal::nothing_sent)
     }
 
-    /// Starts the driver; `placed` hears when every partition's place is fixed.
+    /// Spawns the driver. `resolved` is notified when every start position is resolved.
     fn begin(self, view: &TopicView, placed: oneshot::Sender<()>) -> Reading {
         let Self { client, settings } = self;
         let topic = Arc::from(settings.topic.as_str());
@@ -195,7 +202,7 @@ impl ConsumerBuilder {
     }
 }
 
-/// A subscription whose partitions are ordered from outside.
+/// A subscription together with the handles that a group member uses to add and remove partitions.
 pub(crate) struct Reading {
     pub(crate) events: Events,
     pub(crate) orders: mpsc::UnboundedSender<Order>,
@@ -204,14 +211,15 @@ pub(crate) struct Reading {
 }
 
 impl Settings {
-    /// Whether some partition starts at a place that moves with time: it must be fixed before `subscribe` returns.
+    /// Returns whether a start position depends on time, so that `subscribe` must wait until it is
+    /// resolved.
     fn must_be_placed(&self) -> bool {
         let mut starts = self.starts.values().chain(std::iter::once(&self.start));
         starts.any(|start| matches!(start, Start::Latest | Start::Timestamp(_)))
     }
 }
 
-/// Every partition that was asked for must exist.
+/// Checks that every requested partition exists.
 fn check_partitions(settings: &Settings, view: &TopicView) -> Result<(), Refusal> {
     let count = view.partitions();
     let asked = settings.partitions.iter().flatten().chain(settings.starts.keys());

@@ -1,6 +1,5 @@
-//! What lies between a subscription's driver and the service that reads: chunks of batches, places, and the bytes bound.
-//!
-//! Owns: the shared state of the two sides. Never: streams or decoding.
+//! The state shared by a subscription's driver and the application: queued chunks, read positions
+//! and the byte budget.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +12,11 @@ use tokio::sync::Notify;
 use crate::error::ConsumeError;
 use crate::types::Start;
 
-/// What the driver hands over, in order for each partition.
+/// A message from the driver to the application, in order within each partition.
 #[derive(Debug)]
 pub(crate) enum Item {
     Chunk(Chunk),
-    /// Something about a partition; `ends` says that nothing follows until a seek.
+    /// An error in a partition. If `ends` is set, nothing follows until a seek.
     Trouble {
         partition: u32,
         generation: u64,
@@ -30,17 +29,17 @@ pub(crate) enum Item {
 #[derive(Debug)]
 pub(crate) struct Chunk {
     pub(crate) partition: u32,
-    /// How many seeks the partition had seen when they were asked for.
+    /// The seek generation in which the batches were requested.
     pub(crate) generation: u64,
-    /// Records before this offset are not wanted: a batch may begin before the place asked for.
+    /// The first offset to yield. The first batch may start earlier.
     pub(crate) from: i64,
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub(crate) next_offset: i64,
     pub(crate) batches: Vec<Bytes>,
     pub(crate) held: Held,
 }
 
-/// Bytes that wait here to be taken. Gives them back to the bound when dropped.
+/// Buffered bytes, which return to the budget on drop.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) bytes: u64,
@@ -53,12 +52,12 @@ impl Drop for Held {
     }
 }
 
-/// The bytes bound: what is held here, and what has been given back since the driver last looked.
+/// Tracks the buffered bytes, and the bytes released since the driver last checked.
 #[derive(Debug)]
 pub(crate) struct Account {
     held: AtomicU64,
     given_back: AtomicU64,
-    /// The driver wants to know when this much has been given back.
+    /// The number of released bytes at which the driver is woken.
     tell_at: AtomicU64,
     pub(crate) wake: Notify,
 }
@@ -73,13 +72,13 @@ impl Account {
         }
     }
 
-    /// Counts bytes that have arrived.
+    /// Charges received bytes to the budget.
     pub(crate) fn hold(self: &Arc<Self>, bytes: u64) -> Held {
         self.held.fetch_add(bytes, Ordering::AcqRel);
         Held { bytes, account: self.clone() }
     }
 
-    /// Whether anything waits here to be taken.
+    /// Returns whether any bytes are buffered.
     pub(crate) fn is_holding(&self) -> bool {
         self.held.load(Ordering::Acquire) > 0
     }
@@ -92,7 +91,8 @@ impl Account {
         }
     }
 
-    /// Bytes held now; what was given back counts from zero again, and the driver is told at `tell_at`.
+    /// Returns the buffered bytes, and arranges to wake the driver once `wake_at` more are
+    /// released.
     pub(crate) fn look(&self, tell_at: u64) -> u64 {
         self.tell_at.store(tell_at.max(1), Ordering::Release);
         self.given_back.store(0, Ordering::Release);
@@ -100,37 +100,37 @@ impl Account {
     }
 }
 
-/// Where a partition's reader stands.
+/// The application's progress in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// The next offset to be given to the service.
+    /// The next offset to yield.
     pub(crate) position: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
-    /// Counts seeks.
+    /// Incremented by each seek.
     pub(crate) generation: u64,
-    /// The service has been told that nothing follows.
+    /// Whether the partition's final error has been delivered.
     pub(crate) ended: bool,
 }
 
-/// Places by partition.
+/// The read states, by partition.
 pub(crate) type Places = Arc<Mutex<BTreeMap<u32, Place>>>;
 
-/// What is asked of the driver.
+/// A command to the driver.
 #[derive(Debug)]
 pub(crate) enum Order {
-    /// Continue somewhere else. A member of a group also begins a partition with this.
+    /// Moves a partition's position. A group member also uses it to add a partition.
     Seek(Seek),
-    /// Read a partition no more.
+    /// Removes a partition.
     Stop(u32),
 }
 
-/// Where a partition goes on.
+/// A partition's new position.
 #[derive(Debug)]
 pub(crate) struct Seek {
     pub(crate) partition: u32,
     pub(crate) to: Start,
     pub(crate) generation: u64,
-    /// The id of the topic, where the coordinator of a group says it.
+    /// The topic's id, if a group coordinator supplied it.
     pub(crate) topic_id: Option<Arc<str>>,
 }
 

@@ -1,6 +1,5 @@
-//! One Subscribe stream to one broker: opens it and hands everything that comes back to the driver.
-//!
-//! Owns: the handshake and its deadline. Never: decides what an answer means.
+//! One Subscribe stream to a broker: opens it with a timeout and forwards its responses to the
+//! driver.
 
 use std::sync::Arc;
 
@@ -17,28 +16,28 @@ use crate::error::Refusal;
 use crate::last_word::LastWord;
 use crate::tasks::Task;
 
-/// What happens on a stream.
+/// An event on a stream.
 #[derive(Debug)]
 pub(crate) enum Heard {
-    /// The broker takes requests.
+    /// The broker has accepted the stream.
     Opened,
-    /// It said something.
+    /// The broker sent a response.
     Message(Response),
-    /// The stream is gone; nothing follows.
+    /// The stream has ended. This is the last event.
     Lost(Refusal),
 }
 
 /// The driver's end of a stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    /// Carries credits and seeks: few and small.
+    /// Unbounded, because credits and seeks are few and small.
     requests: mpsc::UnboundedSender<v1::SubscribeRequest>,
     task: tokio::task::JoinHandle<()>,
 }
 
 impl Stream {
-    /// Opens a stream to `address`; what is heard goes to `heard` with this `id`. What arrives there is bounded by the credit
-    /// that was given.
+    /// Opens a stream to `address`, and sends its events to `inbound`, tagged with `id`. The credit
+    /// granted bounds that queue.
     pub(crate) fn open(
         client: &Client,
         address: Arc<str>,
@@ -62,7 +61,7 @@ impl Stream {
         stream
     }
 
-    /// Sends a request. If the stream is gone, the driver hears of that by [`Heard::Lost`].
+    /// Sends a request. If the stream has ended, the driver receives [`StreamEvent::Lost`].
     pub(crate) fn send(&self, message: Request) {
         _ = self.requests.send(v1::SubscribeRequest { message: Some(message) });
     }
@@ -74,7 +73,7 @@ impl Drop for Stream {
     }
 }
 
-/// Reads until the stream ends; returns why it did.
+/// Forwards responses until the stream ends, and returns why it ended.
 async fn listen(
     client: &Client,
     address: &Arc<str>,
@@ -106,7 +105,7 @@ async fn listen(
             Ok(None) => return Refusal::connection(format!("{address} ended the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
-        // None is a message of a later version.
+        // `None` is a message type from a later version.
         if let Some(message) = message
             && heard.send((id, Heard::Message(message))).is_err()
         {

@@ -1,6 +1,4 @@
-//! CloudEvents attributes as headers, spelled as the Kafka protocol binding does.
-//!
-//! Owns: [`Attributes`] and the headers' names. Never: payloads.
+//! CloudEvents attributes and their header names in the Kafka protocol binding.
 
 use prost_types::Timestamp;
 
@@ -11,40 +9,42 @@ use crate::record::Header;
 const SPEC_VERSION: &str = "ce_specversion";
 /// The header with the event's id.
 pub const ID: &str = "ce_id";
-/// The header with who published it.
+/// The header that identifies the publisher.
 pub const SOURCE: &str = "ce_source";
 /// The header with the event's type.
 pub const TYPE: &str = "ce_type";
-/// The header with when it happened.
+/// The header with the time of the event.
 pub const TIME: &str = "ce_time";
-/// The header with what it is about.
+/// The header with the event's subject.
 pub const SUBJECT: &str = "ce_subject";
 /// The header with the key.
 const PARTITION_KEY: &str = "ce_partitionkey";
 /// The header with the payload's format: CloudEvents' `datacontenttype`.
 pub(super) const CONTENT_TYPE: &str = "content-type";
-/// The header with the trace.
+/// The header with the W3C trace context.
 pub const TRACEPARENT: &str = "traceparent";
-/// The header with what tracing tools add to it.
+/// The header with vendor-specific trace state.
 pub const TRACESTATE: &str = "tracestate";
 
-/// What is said of an event beside its payload, in CloudEvents' words. The type, the key and the format come from the event itself.
+/// The CloudEvents attributes that the publisher supplies. The type, key and format come from the
+/// event itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attributes {
-    /// Unique for the source. Whoever sends an event again gives it the same one.
+    /// An id that is unique within the source. Reuse it when resending the event.
     pub id: String,
-    /// Who publishes it: a URI reference, `/shop/orders` for example.
+    /// The publisher, as a URI reference such as `/shop/orders`.
     pub source: String,
-    /// When it happened, in milliseconds since the Unix epoch.
+    /// The time of the event, in milliseconds since the Unix epoch.
     pub time_ms: Option<i64>,
-    /// What it is about, where the key does not say.
+    /// The subject of the event, if the key does not identify it.
     pub subject: Option<String>,
-    /// The trace it belongs to. Within a handler, the `tracestate` of the event that is handled goes with it.
+    /// The trace that the event belongs to. Inside a handler, the `tracestate` of the event being
+    /// handled is propagated with it.
     pub trace: Option<TraceContext>,
 }
 
 impl Attributes {
-    /// What must be said, and nothing else.
+    /// Creates attributes with only the required fields.
     pub fn new(id: impl Into<String>, source: impl Into<String>) -> Self {
         let (id, source) = (id.into(), source.into());
         Self { id, source, time_ms: None, subject: None, trace: None }

@@ -1,7 +1,6 @@
-//! Typed events: what a service publishes and handles, with a name, a version and a key of its own.
+//! Typed events: Rust types with a name, a version, a key and a serialization format.
 //!
-//! Owns: [`Event`], how its payload is written, and decoding with errors that say where. Never: topics; the same type may travel in
-//! several.
+//! An event type is not tied to a topic, and may be published to several.
 //!
 //! ```
 //! use highwater_client::event::{Attributes, Event};
@@ -23,7 +22,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! A key has to have a text, and the format must be able to write the type. Neither of these compiles:
+//! The key field must implement `ToString`, and the format must be able to serialize the type.
+//! Neither of these compiles:
 //!
 //! ```compile_fail
 //! # use highwater_client::event::Event;
@@ -41,25 +41,26 @@
 //! struct OrderPlaced;
 //! ```
 //!
-//! [`Producer::publish`](crate::Producer::publish) does the same and sends it, with an id drawn and the time taken;
-//! [`crate::Event::decode`] is the way back.
+//! [`Producer::publish`](crate::Producer::publish) builds the record with a random id and the
+//! current time, and sends it. [`crate::Event::decode`] converts a consumed record back.
 //!
-//! # On the wire
+//! # Wire format
 //!
-//! Events are [CloudEvents 1.0](https://github.com/cloudevents/spec) in the binary mode of their Kafka protocol binding: the payload is
-//! the record's value, attributes are headers, the partition key is the record's key. Any CloudEvents library reads them.
+//! Events are [CloudEvents 1.0](https://github.com/cloudevents/spec) in the binary mode of the
+//! Kafka protocol binding, so any CloudEvents library can read them. The payload is the record's
+//! value, the attributes are headers, and the partition key is the record's key.
 //!
 //! | header | value |
 //! | --- | --- |
 //! | `ce_specversion` | `1.0` |
-//! | `ce_id` | unique for its source; the same when an event is sent again, which is what an [`Inbox`](crate::worker::Inbox) looks at |
-//! | `ce_source` | who published it, a URI reference |
+//! | `ce_id` | unique within the source; an [`Inbox`](crate::worker::Inbox) deduplicates by it |
+//! | `ce_source` | the publisher, as a URI reference |
 //! | `ce_type` | [`Event::event_type`]: `order.placed.v2` |
-//! | `ce_time` | when, as RFC 3339 |
-//! | `ce_subject` | what it is about, if [`Attributes::subject`] says |
-//! | `ce_partitionkey` | the key, if there is one and it is text |
+//! | `ce_time` | the time of the event, in RFC 3339 format |
+//! | `ce_subject` | [`Attributes::subject`], if set |
+//! | `ce_partitionkey` | the key, if there is one and it is UTF-8 |
 //! | `content-type` | `application/json` or `application/protobuf` |
-//! | `traceparent`, `tracestate` | [W3C trace context](https://www.w3.org/TR/trace-context/), if there is one |
+//! | `traceparent`, `tracestate` | [W3C trace context](https://www.w3.org/TR/trace-context/), if any |
 
 mod cloud;
 mod structured;
@@ -82,12 +83,15 @@ pub(crate) use trace::{
 };
 pub use trace::{InvalidTrace, TraceContext};
 
-/// Derives [`Event`](trait@Event): `#[event(name = "order.placed", version = 2, key = "order_id")]`.
+/// Derives [`Event`](trait@Event): `#[event(name = "order.placed", version = 2, key =
+/// "order_id")]`.
 ///
-/// - `name`: [`Event::NAME`]; needed.
-/// - `version`: [`Event::VERSION`]; 1 if it is left out.
-/// - `key`: the field whose text is the key; without it events have no key, and no order among them.
-/// - `format`: `"json"` (as it is, needs serde's `Serialize` and `Deserialize`) or `"protobuf"` (needs `prost::Message`).
+/// - `name`: [`Event::NAME`]. Required.
+/// - `version`: [`Event::VERSION`]. Default: 1.
+/// - `key`: the field whose `to_string()` is the key. Without it, events have no key and are
+///   unordered.
+/// - `format`: `"json"` (the default; requires serde's `Serialize` and `Deserialize`) or
+///   `"protobuf"` (requires `prost::Message`).
 ///
 /// ```
 /// use highwater_client::event::Event;
@@ -102,46 +106,47 @@ pub use trace::{InvalidTrace, TraceContext};
 /// ```
 pub use highwater_derive::Event;
 
-/// Something that happened, as services name it to one another. Derive it: [`macro@Event`].
+/// A type that can be published and handled as an event. Usually derived with [`macro@Event`].
 pub trait Event: Sized + Send + 'static {
-    /// What happened, in words separated by dots: `order.placed`.
+    /// The event's name, as dot-separated words: `order.placed`.
     const NAME: &'static str;
-    /// Which shape of it; grows when old readers could not read the new one.
+    /// The schema version. Increment it when existing consumers could not read the new schema.
     const VERSION: u32;
-    /// How it is written as bytes.
+    /// The serialization format.
     type Format: Format<Self>;
 
-    /// What it is about: events with the same key are in one partition, in order, and handled in order. `None`: any partition.
+    /// Returns the partition key. Events with the same key go to one partition and are handled in
+    /// order. `None` allows any partition.
     fn key(&self) -> Option<Key>;
 
-    /// The CloudEvents type: name and version.
+    /// Returns the CloudEvents type, which combines name and version: `order.placed.v2`.
     fn event_type() -> String {
         format!("{}.v{}", Self::NAME, Self::VERSION)
     }
 }
 
-/// What events of a kind have in common when they are about the same thing; bytes, most often text.
+/// An event's partition key: arbitrary bytes, usually text.
 pub type Key = Bytes;
 
-/// Why bytes could not be made, or made no sense.
+/// A boxed error from a format, an inbox or a layer.
 pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 
-/// How events are written as bytes.
+/// A serialization format for events of type `E`.
 #[diagnostic::on_unimplemented(
     message = "`{E}` cannot be written as `{Self}`",
     note = "JSON needs `#[derive(serde::Serialize, serde::Deserialize)]`",
     note = "Protocol Buffers need `#[derive(prost::Message)]`"
 )]
 pub trait Format<E> {
-    /// What the `content-type` header says.
+    /// The value of the `content-type` header.
     const CONTENT_TYPE: &'static str;
-    /// Writes an event.
+    /// Serializes an event.
     fn encode(event: &E) -> Result<Bytes, Cause>;
-    /// Reads one.
+    /// Deserializes an event.
     fn decode(bytes: &Bytes) -> Result<E, Cause>;
 }
 
-/// JSON, as serde writes it.
+/// The JSON format, implemented with serde.
 #[derive(Clone, Copy, Debug)]
 pub struct Json;
 
@@ -158,7 +163,7 @@ impl<E: Serialize + DeserializeOwned> Format<E> for Json {
     }
 }
 
-/// Protocol Buffers, as prost writes them.
+/// The Protocol Buffers format, implemented with prost.
 #[derive(Clone, Copy, Debug)]
 pub struct Protobuf;
 
@@ -175,17 +180,17 @@ impl<E: prost::Message + Default> Format<E> for Protobuf {
     }
 }
 
-/// An event that cannot be written as bytes.
+/// The error of serializing an event.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("an event of type {event_type} cannot be encoded: {cause}")]
 pub struct EncodeError {
-    /// Its type.
+    /// The event's type.
     pub event_type: String,
-    /// What the format says.
+    /// The format's error.
     pub cause: Arc<dyn std::error::Error + Send + Sync>,
 }
 
-/// A record that is no event of the expected type. Trying again does not help: the record stays as it is.
+/// The error of decoding a record as an event of a given type. Retrying does not help.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{topic}:{partition}@{offset} is no {expected}: {why}")]
 pub struct DecodeError {
@@ -195,16 +200,16 @@ pub struct DecodeError {
     pub partition: u32,
     /// The record's offset.
     pub offset: i64,
-    /// The type that was asked for.
+    /// The expected event type.
     pub expected: String,
-    /// The type that its headers name, if they do.
+    /// The type that the record declares, if any.
     pub found: Option<String>,
     /// What is wrong.
     pub why: String,
 }
 
 impl crate::Record {
-    /// A typed event as a record, with its attributes as headers.
+    /// Encodes a typed event as a record, with its attributes as headers.
     pub fn of<E: Event>(event: &E, attributes: &Attributes) -> Result<Self, EncodeError> {
         let encoded = E::Format::encode(event).map_err(|cause| EncodeError {
             event_type: E::event_type(),
@@ -217,18 +222,19 @@ impl crate::Record {
 }
 
 impl crate::Event {
-    /// The value of the first header of this name, if it has one.
+    /// Returns the value of the first header with this name.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let found = self.headers.iter().find(|header| header.key == name)?;
         found.value.as_deref()
     }
 
-    /// The same as text, if it is UTF-8.
+    /// Returns the value of the first header with this name, if it is UTF-8.
     pub fn header_str(&self, name: &str) -> Option<&str> {
         self.header(name).and_then(|value| std::str::from_utf8(value).ok())
     }
 
-    /// An attribute of CloudEvents, by its header's name: from there, or from the envelope where the event is in structured mode.
+    /// Returns a CloudEvents attribute by its header name. In structured mode it is read from the
+    /// envelope.
     pub(crate) fn attribute(&self, header: &str) -> Option<Cow<'_, str>> {
         match structured::mode(self) {
             Mode::Binary => self.header_str(header).map(Cow::Borrowed),
@@ -237,7 +243,7 @@ impl crate::Event {
         }
     }
 
-    /// Why nobody can say what this event is; `None` for all others.
+    /// Returns an error message if this is a structured CloudEvent whose type cannot be determined.
     pub(crate) fn is_sealed(&self) -> Option<String> {
         match structured::mode(self) {
             Mode::Other(format) => Some(format!(
@@ -250,25 +256,27 @@ impl crate::Event {
         }
     }
 
-    /// The type that it names: `ce_type` in its headers, or `type` in the envelope of a CloudEvent in structured mode (JSON).
+    /// Returns the declared type: the `ce_type` header, or `type` in the envelope of a
+    /// structured-mode JSON CloudEvent.
     pub fn event_type(&self) -> Option<&str> {
         if structured::mode(self) == Mode::Binary {
             return self.header_str(TYPE);
         }
         match self.attribute(TYPE)? {
             Cow::Borrowed(name) => Some(name),
-            // No type needs letters that JSON escapes; `is` and `decode` take one that has them all the same.
+            // A type with JSON escapes cannot be borrowed. None should need them, but `is` and
+            // `decode` accept them.
             Cow::Owned(_) => None,
         }
     }
 
-    /// The trace that its publisher was in.
+    /// Returns the publisher's trace context.
     pub fn trace(&self) -> Option<TraceContext> {
-        // CloudEvents' own spelling is taken as well.
+        // Also accept the CloudEvents spelling of the header.
         self.traced(TRACEPARENT, "ce_traceparent")?.parse().ok()
     }
 
-    /// The same with what tracing tools have added.
+    /// Returns the publisher's trace context together with its `tracestate`.
     pub(crate) fn step(&self) -> Option<CurrentTrace> {
         let state = self.traced(TRACESTATE, "ce_tracestate").map(Arc::from);
         self.trace().map(|trace| CurrentTrace { trace, state })
@@ -278,12 +286,13 @@ impl crate::Event {
         self.header_str(name).map(Cow::Borrowed).or_else(|| self.attribute(attribute))
     }
 
-    /// Whether this is an event of this type.
+    /// Returns whether the record declares the type `E`.
     pub fn is<E: Event>(&self) -> bool {
         self.attribute(TYPE).is_some_and(|name| name == E::event_type())
     }
 
-    /// Reads a typed event. A record that names no type is read as what is asked for.
+    /// Decodes the record as an event of type `E`. A record that declares no type is assumed to be
+    /// an `E`.
     pub fn decode<E: Event>(&self) -> Result<E, DecodeError> {
         let found = self.attribute(TYPE);
         let error = |why: String| DecodeError {
@@ -382,7 +391,8 @@ mod tests {
         assert_eq!(event.header_str("content-type"), Some("application/protobuf"));
     }
 
-    /// The example of the specification's Kafka binding (3.3), and the same event in binary mode (3.2).
+    /// The example of the specification's Kafka binding (3.3), and the same event in binary mode
+    /// (3.2).
     #[test]
     fn an_event_is_the_same_in_structured_and_in_binary_mode() {
         let mut binary =

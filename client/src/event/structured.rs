@@ -1,6 +1,5 @@
-//! CloudEvents in structured mode: the value is an envelope that holds the attributes and the data (Kafka binding, sections 1.3 and 3.3).
-//!
-//! Owns: telling the modes apart, by the content type, and opening envelopes written as JSON. Never: what the data means.
+//! Detects and parses CloudEvents in structured mode, where the value is an envelope with the
+//! attributes and the data (Kafka binding, sections 1.3 and 3.3).
 
 use std::borrow::Cow;
 
@@ -10,23 +9,23 @@ use serde::de::IgnoredAny;
 
 use super::cloud::CONTENT_TYPE;
 
-/// What every structured mode's content type begins with.
+/// The prefix of every structured-mode content type.
 const STRUCTURED: &str = "application/cloudevents";
-/// The one that is understood.
+/// The only supported structured format.
 const JSON: &str = "application/cloudevents+json";
 
-/// How an event says what it is.
+/// A CloudEvents content mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode<'a> {
-    /// By headers; the value is the data.
+    /// The attributes are headers, and the value is the data.
     Binary,
-    /// By an envelope of JSON.
+    /// The value is a JSON envelope.
     Json,
-    /// By an envelope that is not understood, or by several in one.
+    /// The value is an envelope in an unsupported format, or a batch of envelopes.
     Other(&'a str),
 }
 
-/// An event's mode.
+/// Determines an event's mode from its content type.
 pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
     let Some(content_type) = event.header_str(CONTENT_TYPE) else { return Mode::Binary };
     let named = content_type.split(';').next().unwrap_or_default().trim();
@@ -39,7 +38,7 @@ pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
     }
 }
 
-/// The members of an object, each with the text of its value. They are read one by one because the data has to stay as it was written.
+/// Splits a JSON object into its keys and raw values, so that the data is preserved byte for byte.
 fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
     let wrong = |error: serde_json::Error| format!("its envelope is no JSON: {error}");
     serde_json::from_slice::<IgnoredAny>(object).map_err(wrong)?;
@@ -52,7 +51,7 @@ fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
     };
     let mut at = skip(object, b'{').ok_or("its envelope is no JSON object")?;
     let mut found = Vec::new();
-    // That it is JSON is known: between members there is a comma, and behind the last one a brace.
+    // The JSON is known to be valid, so each member is followed by a comma or the closing brace.
     while skip(&object[at..], b'}').is_none() {
         at += skip(&object[at..], b',').unwrap_or(0);
         let (key, bytes) = next::<String>(&object[at..]).map_err(wrong)?;
@@ -65,7 +64,7 @@ fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
     Ok(found)
 }
 
-/// The value that a text begins with, and how many bytes it takes.
+/// Parses the first value in `text`, and returns it with the number of bytes consumed.
 fn next<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<(T, usize), serde_json::Error> {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<T>();
     let value = values.next().transpose()?;
@@ -73,7 +72,7 @@ fn next<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<(T, usize), serde_json
     Ok((value.ok_or_else(missing)?, values.byte_offset()))
 }
 
-/// The text of a JSON string; as it is where nothing in it is escaped.
+/// Decodes a JSON string, borrowing it if it has no escapes.
 fn text(value: &[u8]) -> Option<Cow<'_, str>> {
     match serde_json::from_slice::<&str>(value) {
         Ok(text) => Some(Cow::Borrowed(text)),
@@ -81,13 +80,13 @@ fn text(value: &[u8]) -> Option<Cow<'_, str>> {
     }
 }
 
-/// An attribute of an envelope, if it has it as text.
+/// Returns a string attribute of an envelope.
 pub(super) fn attribute<'a>(envelope: &'a Bytes, name: &str) -> Option<Cow<'a, str>> {
     let members = members(envelope).ok()?;
     members.into_iter().find(|(key, _)| key == name).and_then(|(_, value)| text(value))
 }
 
-/// The data of an envelope, as the value of the same event in binary mode would have it; `None` if there is none.
+/// Returns an envelope's data, if any, as it would appear in the value in binary mode.
 pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
     let members = members(envelope)?;
     let find = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
@@ -97,14 +96,14 @@ pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
     }
     let Some(data) = find("data").filter(|data| *data != b"null") else { return Ok(None) };
     let is_json = find("datacontenttype").and_then(text).is_none_or(|it| it.contains("json"));
-    // Only JSON stands in the envelope as it is; other text is a string there.
+    // JSON data is embedded as is. Other text is embedded as a JSON string.
     match text(data).filter(|_| !is_json) {
         Some(text) => Ok(Some(Bytes::from(text.into_owned()))),
         None => Ok(Some(envelope.slice_ref(data))),
     }
 }
 
-/// What RFC 4648 calls base64, with or without padding.
+/// Decodes RFC 4648 base64, with or without padding.
 fn from_base64(text: &str) -> Option<Bytes> {
     let mut bytes = Vec::with_capacity(text.len() / 4 * 3 + 2);
     let (mut held, mut bits) = (0_u32, 0);
@@ -124,7 +123,7 @@ fn from_base64(text: &str) -> Option<Bytes> {
             bytes.push(u8::try_from((held >> bits) & 0xff).ok()?);
         }
     }
-    // A single letter at the end stands for no byte.
+    // A single trailing character does not encode a byte.
     (bits < 6).then(|| Bytes::from(bytes))
 }
 

@@ -1,6 +1,5 @@
-//! W3C trace context: which trace an event belongs to.
-//!
-//! Owns: the `traceparent` text. Never: spans or exporters; whatever traces the service reads and gives this.
+//! W3C trace context: parses `traceparent` and propagates it through a task-local. `spans` records
+//! the spans.
 
 use std::fmt;
 use std::future::Future;
@@ -15,32 +14,32 @@ tokio::task_local! {
     static CURRENT: Option<Current>;
 }
 
-/// A trace, and what tracing tools add to it (`tracestate`), which is passed on unread.
+/// A trace context with its `tracestate`, which is propagated without being parsed.
 #[derive(Clone, Debug)]
 pub(crate) struct Current {
     pub(crate) trace: TraceContext,
     pub(crate) state: Option<Arc<str>>,
 }
 
-/// Runs a future within a trace: what is published in it belongs to that.
+/// Runs a future with `current` as its trace context, which the events that it publishes inherit.
 pub(crate) async fn within<F: Future>(current: Option<Current>, future: F) -> F::Output {
     CURRENT.scope(current, future).await
 }
 
-/// The trace that this task is in.
+/// Returns this task's trace context.
 #[cfg(feature = "opentelemetry")]
 pub(crate) fn current() -> Option<Current> {
     CURRENT.try_with(Clone::clone).ok().flatten()
 }
 
-/// The current trace as headers.
+/// Returns this task's trace context as headers.
 pub(crate) fn headers() -> Vec<Header> {
     let Some(trace) = TraceContext::current() else { return Vec::new() };
     let state = state_of(&trace).map(|state| Header::new(TRACESTATE, state.to_string()));
     std::iter::once(Header::new(TRACEPARENT, trace.to_string())).chain(state).collect()
 }
 
-/// The trace that headers name.
+/// Extracts the trace context from headers.
 pub(crate) fn of(headers: &[Header]) -> Option<Current> {
     let text = |name| {
         let found = headers.iter().find(|header| header.key == name)?;
@@ -50,18 +49,19 @@ pub(crate) fn of(headers: &[Header]) -> Option<Current> {
     Some(Current { trace, state: text(TRACESTATE).map(Arc::from) })
 }
 
-/// This step, with what tools have added to its trace if that is the current one.
+/// Pairs `trace` with this task's `tracestate`, if both belong to the same trace.
 pub(crate) fn step_of(trace: TraceContext) -> Current {
     Current { trace, state: state_of(&trace) }
 }
 
-/// What tools have added to this trace, if it is the current one.
+/// Returns this task's `tracestate`, if the task is in the same trace as `trace`.
 pub(super) fn state_of(trace: &TraceContext) -> Option<Arc<str>> {
     let current = CURRENT.try_with(Clone::clone).ok().flatten()?;
     current.state.filter(|_| current.trace.trace_id == trace.trace_id)
 }
 
-/// The `traceparent` of [W3C trace context](https://www.w3.org/TR/trace-context/): which trace, and which step of it came before.
+/// A [W3C `traceparent`](https://www.w3.org/TR/trace-context/): a trace id, the id of the parent
+/// span, and flags.
 ///
 /// ```
 /// use highwater_client::event::TraceContext;
@@ -79,7 +79,7 @@ pub struct TraceContext {
     flags: u8,
 }
 
-/// A text that is no `traceparent`.
+/// The error of parsing an invalid `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no traceparent: it is written VERSION-TRACE-PARENT-FLAGS, 2, 32, 16 and 2 hexadecimal digits, ids not zero"
@@ -87,33 +87,34 @@ pub struct TraceContext {
 pub struct InvalidTrace;
 
 impl TraceContext {
-    /// A trace and the step of it that comes before; `None` if one of them is zero, which stands for none.
+    /// Creates a trace context. Returns `None` if either id is zero, which is invalid.
     pub fn new(trace_id: u128, parent_id: u64, is_sampled: bool) -> Option<Self> {
         let flags = u8::from(is_sampled);
         (trace_id != 0 && parent_id != 0).then_some(Self { trace_id, parent_id, flags })
     }
 
-    /// The trace of the event that is being handled; `None` outside of a worker's handler, or if the event has none.
+    /// Returns the trace context of the event being handled, or `None` outside a handler or if the
+    /// event has none.
     pub fn current() -> Option<Self> {
         CURRENT.try_with(|current| current.as_ref().map(|current| current.trace)).ok().flatten()
     }
 
-    /// The trace.
+    /// Returns the trace id.
     pub fn trace_id(&self) -> u128 {
         self.trace_id
     }
 
-    /// The step that comes before.
+    /// Returns the id of the parent span.
     pub fn parent_id(&self) -> u64 {
         self.parent_id
     }
 
-    /// Whether it is recorded.
+    /// Returns whether the trace is sampled.
     pub fn is_sampled(&self) -> bool {
         self.flags & 1 == 1
     }
 
-    /// The same trace after another step; `None` if that is zero.
+    /// Returns the same trace with another parent span, or `None` if `parent_id` is zero.
     pub fn after(&self, parent_id: u64) -> Option<Self> {
         (parent_id != 0).then_some(Self { parent_id, ..*self })
     }
@@ -140,7 +141,7 @@ impl FromStr for TraceContext {
         let trace = sized(parts.next(), 32).ok_or(InvalidTrace)?;
         let parent = sized(parts.next(), 16).ok_or(InvalidTrace)?;
         let flags = sized(parts.next(), 2).ok_or(InvalidTrace)?;
-        // Later versions may say more behind; version ff is forbidden.
+        // Later versions may append fields. Version ff is forbidden.
         if version == "ff" || (version == "00" && parts.next().is_some()) {
             return Err(InvalidTrace);
         }

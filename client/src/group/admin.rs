@@ -1,6 +1,4 @@
-//! Administration of consumer groups.
-//!
-//! Owns: [`Admin`]'s calls about groups, and what is put together from several answers. Never: membership.
+//! The [`Admin`] calls for consumer groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,11 +12,12 @@ use crate::connections::group_service;
 use crate::error::{AdminError, reason};
 use crate::types::{FetchOptions, Start};
 
-/// Partitions looked at at once.
+/// The most partitions whose time lag is fetched concurrently.
 const LOOKS_AT_ONCE: usize = 16;
 
 impl Admin {
-    /// Describes a consumer group: members, partitions, lag, and for each partition that is not being read, the reason.
+    /// Describes a consumer group: members, partitions, lag, and for each partition that is not
+    /// being read, the reason.
     ///
     /// The lag of a partition whose leader does not respond is unknown: see
     /// [`GroupPartition::known_lag`] and [`GroupDescription::total_lag`].
@@ -73,7 +72,7 @@ impl Admin {
         })
     }
 
-    /// Looks how old the first record is that is not done.
+    /// Fills in `lag_ms` from the timestamp of the first unconsumed record.
     async fn with_age(&self, mut partition: GroupPartition) -> Result<GroupPartition, AdminError> {
         let has_leader = partition.flow != types::PartitionFlow::LeaderMissing;
         if partition.lag > 0 && has_leader {
@@ -81,7 +80,7 @@ impl Admin {
             let start = Start::Offset(from.max(partition.log_start_offset));
             let options =
                 FetchOptions { start, records_max: 1, bytes_max: 1, ..Default::default() };
-            // Retention may pass it meanwhile: then its age is not known, and that is all.
+            // Retention may have deleted the record meanwhile, which just leaves the age unknown.
             if let Ok(fetched) = self.fetch(&partition.topic, partition.partition, options).await {
                 let now_ms = self.client.shared.env.wall_ms();
                 let created = fetched.events.first().map(|event| event.timestamp_ms);
@@ -91,7 +90,7 @@ impl Admin {
         Ok(partition)
     }
 
-    /// The progress of a consumer group; empty if there is none.
+    /// Returns a consumer group's committed offsets; empty if it has none.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, AdminError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
         let answer = self
@@ -102,7 +101,8 @@ impl Admin {
         Ok(answer.offsets.into_iter().map(Into::into).collect())
     }
 
-    /// Stores progress of a consumer group without members. Progress only grows: to go back, reset it.
+    /// Commits offsets for a consumer group without members. Offsets only move forward; use
+    /// [`Admin::reset_group_offsets`] to rewind.
     pub async fn commit_group_offsets(
         &self,
         group: &str,
@@ -116,7 +116,7 @@ impl Admin {
         });
         let request =
             v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
-        // Storing the same twice is the same as once.
+        // Committing the same offsets again is idempotent.
         self.call(Repeat::Freely, request, async |channel, request| {
             group_service(channel).commit_offsets(request).await
         })
@@ -124,8 +124,11 @@ impl Admin {
         .map(drop)
     }
 
-    /// Moves the progress of a consumer group without members in a topic, in these partitions or (if none are named) in all;
-    /// answers with where it is then. With `dry_run` it only says so.
+    /// Resets the committed offsets of a consumer group without members, and returns the new
+    /// offsets.
+    ///
+    /// An empty `partitions` selects every partition of the topic. With `dry_run`, nothing is
+    /// changed.
     pub async fn reset_group_offsets(
         &self,
         group: &str,
@@ -141,7 +144,8 @@ impl Admin {
             dry_run,
             partitions: partitions.to_vec(),
         };
-        // A place by offset or time stays where it is; only the end moves on between two tries.
+        // An offset or a timestamp means the same in a retry, but the end of the log may have
+        // moved.
         let repeat = match to {
             Start::Latest if !dry_run => Repeat::UnlessItMayHaveHappened,
             _ => Repeat::Freely,
@@ -154,7 +158,7 @@ impl Admin {
         Ok(answer.offsets.into_iter().map(Into::into).collect())
     }
 
-    /// Deletes a consumer group without members, and its progress.
+    /// Deletes a consumer group without members, including its committed offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
         self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {

@@ -104,7 +104,8 @@ impl Admin {
                 break;
             }
         }
-        // Without an offsets topic there are no groups, but a minority may have missed its creation.
+        // Without an offsets topic there are no groups, but a minority may have missed its
+        // creation.
         let mut is_complete = !coverage.is_empty() || unavailable_nodes.len() * 2 < nodes.len();
         // The metadata leader cannot have missed it. After a recovery, no other node may be left.
         is_complete |= metadata_leader.is_some_and(|id| !unavailable_nodes.contains_key(&id));

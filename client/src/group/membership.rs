@@ -1,6 +1,8 @@
-//! What a member owns, shared by the service's end, the events in handlers' hands, and the session with the coordinator.
+//! A group member's partitions: which events may be delivered, and what may be committed and
+//! released.
 //!
-//! Owns: when a partition's events may be handed out, and what may be committed and released. Never: waits, or talks to brokers.
+//! The application's stream, its deliveries and the coordinator session share this state. Nothing
+//! here waits or does I/O.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::SeqCst;
@@ -23,24 +25,24 @@ use crate::types::Start;
 /// A partition that this member owns.
 #[derive(Debug)]
 struct Held {
-    /// Nothing else that this member ever holds has the same: a partition of another cluster may have the same epoch.
+    /// Unique within this member, unlike the epoch, which can repeat in another cluster.
     id: u64,
     epoch: u64,
-    /// Of the topic that it belongs to; none if the coordinator did not say.
+    /// `None` if the coordinator did not send it.
     topic_id: Option<Arc<str>>,
-    /// Distinguishes what was asked for before the reading was begun anew.
+    /// The seek generation. Events requested in an earlier one are discarded.
     generation: u64,
-    /// Events may be handed out.
+    /// Whether events may be delivered.
     is_open: bool,
-    /// Where to begin if nothing was handed out yet.
+    /// Where to start if nothing has been delivered yet.
     start: Start,
     tracker: Tracker,
-    /// What was sent to the coordinator.
+    /// The last offset sent to the coordinator.
     sent: Option<i64>,
 }
 
 impl Held {
-    /// It is asked back, and its events are in nobody's hands.
+    /// Returns whether the partition is being revoked and none of its events is being handled.
     fn is_idle(&self) -> bool {
         !self.is_open && self.tracker.out() == 0
     }
@@ -49,19 +51,21 @@ impl Held {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<u32, Held>,
-    /// Epochs at which partitions were released: what is still said of those is old. In another cluster epochs begin anew.
+    /// The epoch at which each partition was released. Assignments up to that epoch are stale.
+    /// Cleared when the cluster changes, because epochs restart.
     released: BTreeMap<u32, u64>,
-    /// What the coordinator still counts as this member's after that: the release may have been lost with the coordinator before.
+    /// Released partitions that the coordinator still assigns to this member. The release may have
+    /// been lost with the previous coordinator.
     unheard: BTreeMap<u32, u64>,
     generations: u64,
-    /// Events that trackers remember, in all.
+    /// The total number of events in all trackers.
     undone: usize,
-    /// Counts what shows that the service is at work.
+    /// Increases whenever the application receives or finishes an event.
     progress: u64,
-    /// What is given event by event, see [`Run`].
+    /// The tracker entry of the current [`Run`].
     run: Option<HandedOut>,
     extend_ms: u32,
-    /// The service said that it never counts as stuck.
+    /// Whether the application has disabled the progress timeout.
     is_never_stuck: bool,
     troubles: VecDeque<ConsumeError>,
     has_ended: bool,
@@ -69,15 +73,15 @@ struct State {
 }
 
 impl State {
-    /// A partition is not this member's any more.
+    /// Removes a partition.
     fn let_go(&mut self, partition: u32) {
         if let Some(held) = self.held.remove(&partition) {
             self.undone -= held.tracker.undone();
         }
     }
 
-    /// Tells a partition's tracker something, if this member still has the partition at this epoch. True if the partition is free to
-    /// release now.
+    /// Updates a partition's tracker, if the ownership that delivered `it` is still current.
+    /// Returns true if the partition can now be released.
     fn track(&mut self, it: HandedOut, tell: impl FnOnce(&mut Tracker)) -> bool {
         let held = self.held.get_mut(&it.partition).filter(|held| held.id == it.held);
         let Some(held) = held else { return false };
@@ -87,7 +91,7 @@ impl State {
         held.is_idle()
     }
 
-    /// What the service is to be given; it is woken when there is something else.
+    /// Decides what the stream yields next, and registers the waker for changes.
     fn next(&mut self, unacked_events_max: usize, waker: &Waker) -> Next {
         if let Some(trouble) = self.troubles.pop_front() {
             return Next::Trouble(trouble);
@@ -108,85 +112,88 @@ impl State {
     }
 }
 
-/// Events of one partition that are given one after the other, each done when the next is asked for. To the tracker they are one
-/// thing, which is out: what a lock would cost for each is more than all else that is done for one.
+/// Consecutive events of one partition, each of which is done when the next is requested.
+///
+/// The tracker holds a single entry for the whole run, because locking for each event would cost
+/// more than the rest of its delivery.
 #[derive(Debug)]
 struct Run {
-    /// The offset of the last one given: all before are done.
+    /// The offset of the last event delivered. All earlier ones are done.
     last: AtomicI64,
-    /// The service said that this one is done too, though it has not asked for the next yet.
+    /// An offset that the application marked as done before requesting the next event.
     settled: AtomicI64,
-    /// There is none, or something else has to be looked at before it goes on.
+    /// Set if there is no run, or if the state must be checked under the lock before it continues.
     is_over: AtomicBool,
 }
 
 impl Run {
-    /// Behind the last event that is done.
+    /// Returns the offset after the last event that is done.
     fn done_to(&self) -> i64 {
         let last = self.last.load(SeqCst);
         if self.settled.load(SeqCst) == last { last + 1 } else { last }
     }
 }
 
-/// See the module.
+/// The shared state of a group member.
 ///
-/// Invariant: an event is handed out only while its partition is owned and not asked back; what was released is not committed
-/// afterwards.
+/// Invariants: an event is delivered only while its partition is owned and not being revoked, and
+/// nothing is committed for a partition after its release.
 #[derive(Debug)]
 pub(crate) struct Membership {
     topic: Arc<str>,
-    /// Where partitions without progress begin.
+    /// Where partitions without a committed offset start.
     start: Start,
-    /// Most events that are not done, or wait for one that is not.
+    /// The limit on events that are not done, or are done but follow one that is not.
     unacked_events_max: usize,
     state: Mutex<State>,
     run: Run,
-    /// The session knows that there is something to commit, and will look when its interval is over.
+    /// Whether the session already knows of uncommitted offsets, and will collect them after its
+    /// commit interval.
     is_told: AtomicBool,
     orders: mpsc::UnboundedSender<Order>,
     places: Places,
     account: Arc<Account>,
-    /// While it is not closed, nothing is taken on purpose.
+    /// The partitions are reported as paused while this breaker is not closed.
     breaker: OnceLock<watch::Receiver<BreakerState>>,
-    /// Something became done, or free to release.
+    /// Notifies the session of offsets to commit or partitions to release.
     pub(super) changed: Notify,
 }
 
-/// What a service is to be given.
+/// What the application's stream yields next.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// An event, when there is one.
+    /// An event, once one is available.
     Event,
-    /// What it has to be told.
+    /// An error.
     Trouble(ConsumeError),
-    /// As many events as may be are in its hands, or wait for one that is.
+    /// Nothing for now, because `unacked_events_max` is reached.
     Later,
-    /// Nothing follows any more.
+    /// The end of the stream.
     End,
 }
 
-/// Events of one partition that arrived together, or one of them.
+/// One event, or a batch of events, received for a partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrived {
     pub(super) partition: u32,
-    /// Of the reading of the partition that they came by.
+    /// The seek generation in which they were requested.
     pub(super) generation: u64,
-    /// Offsets.
+    /// The first and last offset, inclusive.
     pub(super) first: i64,
     pub(super) last: i64,
     pub(super) events: usize,
 }
 
-/// What was handed out together: an event or a batch, by the offset of the first.
+/// Identifies a delivered event, batch or run by its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HandedOut {
     pub(super) partition: u32,
-    /// By which holding of the partition.
+    /// The id of the partition's [`Ownership`] at the time of delivery.
     pub(super) held: u64,
     pub(super) first: i64,
 }
 
-/// A commit to be sent.
+/// The offsets of one commit.
 pub(super) type Offsets = Vec<v1::OwnedOffset>;
 
 impl Membership {
@@ -219,7 +226,7 @@ impl Membership {
         }
     }
 
-    /// Takes in what the coordinator says this member owns.
+    /// Applies an assignment from the coordinator.
     pub(super) fn assigned(&self, assigned: &[v1::AssignedPartition]) {
         let ours = assigned.iter().filter(|it| it.topic == *self.topic);
         let now: BTreeMap<u32, &v1::AssignedPartition> =
@@ -228,7 +235,7 @@ impl Membership {
         self.run.is_over.store(true, SeqCst);
         let run = state.run;
         state.unheard.clear();
-        // Another topic id is another partition, whatever its epoch.
+        // A different topic id means a different partition, whatever the epoch.
         let is_lost = |partition: &u32, held: &Held| {
             now.get(partition).is_none_or(|it| {
                 it.epoch != held.epoch
@@ -244,8 +251,9 @@ impl Membership {
         }
         for (partition, it) in now {
             if state.released.get(&partition).is_some_and(|epoch| *epoch >= it.epoch) {
-                // Most often the release is on its way, and saying it twice does no harm. Were it lost and not said again, nobody
-                // would read the partition for as long as this member lives.
+                // Release it again. Usually the first release is still in flight and this is
+                // harmless, but if it was lost, the partition would go unread for as long as this
+                // member lives.
                 state.unheard.insert(partition, it.epoch);
                 continue;
             }
@@ -274,18 +282,18 @@ impl Membership {
                 self.begin(partition, held.topic_id.clone(), start, generation);
             }
         }
-        // What was taken away left room.
+        // Removing partitions may have made room for more events.
         state.wake();
         drop(state);
         self.changed.notify_one();
     }
 
-    /// Everything is lost: this member does not count as one any more.
+    /// Drops every partition, because the membership has ended.
     pub(super) fn lost(&self) {
         self.assigned(&[]);
     }
 
-    /// The coordinator belongs to another cluster: nothing that is remembered of partitions holds there.
+    /// Forgets all partition state, because the coordinator belongs to another cluster.
     pub(super) fn begin_elsewhere(&self) {
         self.lost();
         self.state.lock().released.clear();
@@ -298,7 +306,7 @@ impl Membership {
         };
         let place = Place { position, generation, ..Place::default() };
         self.places.lock().insert(partition, place);
-        // The driver lives as long as the service's end.
+        // The driver lives as long as the application's stream.
         _ = self.orders.send(Order::Seek(Seek { partition, to, generation, topic_id }));
     }
 
@@ -307,7 +315,8 @@ impl Membership {
         _ = self.orders.send(Order::Stop(partition));
     }
 
-    /// Begins a partition anew at its first event: where the group had come to is not in the log any more.
+    /// Restarts a partition at its earliest event, because the group's position is no longer in the
+    /// log.
     pub(super) fn begin_anew(&self, partition: u32) {
         self.restart(partition, |_| Start::Earliest);
     }
@@ -334,7 +343,8 @@ impl Membership {
         self.begin(partition, topic_id, start, generation);
     }
 
-    /// What the service is to be given; `done` is what it had last, if that is done with it. It is woken when there is something else.
+    /// Marks the previous delivery `done`, decides what the stream yields next, and registers the
+    /// waker for changes.
     pub(super) fn next(&self, done: Option<HandedOut>, waker: &Waker) -> Next {
         let mut state = self.state.lock();
         let is_news = done.is_some_and(|done| self.note_done(&mut state, done));
@@ -344,7 +354,8 @@ impl Membership {
         next
     }
 
-    /// Hands out what arrived, if it may be. It may begin a run.
+    /// Records the delivery of `arrived`, optionally as the start of a run. Returns `None` if it
+    /// must be discarded.
     pub(super) fn hand_out(&self, arrived: Arrived, begins_run: bool) -> Option<HandedOut> {
         let Arrived { partition, generation, first, last, events } = arrived;
         let mut state = self.state.lock();
@@ -364,12 +375,12 @@ impl Membership {
         Some(it)
     }
 
-    /// Whether the next event of the run may be given without a look at anything else.
+    /// Returns whether the run's next event may be delivered without taking the lock.
     pub(super) fn goes_on(&self) -> bool {
         !self.run.is_over.load(SeqCst)
     }
 
-    /// The run goes on with this event.
+    /// Extends the run to the event at `offset`.
     pub(super) fn gave(&self, offset: i64) {
         self.run.last.store(offset, SeqCst);
         if !self.is_told.load(SeqCst) {
@@ -377,7 +388,7 @@ impl Membership {
         }
     }
 
-    /// An event is done.
+    /// Marks a delivery as done.
     pub(super) fn done(&self, it: HandedOut) {
         let mut state = self.state.lock();
         let was_full = state.undone >= self.unacked_events_max;
@@ -389,7 +400,7 @@ impl Membership {
         self.tell_session(is_news);
     }
 
-    /// The service is done with what it had last, though it has not asked for the next yet.
+    /// Marks the latest delivery as done before the application requests the next.
     pub(super) fn settle(&self, it: HandedOut) {
         let state = self.state.lock();
         if state.run == Some(it) {
@@ -400,18 +411,19 @@ impl Membership {
         self.done(it);
     }
 
-    /// The id of the topic that something was handed out of, if the coordinator said it and this member still has the partition.
+    /// Returns the topic id of a delivery, if the coordinator sent it and the partition is still
+    /// owned.
     pub(super) fn topic_id(&self, it: HandedOut) -> Option<Arc<str>> {
         let state = self.state.lock();
         state.held.get(&it.partition).filter(|held| held.id == it.held)?.topic_id.clone()
     }
 
-    /// Whether this member still has what something was handed out of.
+    /// Returns whether the ownership that delivered `it` is still current.
     pub(super) fn is_held(&self, it: HandedOut) -> bool {
         self.state.lock().held.get(&it.partition).is_some_and(|held| held.id == it.held)
     }
 
-    /// An event was dropped without a word.
+    /// Records that a delivery was dropped without an acknowledgement.
     pub(super) fn dropped(&self, it: HandedOut) {
         let mut state = self.state.lock();
         let is_free = state.track(it, |tracker| tracker.dropped(it.first));
@@ -420,7 +432,7 @@ impl Membership {
         self.tell_session(is_news);
     }
 
-    /// Something is done, a run as a whole; true if the session has to be told.
+    /// Marks a delivery, or a whole run, as done. Returns true if the session must be notified.
     fn note_done(&self, state: &mut State, it: HandedOut) -> bool {
         let run = state.run.take_if(|run| *run == it);
         let last = run.map(|_| self.run.last.load(SeqCst));
@@ -437,22 +449,23 @@ impl Membership {
         is_free | self.is_first_news()
     }
 
-    /// Whether this is the first news since the session looked.
+    /// Returns true for the first change since the session last collected offsets.
     fn is_first_news(&self) -> bool {
         !self.is_told.swap(true, SeqCst)
     }
 
-    /// Not with every event: to wake a task costs more than all else that is done for one here.
+    /// Wakes the session if needed. Waking it for every event would cost more than the rest of the
+    /// delivery.
     fn tell_session(&self, is_news: bool) {
         if is_news {
             self.changed.notify_one();
         }
     }
 
-    /// Progress that was not sent yet.
+    /// Returns the committable offsets that have not been sent, and marks them as sent.
     pub(super) fn take_commit(&self) -> Offsets {
         let mut state = self.state.lock();
-        // Before the look at the run: what is given after it is news again.
+        // Cleared before the run is read, so that a later delivery notifies the session again.
         self.is_told.store(false, SeqCst);
         let mut offsets = Vec::new();
         let State { held, run, .. } = &mut *state;
@@ -471,20 +484,20 @@ impl Membership {
         offsets
     }
 
-    /// What was sent may not have arrived: it will be sent again.
+    /// Marks all offsets as unsent, because a commit may have been lost.
     pub(super) fn forget_sent(&self) {
         for held in self.state.lock().held.values_mut() {
             held.sent = None;
         }
-        // Also if nothing else becomes done.
+        // Resend them even if no more events are done.
         self.changed.notify_one();
     }
 
-    /// Partitions that are asked back and whose events are in nobody's hands: they are released from here on. With them those whose
-    /// release the coordinator has not heard of.
+    /// Releases and returns the revoked partitions that have no event being handled, plus earlier
+    /// releases that the coordinator has not confirmed.
     pub(super) fn take_released(&self) -> Vec<v1::OwnedPartition> {
         let mut state = self.state.lock();
-        // What became done since the last commit is committed first.
+        // A partition's final offset must be sent before its release.
         let is_free = |held: &Held| {
             held.is_idle() && held.tracker.committable().is_none_or(|it| held.sent >= Some(it))
         };
@@ -500,13 +513,13 @@ impl Membership {
         all.map(|(partition, epoch)| self.owned(partition, epoch)).collect()
     }
 
-    /// Whether some partition is asked back and could be released now.
+    /// Returns whether a partition is ready for release.
     pub(super) fn can_release(&self) -> bool {
         let state = self.state.lock();
         !state.unheard.is_empty() || state.held.values().any(Held::is_idle)
     }
 
-    /// No event is handed out any more.
+    /// Stops delivering events.
     pub(super) fn shut(&self) {
         let mut state = self.state.lock();
         self.run.is_over.store(true, SeqCst);
@@ -521,7 +534,7 @@ impl Membership {
         v1::OwnedPartition { topic: self.topic.to_string(), partition, epoch }
     }
 
-    /// The partitions whose events this member is given.
+    /// Returns the partitions whose events are being delivered.
     pub(super) fn partitions(&self) -> Vec<u32> {
         let state = self.state.lock();
         state
@@ -532,7 +545,8 @@ impl Membership {
             .collect()
     }
 
-    /// What shows that the service is at work: a count that grows, and whether it has nothing to do.
+    /// Returns the progress counter, and whether the member is exempt from the progress timeout
+    /// because it is idle or has disabled it.
     pub(super) fn progress(&self) -> (u64, bool) {
         let state = self.state.lock();
         let is_handling = state.held.values().any(|held| held.tracker.out() > 0);
@@ -541,9 +555,9 @@ impl Membership {
         (state.progress + of_run, is_idle || state.is_never_stuck)
     }
 
-    /// The service takes nothing while this breaker is not closed: its partitions are paused then.
+    /// Reports the partitions as paused whenever this breaker is not closed.
     pub(super) fn pauses_with(&self, breaker: watch::Receiver<BreakerState>) {
-        // A member has one breaker at the most.
+        // A member has at most one breaker.
         _ = self.breaker.set(breaker);
     }
 
@@ -551,7 +565,7 @@ impl Membership {
         self.breaker.get().is_some_and(|breaker| *breaker.borrow() != BreakerState::Closed)
     }
 
-    /// The handler needs so much longer; for ever, if it is as long as that.
+    /// Requests an extension of the progress timeout. [`NEVER`] disables the timeout.
     pub(super) fn extend(&self, time: Duration) {
         let mut state = self.state.lock();
         state.is_never_stuck |= time >= NEVER;
@@ -560,7 +574,7 @@ impl Membership {
         self.changed.notify_one();
     }
 
-    /// Whether the coordinator has to be told of more time.
+    /// Returns whether an extension is waiting to be sent.
     pub(super) fn is_extended(&self) -> bool {
         self.state.lock().extend_ms > 0
     }
@@ -569,7 +583,7 @@ impl Membership {
         std::mem::take(&mut self.state.lock().extend_ms)
     }
 
-    /// What this member says of its partitions.
+    /// Returns each partition's activity, for the next heartbeat.
     pub(super) fn reports(&self) -> Vec<v1::PartitionReport> {
         use v1::MemberActivity as Activity;
         let state = self.state.lock();
@@ -593,17 +607,17 @@ impl Membership {
         state.held.keys().map(report).collect()
     }
 
-    /// Tells the service about something.
+    /// Queues an error for the application.
     pub(super) fn tell(&self, trouble: ConsumeError) {
         let mut state = self.state.lock();
-        // A service that does not listen is told the latest.
+        // If the queue is full, the new error replaces the last one.
         state.troubles.truncate(TROUBLES_MAX - 1);
         state.troubles.push_back(trouble);
         self.run.is_over.store(true, SeqCst);
         state.wake();
     }
 
-    /// Nothing follows any more.
+    /// Ends the application's stream.
     pub(super) fn end(&self) {
         let mut state = self.state.lock();
         state.has_ended = true;
@@ -612,7 +626,7 @@ impl Membership {
     }
 }
 
-/// Things that a service has to be told and did not listen to.
+/// The most errors queued for the application.
 const TROUBLES_MAX: usize = 16;
 
 #[cfg(test)]

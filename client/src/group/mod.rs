@@ -1,7 +1,7 @@
-//! Reading as a member of a consumer group: [`GroupConsumerBuilder`] says how, [`GroupEvents`] is the stream, [`Delivery`] an event of
-//! it.
+//! Consumer groups: [`GroupConsumerBuilder`] configures a member, [`GroupEvents`] is its stream,
+//! and [`Delivery`] is one event.
 //!
-//! Owns: the public face. Never: who reads what; the coordinator decides, and `session` keeps in touch with it.
+//! The coordinator assigns the partitions; `session` maintains the connection to it.
 
 mod admin;
 mod listing;
@@ -37,7 +37,7 @@ pub use types::{
 use membership::{Arrived, HandedOut, Membership, Next};
 use session::{Ask, GroupSettings, Session};
 
-/// Says how to read as a member of a group; from [`ConsumerBuilder::group`].
+/// Configures a consumer group member; created by [`ConsumerBuilder::group`].
 #[derive(Clone, Debug)]
 pub struct GroupConsumerBuilder {
     consumer: ConsumerBuilder,
@@ -49,12 +49,12 @@ pub struct GroupConsumerBuilder {
     unacked_events_max: usize,
 }
 
-/// Events that a member may have in hand, unless it says otherwise.
+/// The default of `unacked_events_max`.
 const UNDONE_MAX: usize = 10_000;
 
 impl ConsumerBuilder {
-    /// Reads as a member of a consumer group: the group's coordinator says which partitions. Each goes on where the group has come
-    /// to, or at [`ConsumerBuilder::start`] if it has not begun with it.
+    /// Consumes as a member of a consumer group, whose coordinator assigns the partitions. Each
+    /// starts at the group's committed offset, or at [`ConsumerBuilder::start`] if it has none.
     pub fn group(mut self, group: impl Into<String>) -> GroupConsumerBuilder {
         self.settings.group = Some(group.into());
         GroupConsumerBuilder::new(self)
@@ -74,78 +74,84 @@ impl GroupConsumerBuilder {
         }
     }
 
-    /// Where partitions start that the group has no progress in. Default: [`Start::Earliest`].
+    /// Sets the start position of partitions without a committed offset. Default:
+    /// [`Start::Earliest`].
     pub fn start(mut self, start: Start) -> Self {
         self.consumer = self.consumer.start(start);
         self
     }
 
-    /// See [`ConsumerBuilder::credit_bytes`].
+    /// Sets roughly how many bytes are buffered; see [`ConsumerBuilder::credit_bytes`].
     pub fn credit_bytes(mut self, bytes: usize) -> Self {
         self.consumer = self.consumer.credit_bytes(bytes);
         self
     }
 
-    /// See [`ConsumerBuilder::rack`].
+    /// Prefers replicas in this rack; see [`ConsumerBuilder::rack`].
     pub fn rack(mut self, rack: impl Into<String>) -> Self {
         self.consumer = self.consumer.rack(rack);
         self
     }
 
-    /// A name that outlives the process, a pod's for example: if it is back within the session timeout, it has its partitions
-    /// back and nothing moves. No two processes may use the same one at a time: the later one fences the earlier one. Such a
-    /// member does not leave when it is closed.
+    /// Makes this a static member, with an id that survives restarts, such as a pod name.
+    ///
+    /// A static member does not leave the group when it is closed. If it returns within the session
+    /// timeout, it gets its partitions back without a rebalance. If two processes use the same id,
+    /// the later one fences the earlier.
     pub fn static_id(mut self, id: impl Into<String>) -> Self {
         self.static_id = id.into();
         self
     }
 
-    /// How long the group waits for this member when its heartbeats stop. Default: the broker's (10 s).
+    /// Sets how long the group waits for this member after its heartbeats stop. Default: the
+    /// broker's (10 s).
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = bounded(timeout);
         self
     }
 
-    /// How long this member may hold partitions without taking or finishing an event, while there are some to take. Default: the
-    /// broker's (5 min). [`GroupEvents::extend`] puts it off.
+    /// Sets how long this member may keep its partitions without receiving or finishing an event
+    /// while some are available. [`GroupEvents::extend`] extends it. Default: the broker's (5 min).
     pub fn progress_timeout(mut self, timeout: Duration) -> Self {
         self.progress_timeout = bounded(timeout);
         self
     }
 
-    /// How long progress may stay uncommitted. Default: 500 ms.
+    /// Sets how long the offsets of finished events may stay uncommitted. Default: 500 ms.
     pub fn commit_interval(mut self, interval: Duration) -> Self {
         self.commit_interval = bounded(interval);
         self
     }
 
-    /// See [`ConsumerBuilder::topic_wait`].
+    /// Sets how long to wait for the topic to be created; see [`ConsumerBuilder::topic_wait`].
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.consumer = self.consumer.topic_wait(time);
         self
     }
 
-    /// Events are done when [`Delivery::ack`] says so, in any order, and not before: for handlers that work on several at a time.
-    /// Otherwise an event is done when the next one is asked for.
+    /// Requires [`Delivery::ack`] to mark each event as done, in any order, so that events can be
+    /// handled concurrently. By default an event is done when the next one is requested.
     pub fn explicit_acks(mut self) -> Self {
         self.is_explicit = true;
         self
     }
 
-    /// With explicit acknowledgement, the most events that are not done, or are done behind one that is not. With so many the stream
-    /// waits. At least 1. Default: 10,000.
+    /// Limits the events that are unacknowledged, or acknowledged but after one that is not. The
+    /// stream waits at this limit. Applies with explicit acknowledgements. Minimum: 1. Default:
+    /// 10,000.
     pub fn unacked_events_max(mut self, events: usize) -> Self {
         self.unacked_events_max = events.max(1);
         self
     }
 
-    /// The name that [`unacked_events_max`](Self::unacked_events_max) had.
+    /// The former name of [`unacked_events_max`](Self::unacked_events_max).
     #[deprecated(note = "it is called unacked_events_max")]
     pub fn undone_max(self, events: usize) -> Self {
         self.unacked_events_max(events)
     }
 
-    /// Joins the group. When it returns, the group knows this member; events follow as partitions become free.
+    /// Joins the group. Returns once the coordinator has accepted the member; events follow as
+    /// partitions are assigned.
     pub async fn subscribe(self) -> Result<GroupEvents, ConsumeError> {
         let client = self.consumer.client.clone();
         let (start, topic) = (self.consumer.settings.start, self.consumer.settings.topic.clone());
@@ -206,12 +212,15 @@ impl GroupConsumerBuilder {
     }
 }
 
-/// The events of the partitions that this member of a group owns, each partition's in order.
+/// The events of the partitions that a group member owns, in order within each partition.
 ///
-/// Delivery is at least once: what was not committed when a process died, or a partition moved, comes again. An event is done when the
-/// next one is asked for, or with [`GroupConsumerBuilder::explicit_acks`] when its [`Delivery`] is acknowledged. Progress is committed in
-/// the background, never beyond an event that is not done. [`GroupEvents::close`] commits and leaves; dropping it does the same without
-/// waiting, except that the last event does not count as done.
+/// Delivery is at least once: events that were not committed when a process died or a partition
+/// moved are redelivered. An event is done when the next one is requested or, with
+/// [`GroupConsumerBuilder::explicit_acks`], when its [`Delivery`] is acknowledged. Offsets are
+/// committed in the background, never past an event that is not done.
+///
+/// [`GroupEvents::close`] commits and leaves the group. Dropping the stream does the same in the
+/// background, except that the last event does not count as done.
 ///
 /// ```no_run
 /// # async fn run(client: highwater_client::Client) -> Result<(), highwater_client::ConsumeError> {
@@ -231,37 +240,39 @@ pub struct GroupEvents {
     asks: mpsc::UnboundedSender<Ask>,
     member_id: String,
     is_explicit: bool,
-    /// The event, run of events or batch that is done when the next one is asked for.
+    /// The event, run or batch that is done when the next one is requested.
     last: Option<HandedOut>,
-    /// `last` is a run: by which reading of its partition it came.
+    /// The seek generation of `last`, if it is a run.
     run: Option<u64>,
 }
 
 impl GroupEvents {
-    /// The partitions whose events this member is given now.
+    /// Returns the partitions whose events this member currently receives.
     pub fn partitions(&self) -> Vec<u32> {
         self.membership.partitions()
     }
 
-    /// What the group knows this member by; drawn anew by every [`GroupConsumerBuilder::subscribe`].
+    /// Returns the member's id, which each [`GroupConsumerBuilder::subscribe`] generates at random.
     pub fn member_id(&self) -> &str {
         &self.member_id
     }
 
-    /// Puts off the moment at which this member counts as stuck to `time` from now, unless it is later already. With `Duration::MAX` it never
-    /// does.
+    /// Extends the progress deadline to at least `time` from now. `Duration::MAX` disables the
+    /// progress timeout.
     pub fn extend(&self, time: Duration) {
         self.membership.extend(bounded(time));
     }
 
-    /// See [`Membership::pauses_with`].
+    /// Reports the partitions as paused whenever this breaker is not closed.
     pub(crate) fn pauses_with(&self, breaker: watch::Receiver<BreakerState>) {
         self.membership.pauses_with(breaker);
     }
 
-    /// The next whole batch, for speed: all events of one partition that arrived together and were not yet taken one by one. `None` as
-    /// for single events. A batch has no acknowledgement of its own: with [`GroupConsumerBuilder::explicit_acks`], too, all of
-    /// it is done when the next batch or event is asked for, or with [`GroupEvents::commit`], and not before.
+    /// Returns the remaining events that arrived together for one partition, or `None` when the
+    /// stream has ended. This is faster than taking events one at a time.
+    ///
+    /// A batch is not acknowledged explicitly, even with [`GroupConsumerBuilder::explicit_acks`].
+    /// All of it is done when the next batch or event is requested, or on [`GroupEvents::commit`].
     pub async fn next_batch(&mut self) -> Option<Result<EventBatch, ConsumeError>> {
         std::future::poll_fn(|context| self.poll_next_batch(context)).await
     }
@@ -289,7 +300,8 @@ impl GroupEvents {
         })
     }
 
-    /// The next event of the run, if there is one at hand and nothing else to look at.
+    /// The fast path: returns the run's next event, if one is buffered and the membership is
+    /// unchanged.
     fn go_on(&mut self) -> Option<Event> {
         let (generation, last) = self.run.zip(self.last)?;
         if !self.membership.goes_on() {
@@ -300,7 +312,8 @@ impl GroupEvents {
         Some(event)
     }
 
-    /// What arrives next and may be handed out. `poll` takes it from the reading and says what it is.
+    /// Polls for the next item that may be delivered. `poll` takes an item from the subscription
+    /// and describes its offsets.
     fn poll_given<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -338,10 +351,10 @@ impl GroupEvents {
                     return Poll::Ready(Some(Err(error)));
                 }
                 Poll::Ready(None) if self.events.has_stopped() => return Poll::Ready(None),
-                // No partition at the moment: the next one brings the first event.
+                // The member has no partitions now, but may be assigned some.
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,
             };
-            // What was read of a partition that is somebody else's now is not given.
+            // Discard events of a partition that this member no longer owns.
             let Some(arrived) = arrived else { continue };
             if let Some(it) = self.membership.hand_out(arrived, begins_run) {
                 self.run = begins_run.then_some(arrived.generation);
@@ -350,8 +363,10 @@ impl GroupEvents {
         }
     }
 
-    /// Commits what is done, and waits until that is stored. The event that was given last counts as done, or the batch: call it when that is
-    /// handled. With [`GroupConsumerBuilder::explicit_acks`] an event is done when it was acknowledged, and not before.
+    /// Commits the offsets of the events that are done, and waits until they are stored.
+    ///
+    /// The last event or batch delivered counts as done, so call this after handling it. With
+    /// [`GroupConsumerBuilder::explicit_acks`], an event is done only once it is acknowledged.
     pub async fn commit(&self) -> Result<(), ConsumeError> {
         if let Some(last) = self.last {
             self.membership.settle(last);
@@ -366,14 +381,14 @@ impl GroupEvents {
         outcome.map_err(|refusal| ConsumeError::NotCommitted { refusal })
     }
 
-    /// Commits what is done, the last event included, and leaves the group.
+    /// Commits the events that are done, including the last one delivered, and leaves the group.
     pub async fn close(mut self) {
         if let Some(last) = self.last.take() {
             self.membership.done(last);
         }
         let (answer, done) = oneshot::channel();
         if self.asks.send(Ask::Close(answer)).is_ok() {
-            // The session may have ended by itself.
+            // The session may already have ended.
             _ = done.await;
         }
     }
@@ -410,37 +425,42 @@ impl Stream for GroupEvents {
     }
 }
 
-/// An event in the hands of a handler. With explicit acknowledgement, one that is dropped without it holds the partition's progress up:
-/// it comes again to whoever reads the partition next. It counts as not done until then ([`GroupConsumerBuilder::unacked_events_max`]): a member
-/// that waits for it in vain loses its partitions when its progress timeout has passed.
+/// An event delivered to a group member.
+///
+/// With explicit acknowledgements, dropping a delivery without [`Delivery::ack`] blocks the
+/// partition's committed offset, and the event is redelivered to the partition's next reader. Until
+/// then it counts towards [`GroupConsumerBuilder::unacked_events_max`]. A member that stalls at
+/// that limit loses its partitions after the progress timeout.
 #[derive(Debug)]
 pub struct Delivery {
     event: Event,
-    /// With explicit acknowledgement, until it is acknowledged. Without, asking for the next event says that this one is done: whoever
-    /// keeps what was in it may still be at work.
+    /// Set until the event is acknowledged, and only with explicit acknowledgements. Otherwise
+    /// dropping the delivery means nothing, since the application may still be working on a copy.
     unsettled: Option<(HandedOut, Arc<Membership>)>,
 }
 
 impl Delivery {
-    /// The event is done. Without [`GroupConsumerBuilder::explicit_acks`] this changes nothing: it is when the next one is asked for.
+    /// Marks the event as done. Has no effect without [`GroupConsumerBuilder::explicit_acks`].
     pub fn ack(mut self) {
         if let Some((it, membership)) = self.unsettled.take() {
             membership.done(it);
         }
     }
 
-    /// The id of the topic that it belongs to: one of the same name may follow. `None` if that is not known (any more).
+    /// Returns the id of the event's topic, which tells re-created topics apart, if it is still
+    /// known.
     pub(crate) fn topic_id(&self) -> Option<Arc<str>> {
         let (it, membership) = self.unsettled.as_ref()?;
         membership.topic_id(*it)
     }
 
-    /// Whether this member still has the partition, by the same epoch: only then an acknowledgement counts.
+    /// Returns whether the member has owned the partition continuously since the delivery. Only
+    /// then does an acknowledgement count.
     pub(crate) fn is_held(&self) -> bool {
         self.unsettled.as_ref().is_some_and(|(it, membership)| membership.is_held(*it))
     }
 
-    /// The event.
+    /// Returns the event.
     pub fn event(&self) -> &Event {
         &self.event
     }

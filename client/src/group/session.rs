@@ -1,10 +1,8 @@
-//! The session with a group's coordinator: one task that keeps a stream to it, wherever it is.
+//! A member's session with its group coordinator: discovery, heartbeats, the lease and commits.
 //!
-//! Owns: finding the coordinator, heartbeats, the lease, when commits are sent. Never: what is owned and what is done
-//! (`membership` knows).
-//!
-//! The lease: this member counts as one for a session's time after it sent the last heartbeat that was answered. The coordinator counts
-//! from when that arrived, which is later. So this side always stops reading before somebody else may begin.
+//! The lease lasts for the session timeout from the sending of the last acknowledged heartbeat. The
+//! coordinator counts from that heartbeat's arrival, which is later, so this member always stops
+//! reading before another can start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,17 +24,19 @@ use crate::error::{ConsumeError, Refusal, reason};
 use crate::metadata::Order;
 use crate::refresher::earliest;
 
-/// Longest time between two heartbeats, and the part of the session's time that it is at the most.
+/// The heartbeat interval is the session timeout divided by `HEARTBEATS_PER_SESSION`, up to this
+/// maximum.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 const HEARTBEATS_PER_SESSION: u32 = 5;
-/// Longest wait for a coordinator to answer the first message: it may have to read its log first.
+/// The timeout of a join. The coordinator may have to load its log first.
 const JOIN_PATIENCE: Duration = Duration::from_secs(5);
-/// So long after the service was told that this member counts as none any more, it is told again.
+/// The interval at which a lost membership is reported again.
 const TELL_AGAIN: Duration = Duration::from_secs(30);
-/// How long a session that is ended waits for its last commit, and for the coordinator to see it go.
+/// How long a closing session waits for the coordinator to confirm its last commit and its
+/// departure.
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 
-/// What a member was told about its group.
+/// A group member's settings.
 #[derive(Clone, Debug)]
 pub(super) struct GroupSettings {
     pub(super) group: String,
@@ -48,18 +48,17 @@ pub(super) struct GroupSettings {
     pub(super) commit_interval: Duration,
 }
 
-/// What the service asks of its session.
+/// A command from the application to its session.
 #[derive(Debug)]
 pub(super) enum Ask {
-    /// Commit what is done; answered when that is stored.
+    /// Commits the events that are done, and replies once the offsets are stored.
     Commit(oneshot::Sender<Result<(), Refusal>>),
-    /// Commit what is done and leave; answered when that has happened.
+    /// Commits, leaves the group, and then replies.
     Close(oneshot::Sender<()>),
 }
 
 /// A stream to the coordinator.
 struct Line {
-    /// On a connection, for as long as the stream lives.
     _place: Place,
     address: Arc<str>,
     requests: mpsc::UnboundedSender<v1::JoinRequest>,
@@ -68,52 +67,52 @@ struct Line {
 
 impl Line {
     fn send(&self, message: Request) {
-        // If the stream is gone, its other half says so.
+        // If the stream has ended, the response side reports it.
         _ = self.requests.send(v1::JoinRequest { message: Some(message) });
     }
 }
 
-/// Why a stream is not used any more.
+/// Why the session stopped using a stream.
 enum Over {
-    /// Another one is needed.
+    /// The stream failed, and a new one is needed.
     Lost(Refusal),
-    /// The service is done.
+    /// The application closed the member.
     Done,
 }
 
-/// See the module.
+/// The state of a member's background task.
 pub(super) struct Session {
     client: Client,
     settings: GroupSettings,
     membership: Arc<Membership>,
     asks: mpsc::UnboundedReceiver<Ask>,
-    /// Where the coordinator is, as far as somebody said.
+    /// The coordinator's address, according to the last hint.
     hint: Option<Arc<str>>,
-    /// This member counts as one until then.
     lease_ends: Instant,
     has_lease: bool,
-    /// The group knew this member once.
+    /// Whether the member has ever joined.
     has_joined: bool,
     session_timeout: Duration,
     heartbeat_sequence: u64,
-    /// When heartbeats were sent that are not answered yet.
+    /// The send times of unacknowledged heartbeats, by sequence number.
     unanswered: BTreeMap<u64, Instant>,
     seen_progress: u64,
     commit_requests: u64,
-    /// Who waits for a commit to be stored.
+    /// The callers waiting for a commit, by request id.
     waiting: Vec<(u64, oneshot::Sender<Result<(), Refusal>>)>,
-    /// Told when the first stream is open, or cannot be.
+    /// Receives the outcome of the first join.
     joined: Option<oneshot::Sender<Result<(), Refusal>>>,
     /// The cluster that the coordinator belongs to.
     cluster: Option<String>,
-    /// When the service was last told that the membership is lost.
+    /// When a lost membership was last reported.
     told_lost: Option<Instant>,
-    /// It ended by its own will.
+    /// Whether the task exited normally.
     has_ended: bool,
 }
 
 impl Drop for Session {
-    /// The runtime may drop the task at any moment: the service must not wait for ever, nor read what others may read by now.
+    /// The runtime may drop the task at any time. The application must then neither wait forever
+    /// nor keep reading partitions that may have moved.
     fn drop(&mut self) {
         if !self.has_ended {
             self.membership.lost();
@@ -156,7 +155,7 @@ impl Session {
         }
     }
 
-    /// Runs until the service is done, or another process has this member's place.
+    /// Runs until the application closes the member, or another process fences it.
     pub(super) async fn run(mut self) {
         let mut backoff = Backoff::default();
         loop {
@@ -172,7 +171,8 @@ impl Session {
                 Err(Over::Lost(refusal)) => refusal,
             };
             if self.takes_hint(&lost) && backoff.failures() == 0 {
-                // The first hint is worth following at once; after that, nodes may be passing us back and forth.
+                // Follow the first hint immediately. Back off for later ones, which may be a
+                // redirect loop.
                 _ = backoff.failed(&self.client.shared.config.retry, &self.client.shared.env);
                 continue;
             }
@@ -203,7 +203,7 @@ impl Session {
         self.hint.is_some()
     }
 
-    /// What a lost stream means: false if nothing can follow.
+    /// Handles the error that ended a stream. Returns false if the session must end.
     fn goes_on_after(&mut self, refusal: &Refusal) -> bool {
         if refusal.reason() == reason::MEMBER_FENCED {
             self.membership.lost();
@@ -216,10 +216,11 @@ impl Session {
             self.tell_lost(refusal);
             return true;
         }
-        // A topic that is gone may come again; anything else that cannot be mended by trying again ends a first try only.
+        // A non-retriable error is fatal only for the first join. Later, even a deleted topic may
+        // come back.
         if !refusal.is_retriable() && self.joined.is_some() {
             if let Some(joined) = self.joined.take() {
-                // Nobody may be waiting.
+                // The receiver may be gone.
                 _ = joined.send(Err(refusal.clone()));
             }
             return false;
@@ -233,7 +234,7 @@ impl Session {
         self.membership.tell(ConsumeError::MembershipLost { group, last });
     }
 
-    /// Waits before the next try. True if the service is done.
+    /// Waits until the next attempt is due. Returns true if the application closed the member.
     async fn pause(&mut self, until: Instant, last: &Refusal) -> bool {
         loop {
             let lease = self.has_lease.then_some(self.lease_ends);
@@ -242,7 +243,7 @@ impl Session {
                 () = sleep_until(lease) => self.lapse(last),
                 ask = self.asks.recv() => match ask {
                     Some(Ask::Commit(answer)) => _ = answer.send(Err(last.clone())),
-                    // Nothing can be said any more; the session's time will end the membership.
+                    // There is no stream to leave on, so the session timeout ends the membership.
                     Some(Ask::Close(answer)) => {
                         _ = answer.send(());
                         return true;
@@ -253,7 +254,8 @@ impl Session {
         }
     }
 
-    /// The lease is over: somebody else may read by now.
+    /// Gives up all partitions, because the lease has expired and other members may be reading
+    /// them.
     fn lapse(&mut self, last: &Refusal) {
         self.has_lease = false;
         self.membership.lost();
@@ -339,13 +341,14 @@ impl Session {
         // What was sent on an earlier stream may be lost.
         self.membership.forget_sent();
         if let Some(joined) = self.joined.take() {
-            // Nobody may be waiting.
+            // The receiver may be gone.
             _ = joined.send(Ok(()));
         }
         Ok(Line { _place: place, address: address.clone(), requests, answers })
     }
 
-    /// A broker that came back empty is another cluster, whatever its address: progress of the old one means nothing there.
+    /// Resets the membership if the cluster id changed. A broker that restarted without its data
+    /// forms a new cluster at the same address, where the old offsets mean nothing.
     fn note_cluster(&mut self, cluster: Option<String>) {
         let Some(cluster) = cluster.filter(|cluster| !cluster.is_empty()) else { return };
         let known = self.cluster.replace(cluster);
@@ -359,7 +362,7 @@ impl Session {
         }
     }
 
-    /// Uses a stream until it is lost or the service is done.
+    /// Drives a stream until it fails or the application closes the member.
     async fn talk(&mut self, line: &mut Line) -> Over {
         let heartbeat = (self.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_MAX);
         let mut beat_at = self.client.shared.env.now();
@@ -425,7 +428,7 @@ impl Session {
         }
     }
 
-    /// Nobody who waits for something on a stream that broke will hear of it.
+    /// Fails every pending commit with `refusal`, and returns it.
     fn broken(&mut self, refusal: Refusal) -> Refusal {
         for (_, waiting) in self.waiting.drain(..) {
             _ = waiting.send(Err(refusal.clone()));
@@ -447,8 +450,8 @@ impl Session {
         }));
     }
 
-    /// Sends what is done and was not sent yet; answers with the request's number. If there is nothing, its answer still comes after
-    /// those of all requests before it.
+    /// Sends the unsent offsets and returns the request id. An empty commit is sent too, because
+    /// its response follows those of all earlier commits.
     fn commit(&mut self, line: &Line) -> u64 {
         let offsets = self.membership.take_commit();
         self.send_commit(line, offsets)
@@ -483,12 +486,13 @@ impl Session {
                     _ = waiting.send(error.clone().map_or(Ok(()), Err));
                 }
             }
-            // Only the first message is that; anything else is of a later version.
+            // `Joined` is only sent first, and `None` is a message type from a later version.
             Some(Response::Joined(_)) | None => {}
         }
     }
 
-    /// Commits what is done, and leaves; a static member only goes quiet, so that it has its partitions back if it returns.
+    /// Commits and leaves. A static member only disconnects, so that it gets its partitions back if
+    /// it returns.
     async fn farewell(&mut self, line: &mut Line) {
         self.membership.shut();
         let last = self.commit(line);
@@ -499,7 +503,7 @@ impl Session {
         }
         let end = async {
             let mut stored = stored;
-            // Until the broker ends the stream, or says that the commit is stored where nothing else is to come.
+            // Read until the broker ends the stream or, for a static member, confirms the commit.
             while let Ok(Some(response)) = line.answers.message().await {
                 self.heard(response);
                 if !self.settings.static_id.is_empty() && stored.try_recv().is_ok() {
@@ -507,14 +511,14 @@ impl Session {
                 }
             }
         };
-        // The session's time ends the membership otherwise.
+        // If this times out, the session timeout ends the membership.
         _ = tokio::time::timeout(FAREWELL_MAX, end).await;
         let gone = Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, "the member has left");
         self.broken(gone);
     }
 }
 
-/// Sleeps until a moment; for ever if there is none.
+/// Sleeps until `at`, or forever if it is `None`.
 async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

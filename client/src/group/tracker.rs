@@ -1,44 +1,45 @@
-//! What of one partition was handed out, and what of that is done: up to where progress may be committed.
-//!
-//! Owns: the rule that progress never passes an event that is not done. Never: sockets, clocks, tasks.
+//! Tracks the delivered events of one partition, so that the committed offset never passes an event
+//! that is not done.
 
 use std::collections::VecDeque;
 
-/// What became of an event that was handed out.
+/// The state of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Somebody is handling it.
+    /// The application is handling it.
     Out,
     /// It is done.
     Done,
-    /// Whoever had it dropped it without a word: it will come again, to whoever reads the partition next.
+    /// It was dropped without an acknowledgement, and will be redelivered to the partition's next
+    /// reader.
     Dropped,
 }
 
-/// Events that were handed out together.
+/// Events that were delivered together.
 #[derive(Clone, Copy, Debug)]
 struct Portion {
-    /// The offset of the first, by which the portion is known.
+    /// The first offset, which identifies the entry.
     first: i64,
     events: usize,
     fate: Fate,
 }
 
-/// See the module.
+/// The deliveries of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    /// Behind the last event that was handed out.
+    /// The offset after the last event delivered.
     position: Option<i64>,
-    /// From the first one on that is not done, by offset.
+    /// The deliveries from the first one that is not done, in offset order.
     portions: VecDeque<Portion>,
-    /// Events in them.
+    /// The number of events in `entries`.
     undone: usize,
-    /// Portions that somebody is handling.
+    /// The number of entries being handled.
     out: usize,
 }
 
 impl Tracker {
-    /// So many events, from the first to the last, were handed out; all before were before them.
+    /// Records the delivery of `events` events with offsets `first..=last`. Deliveries must be in
+    /// offset order.
     pub(super) fn handed_out(&mut self, first: i64, last: i64, events: usize) {
         debug_assert!(self.position <= Some(first), "events of a partition come in order");
         self.position = Some(last + 1);
@@ -47,14 +48,14 @@ impl Tracker {
         self.out += 1;
     }
 
-    /// What begins with this offset has grown, by events behind it, to this last one.
+    /// Extends the entry that starts at `first` to the offset `last`.
     pub(super) fn grown(&mut self, first: i64, last: i64) {
         if self.find(first).is_some() {
             self.position = Some(last + 1);
         }
     }
 
-    /// What begins with this offset is done. What was dropped can still be: a service may say so late.
+    /// Marks the entry that starts at `first` as done, even if it was dropped earlier.
     pub(super) fn done(&mut self, first: i64) {
         self.set(first, Fate::Done);
         while let Some(portion) = self.portions.front().filter(|it| it.fate == Fate::Done) {
@@ -63,7 +64,7 @@ impl Tracker {
         }
     }
 
-    /// What begins with this offset was dropped without a word.
+    /// Marks the entry that starts at `first` as dropped.
     pub(super) fn dropped(&mut self, first: i64) {
         if self.find(first).is_some_and(|portion| portion.fate == Fate::Out) {
             self.set(first, Fate::Dropped);
@@ -82,23 +83,23 @@ impl Tracker {
         self.portions.get_mut(place)
     }
 
-    /// Where reading would go on if it began anew now; `None` if nothing was handed out.
+    /// Returns the offset at which a new reader should resume, or `None` if nothing was delivered.
     pub(super) fn committable(&self) -> Option<i64> {
         let position = self.position?;
         Some(self.portions.front().map_or(position, |portion| portion.first))
     }
 
-    /// Behind the last event that was handed out.
+    /// Returns the offset after the last event delivered.
     pub(super) fn position(&self) -> Option<i64> {
         self.position
     }
 
-    /// Events from the first one on that is not done: what has to be remembered.
+    /// Returns the number of tracked events: those from the first one that is not done.
     pub(super) fn undone(&self) -> usize {
         self.undone
     }
 
-    /// What somebody is handling: events, or batches of them.
+    /// Returns the number of events or batches being handled.
     pub(super) fn out(&self) -> usize {
         self.out
     }

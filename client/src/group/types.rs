@@ -1,22 +1,20 @@
-//! What a consumer group looks like to whoever administers it.
-//!
-//! Owns: plain data and its conversion from protobuf, and the words for why a partition's events do not flow. Never: I/O.
+//! The types that describe consumer groups, and their conversions from protobuf.
 
 use std::ops::Range;
 
 use highwater_proto::v1;
 
-/// How a group stands.
+/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupState {
-    /// It has no members, but progress.
+    /// The group has committed offsets but no members.
     Empty,
     /// Partitions are moving between members.
     Rebalancing,
-    /// Every partition is with the member that is to have it.
+    /// Every partition is owned by its assigned member.
     Stable,
-    /// Something that a later version has a word for.
+    /// A state that this version of the client does not know.
     Unknown,
 }
 
@@ -42,16 +40,16 @@ impl std::fmt::Display for GroupState {
     }
 }
 
-/// A group in a list.
+/// A summary of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// How it stands.
+    /// The group's state.
     pub state: GroupState,
-    /// How many members it has.
+    /// The number of members.
     pub members: u32,
-    /// The node that coordinates it.
+    /// The coordinator's node id.
     pub coordinator: u64,
 }
 
@@ -69,13 +67,13 @@ impl From<v1::GroupListing> for GroupListing {
 /// A group with its members and partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// How it stands.
+    /// The group's state.
     pub state: GroupState,
-    /// Grows whenever a partition gets another owner.
+    /// Increases whenever a partition changes owner.
     pub epoch: u64,
-    /// The node that coordinates it.
+    /// The coordinator's node id.
     pub coordinator: u64,
     /// Its members.
     pub members: Vec<GroupMember>,
@@ -84,7 +82,7 @@ pub struct GroupDescription {
 }
 
 impl GroupDescription {
-    /// Records that are not done, in all partitions; `None` if the lag of any of them is unknown.
+    /// Returns the sum of all partitions' lag, or `None` if any of them is unknown.
     pub fn total_lag(&self) -> Option<i64> {
         self.partitions.iter().map(GroupPartition::known_lag).sum()
     }
@@ -97,7 +95,7 @@ pub struct GroupMember {
     pub member_id: String,
     /// Its static id; empty if it has none.
     pub static_id: String,
-    /// What its client calls itself.
+    /// The client id that the member reported.
     pub client_id: String,
     /// Whether it is connected to the coordinator.
     pub is_connected: bool,
@@ -120,27 +118,27 @@ impl From<v1::GroupMember> for GroupMember {
     }
 }
 
-/// How a partition's events flow to the group, or why they do not.
+/// Whether a group is consuming a partition, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PartitionFlow {
-    /// They flow.
+    /// Events are being consumed.
     Reading,
     /// There is nothing more to read.
     CaughtUp,
-    /// No member owns the partition: the group has none, or it is about to be given to one.
+    /// No member owns the partition: the group is empty, or an assignment is pending.
     NotAssigned,
-    /// Its owner is not connected; when its session is over, others get what it owns.
+    /// The owner is disconnected. Its partitions are reassigned when its session expires.
     MemberAway,
-    /// Its owner has not given it up yet, and another member is to have it.
+    /// The partition is assigned to another member, but its owner has not released it yet.
     Moving,
-    /// Events wait in the member for its handler.
+    /// The member's buffer holds events that are waiting for its handler.
     OutOfCredit,
-    /// The service paused the partition.
+    /// The application paused the partition.
     Paused,
     /// The partition has no leader, or its member cannot reach it.
     LeaderMissing,
-    /// The next event is not retained any more.
+    /// Retention has deleted the next event.
     RetentionPassed,
 }
 
@@ -174,17 +172,19 @@ pub struct GroupPartition {
     pub member_id: Option<String>,
     /// The next offset to read, as committed.
     pub committed_offset: Option<i64>,
-    /// When that was committed, in milliseconds since the Unix epoch.
+    /// The time of the commit, in milliseconds since the Unix epoch.
     pub committed_at_ms: Option<i64>,
     /// First retained offset.
     pub log_start_offset: i64,
     /// First offset that is not readable yet.
     pub high_watermark: i64,
-    /// Records that are not done: those from the committed offset on, or all if there is none.
+    /// The number of offsets from the committed offset, or else the log start offset, to the high
+    /// watermark.
     pub lag: i64,
-    /// How long ago the first of those was created, in milliseconds; `None` if there are none, or it cannot be read.
+    /// The age of the first unconsumed record in milliseconds; `None` if there is none or it cannot
+    /// be read.
     pub lag_ms: Option<i64>,
-    /// How its events flow, or why they do not.
+    /// Whether the partition is being consumed, and if not, why.
     pub flow: PartitionFlow,
 }
 
@@ -196,13 +196,13 @@ impl GroupPartition {
         (!is_unknown).then_some(self.log_start_offset..self.high_watermark)
     }
 
-    /// Records that are not done; `None` if the partition's leader did not respond.
+    /// Returns the lag, or `None` if the partition's leader did not respond.
     pub fn known_lag(&self) -> Option<i64> {
         self.offsets().map(|_| self.lag)
     }
 }
 
-/// A group's progress in one partition.
+/// A group's committed offset in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
     /// The topic.
@@ -219,7 +219,8 @@ impl From<v1::CommittedOffset> for GroupOffset {
     }
 }
 
-/// Puts together what the coordinator and the partition's leader say. `is_away` says of a member whether it is not connected.
+/// Combines the coordinator's view of a partition with its leader's offsets. `is_away` returns
+/// whether a member is disconnected.
 pub(super) fn partition(
     it: v1::GroupPartition,
     offsets: Option<Range<i64>>,

@@ -1,6 +1,4 @@
-//! The shared fate of a batch's events, and the tickets that tell each of them.
-//!
-//! Owns: waiting. Never: decides an outcome.
+//! The outcome of a batch, and the tickets through which its events' senders await it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,7 +11,7 @@ use crate::error::SendError;
 use crate::record::{Ack, Acks};
 use crate::spans::{Followed, Publishing};
 
-/// Where a batch went.
+/// The acknowledgement of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchAck {
     pub(crate) partition: u32,
@@ -24,12 +22,12 @@ pub(crate) struct BatchAck {
     pub(crate) append_time_ms: i64,
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 pub(crate) type Outcome = Result<BatchAck, SendError>;
 
-/// One for each batch, shared by its tickets: a ticket for each event must cost next to nothing.
+/// A batch's outcome, shared by all of its tickets to keep each ticket cheap.
 ///
-/// Invariant: the outcome is set once and never changes; wakers registered before are woken.
+/// Invariant: the outcome is set once, and every waker registered before that is woken.
 #[derive(Debug, Default)]
 pub(crate) struct Completion {
     outcome: OnceLock<Outcome>,
@@ -38,7 +36,7 @@ pub(crate) struct Completion {
 }
 
 impl Completion {
-    /// Sets the outcome and wakes who waits. A second outcome is ignored.
+    /// Sets the outcome and wakes the waiters. A second outcome is ignored.
     pub(crate) fn complete(&self, outcome: Outcome) {
         if self.outcome.set(outcome).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers.lock());
@@ -47,20 +45,21 @@ impl Completion {
         }
     }
 
-    /// Those there are, if the outcome is known.
+    /// Ends the registered spans, if the outcome is known.
     fn end_spans(&self) {
         if let Some(outcome) = self.outcome.get() {
             self.spans.end(outcome.as_ref().map(|ack| (ack.partition, ack.base_offset)));
         }
     }
 
-    /// The outcome, or to be woken when it is there. `slot` remembers the caller's place among the wakers.
+    /// Returns the outcome or registers the waker. `slot` holds the caller's index in the waker
+    /// list.
     fn poll(&self, slot: &mut Option<usize>, context: &mut Context<'_>) -> Poll<&Outcome> {
         if let Some(outcome) = self.outcome.get() {
             return Poll::Ready(outcome);
         }
         let mut wakers = self.wakers.lock();
-        // Looked at again under the lock: `complete` takes the wakers after it has set the outcome.
+        // Check again under the lock: `complete` takes the wakers after setting the outcome.
         if let Some(outcome) = self.outcome.get() {
             return Poll::Ready(outcome);
         }
@@ -74,7 +73,7 @@ impl Completion {
         Poll::Pending
     }
 
-    /// Whether the outcome is there.
+    /// Returns whether the outcome is known.
     pub(crate) fn is_complete(&self) -> bool {
         self.outcome.get().is_some()
     }
@@ -86,8 +85,8 @@ impl Completion {
     }
 }
 
-/// The promise of an [`Ack`]: a future that resolves when the event is acknowledged or has failed, within the delivery
-/// timeout. Dropping it does not take the event back.
+/// A future that resolves when an event is acknowledged or has failed, within the delivery timeout.
+/// Dropping it does not cancel the send.
 #[derive(Debug)]
 #[must_use = "an event is durable only when its ticket says so (or `flush` does)"]
 pub struct Ticket {
@@ -105,11 +104,11 @@ impl Ticket {
     /// Ends the span when the event's outcome is known.
     pub(crate) fn follow(&self, span: Publishing) {
         self.completion.spans.add(self.index, span);
-        // It may have become known before.
+        // The outcome may already be known.
         self.completion.end_spans();
     }
 
-    /// The outcome if it is there already.
+    /// Returns the outcome without waiting, if it is known.
     pub fn try_result(&self) -> Option<Result<Ack, SendError>> {
         self.completion.outcome.get().map(|outcome| self.of_event(outcome))
     }

@@ -1,10 +1,11 @@
-//! The one task behind a producer: moves batches from lanes to streams, and answers back to tickets.
+//! A producer's background task: sends queued batches on streams to the leaders, retries, and
+//! resolves tickets.
 //!
-//! Owns: streams, routes, and when to try again. Never: rules of order and sequence (`partition` has them) or admission
-//! (`shared`).
+//! `partition` has the ordering and sequence rules, and `shared` accepts events.
 //!
-//! Each turn of the loop takes in what happened, then looks at every active partition once ("pump"), then sleeps until
-//! something happens or the earliest deadline. Work for a turn grows with active partitions, not with events.
+//! Each iteration handles stream events, advances every active partition once (`pump`), then sleeps
+//! until the next event or deadline. Its cost grows with the number of active partitions, not
+//! records.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,57 +27,59 @@ use crate::producer::shared::Shared;
 use crate::producer::stream::{Heard, Stream};
 use crate::refresher::{MetadataUpdate, Refresher, earliest};
 
-/// What a broker may take longer than the request timeout it was told, before its stream is given up.
+/// How long a broker may exceed the request timeout before its stream is dropped.
 const ANSWER_GRACE: Duration = Duration::from_secs(1);
-/// How long an answer may be out before the driver asks whether somebody else leads by now: a leader that is cut off answers
-/// for other partitions only.
+/// How long a batch may go unacknowledged before metadata is refreshed. A leader that is cut off
+/// from its followers may still respond for other partitions.
 const SUSPICION: Duration = Duration::from_secs(1);
-/// The same for a stream on which nothing at all is heard while answers are out: a broker that is stopped or unreachable. Shorter
-/// than an election, so that it is the election that a publisher waits for; longer than most syncs of a busy disk.
+/// How long a stream with batches in flight may be completely silent before metadata is refreshed.
+/// It is shorter than an election, so that it adds nothing to a failover, and longer than most
+/// fsyncs on a busy disk.
 const SILENCE: Duration = Duration::from_millis(300);
-/// How long records without a key wait for their partition, beyond the linger, before those to come go to another one.
+/// How long records without a key wait, beyond the linger time, before later ones go to another
+/// partition.
 const KEYLESS_PATIENCE: Duration = Duration::from_millis(25);
-/// After so long without an event its streams are closed: a connection has room for so many only.
+/// The idle time after which streams are closed, because a connection's streams are limited.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// How often it is said that a quota slows the producer down.
+/// The minimum interval between warnings about throttling.
 const SAY_PAUSE: Duration = Duration::from_secs(60);
-/// Happenings taken in at once.
+/// The most stream events handled in one iteration.
 const EVENTS_AT_ONCE: usize = 256;
 
-/// A stream and what is known of it.
+/// A stream to one broker, and its state.
 struct Line {
     stream: Stream,
     address: Arc<str>,
     ready: bool,
-    /// The broker said goodbye: only answers come.
+    /// Whether the broker sent `Goodbye`. It still responds, but accepts no more batches.
     leaving: bool,
     last_heard: Instant,
 }
 
-/// See the module.
+/// The state of a producer's background task.
 pub(crate) struct Driver {
     shared: Arc<Shared>,
     partitions: Vec<Partition>,
     leaders: Vec<Option<Leader>>,
-    /// Partitions with anything gathered or in flight.
+    /// Partitions with batches queued or in flight.
     active: BTreeSet<u32>,
-    /// Streams by id; ids are never used twice.
+    /// The streams by id. Ids are never reused.
     lines: HashMap<u64, Line>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
     /// Addresses that could not be reached, and when to try them again.
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
-    /// Tries under way: the partition and stream of each.
+    /// The partition and stream of each request in flight.
     requests: HashMap<u64, (u32, u64)>,
     next_request: u64,
-    /// What the partition that takes records without a key has been sent since it does.
+    /// The bytes sent to the current partition for keyless records since it was chosen.
     keyless_bytes: usize,
     identity: Option<Identity>,
-    /// Nothing more can be written, and why: what is under way comes to its end.
+    /// The fatal error, if any. Requests in flight still complete, but nothing more is sent.
     ending: Option<Refusal>,
-    /// Since when there has been nothing to do.
+    /// Since when the producer has been idle.
     idle_since: Option<Instant>,
-    /// When it was said last that a quota slows it down.
+    /// When throttling was last logged.
     slowed_at: Option<Instant>,
     refresher: Refresher,
     heard_in: mpsc::UnboundedSender<(u64, Heard)>,
@@ -84,7 +87,7 @@ pub(crate) struct Driver {
 }
 
 impl Drop for Driver {
-    /// The runtime may drop the task at any moment: tickets must not wait for ever.
+    /// The runtime may drop the task at any time, and tickets must not wait forever.
     fn drop(&mut self) {
         self.shared.stop();
         for partition in &mut self.partitions {
@@ -100,7 +103,7 @@ impl Drop for Driver {
 
 impl Driver {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        // Bounded by what is in flight: one answer for each try.
+        // Bounded in effect: there is one response for each request in flight.
         let (heard_in, heard) = mpsc::unbounded_channel();
         let refresher = Refresher::new(shared.client.clone(), shared.settings.topic.clone());
         Self {
@@ -148,7 +151,7 @@ impl Driver {
         }
     }
 
-    /// Looks at every active partition; returns when to look again at the latest.
+    /// Advances every active partition. Returns the next deadline.
     fn turn(&mut self) -> Option<Instant> {
         self.active.extend(self.shared.take_dirty());
         let now = self.shared.client.shared.env.now();
@@ -157,7 +160,8 @@ impl Driver {
             let cached = metadata.cached(&self.shared.settings.topic);
             match cached {
                 Some(view) if !self.active.is_empty() => self.learn(&view),
-                // What is remembered may be another topic's: nobody has looked for this producer.
+                // The cached view may be of a deleted topic: this producer has not looked the topic
+                // up yet.
                 Some(view) => self.refresher.knows(&view),
                 None => {}
             }
@@ -172,7 +176,8 @@ impl Driver {
         for stream in stalled {
             let text = format!("no answer within {:?}", self.try_max());
             self.lose(stream, &Refusal::connection(text));
-            // What was sent on it goes again after the wait that `lose` set: another turn finds out when.
+            // Run another iteration now, to schedule the retries after the backoff that
+            // `drop_stream` set.
             wake = Some(now);
         }
         if self.active.is_empty() && self.shared.is_wanted() {
@@ -180,14 +185,14 @@ impl Driver {
             return self.refresher.turn(now);
         }
         if self.active.is_empty() {
-            // Nobody needs to know at the moment.
+            // An idle producer needs no metadata.
             return self.rest(now);
         }
         self.idle_since = None;
         earliest(wake, self.refresher.turn(now))
     }
 
-    /// Closes the streams when there has been nothing to do for long; returns when that will be.
+    /// Closes the streams after `IDLE_MAX`. Returns when that is due.
     fn rest(&mut self, now: Instant) -> Option<Instant> {
         if self.lines.is_empty() {
             return None;
@@ -210,7 +215,7 @@ impl Driver {
         self.shared.settings.request_timeout + ANSWER_GRACE
     }
 
-    /// Moves one partition on as far as it goes now; returns when to look again although nothing happened.
+    /// Advances one partition as far as possible. Returns its next deadline.
     fn pump(&mut self, number: u32, now: Instant, stalled: &mut BTreeSet<u64>) -> Option<Instant> {
         let after = self.shared.settings.delivery_timeout;
         let try_max = self.try_max();
@@ -279,7 +284,7 @@ impl Driver {
         }
     }
 
-    /// The stream to a partition's leader; opened if there is none.
+    /// Returns the stream to a partition's leader, and opens one if necessary.
     fn line_to(&mut self, number: u32, now: Instant) -> Route {
         let Some(leader) = self.leaders.get(number as usize).cloned().flatten() else {
             self.refresher.want();
@@ -301,7 +306,7 @@ impl Driver {
             self.refresher.want();
             return Route::NotBefore(*again_at);
         }
-        // The first stream brings the producer id that all others carry too.
+        // Wait for the first stream: it obtains the producer id that the others send.
         let first = self.shared.settings.idempotent && self.identity.is_none();
         if !(first && self.lines.values().any(|line| !line.ready)) {
             self.open(leader.address, now);
@@ -324,7 +329,7 @@ impl Driver {
             .insert(id, Line { stream, address, ready: false, leaving: false, last_heard: now });
     }
 
-    /// Sends what is to be sent of a partition; returns when a lingering batch is due.
+    /// Sends a partition's retries and ready batches. Returns when a lingering batch is due.
     fn send(&mut self, number: u32, line: u64, now: Instant) -> Option<Instant> {
         loop {
             let partition = self.partitions.get_mut(number as usize)?;
@@ -364,7 +369,7 @@ impl Driver {
         }
     }
 
-    /// Encodes a gathered batch and puts it in flight.
+    /// Encodes a queued batch and adds it to the partition's pending batches.
     fn add(&mut self, number: u32, mut gathered: Gathered) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         if let Some(of_producer) = self.identity {
@@ -397,9 +402,12 @@ impl Driver {
         self.shared.recycle(number, builder);
     }
 
-    /// Records without a key that come one by one go to each partition in turn. While anything is under way they stay with one, until
-    /// that has got a batch's worth: the next partition is idle, would send the first of them at once, and each record would
-    /// be a batch of its own (so Kafka's producer spreads by bytes too, KIP-794).
+    /// Rotates the partition for records without a key.
+    ///
+    /// Records that arrive one at a time go round-robin. While requests are in flight, they stick
+    /// to one partition until it has received a full batch's worth of bytes. Otherwise the next,
+    /// idle partition would send immediately and every record would form its own batch. Kafka's
+    /// producer does the same (KIP-794).
     fn spread_keyless(&mut self, number: u32, bytes: usize) {
         if !self.shared.takes_keyless(number) {
             return;
@@ -416,8 +424,8 @@ impl Driver {
         }
     }
 
-    /// Records without a key need not wait for a partition that does not answer or is not led; says when to look again. `since` is when
-    /// the first that waits there came.
+    /// Redirects later keyless records if this partition's oldest batch, queued at `since`, is
+    /// stuck. Returns when to check again.
     fn lose_patience(&mut self, number: u32, since: Instant, now: Instant) -> Option<Instant> {
         if !self.shared.takes_keyless(number) {
             return None;
@@ -430,7 +438,7 @@ impl Driver {
         None
     }
 
-    /// Fails gathered batches that are out of time.
+    /// Fails the queued batches whose delivery timeout has expired.
     fn expire_gathered(&mut self, number: u32, now: Instant) {
         let after = self.shared.settings.delivery_timeout;
         let Some(latest) = now.checked_sub(after) else { return };
@@ -450,7 +458,7 @@ impl Driver {
         self.shared.fail_gathered(batches, &error);
     }
 
-    /// Tells the tickets what a partition has resolved.
+    /// Passes a partition's resolved batches on to their tickets.
     fn hand_out(&mut self, number: u32) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         for resolved in partition.take_resolved() {
@@ -461,7 +469,7 @@ impl Driver {
 
     fn on_heard(&mut self, stream: u64, heard: Heard, now: Instant) {
         let Some(line) = self.lines.get_mut(&stream) else {
-            // Of a stream that was given up before: its batches have gone elsewhere.
+            // The stream was already dropped, and its batches are retried elsewhere.
             return;
         };
         line.last_heard = now;
@@ -550,7 +558,8 @@ impl Driver {
                 let refusal = self.another_topic();
                 self.poison(&refusal);
             } else {
-                // A node may be behind; and who has written nothing need not care which topic it is.
+                // Retry: the node may be stale, and a producer that has written nothing can switch
+                // to a re-created topic.
                 refusal = refusal.worth_another_try();
             }
         }
@@ -572,7 +581,8 @@ impl Driver {
             let elsewhere = slot.as_ref().is_none_or(|leader| leader.address != address);
             let epoch = slot.as_ref().map_or(0, |leader| leader.epoch);
             *slot = Some(Leader { node_id: hint.node_id, epoch, address });
-            // The first hint is worth following at once; after that, nodes may be passing us back and forth.
+            // Follow the first hint immediately. Back off for later ones, which may be a redirect
+            // loop.
             if first
                 && elsewhere
                 && let Some(partition) = self.partitions.get_mut(number as usize)
@@ -584,7 +594,7 @@ impl Driver {
         self.refresher.want();
     }
 
-    /// Sets when a partition that has begun to recover may try again.
+    /// Schedules the retry of a partition that has started to recover.
     fn delay(&mut self, number: u32) {
         let shared = &self.shared.client.shared;
         if let Some(partition) = self.partitions.get_mut(number as usize) {
@@ -592,7 +602,7 @@ impl Driver {
         }
     }
 
-    /// Gives up a stream: what was sent on it is in doubt.
+    /// Drops a stream. The batches in flight on it are now in doubt.
     fn lose(&mut self, stream: u64, refusal: &Refusal) {
         let Some(line) = self.lines.remove(&stream) else { return };
         tracing::debug!(address = %line.address, %refusal, "produce stream lost");
@@ -614,7 +624,8 @@ impl Driver {
             }
             self.hand_out(number);
         }
-        // Partitions that only waited for the stream say later what stood in their way.
+        // Record the error for partitions that were only waiting for the stream, so that their
+        // timeouts can report it.
         for number in &self.active {
             let Some(partition) = self.partitions.get_mut(*number as usize) else { continue };
             let leader = self.leaders.get(*number as usize).and_then(Option::as_ref);
@@ -636,7 +647,7 @@ impl Driver {
         }
     }
 
-    /// Takes in where the partitions are led.
+    /// Applies the topic's current partitions and leaders.
     fn learn(&mut self, view: &TopicView) {
         self.refresher.knows(view);
         if self.ending.is_some() || !(self.shared.learn(view) || self.change_topic(view)) {
@@ -668,14 +679,14 @@ impl Driver {
                 self.abandon_tries(number, &old.address);
             }
             if let Some(partition) = self.partitions.get_mut(number as usize) {
-                // Whoever leads now has not refused anything yet.
+                // The backoff does not apply to a new leader.
                 partition.retry_at = None;
             }
         }
     }
 
-    /// Waits no longer for what a former leader has to say of a partition: it may be cut off. What it has written is
-    /// recognised by the new one.
+    /// Stops waiting for a former leader's responses, since it may be cut off. The new leader
+    /// deduplicates whatever the former one wrote.
     fn abandon_tries(&mut self, number: u32, address: &Arc<str>) {
         let Some(line) = self.by_address.get(address).copied() else { return };
         self.requests.retain(|_, (of, on)| !(*of == number && *on == line));
@@ -687,7 +698,7 @@ impl Driver {
         self.hand_out(number);
     }
 
-    /// Whether something may be in the log of the topic that this producer writes to.
+    /// Returns whether this producer may have written anything to the topic.
     fn may_have_written(&self) -> bool {
         self.partitions.iter().any(Partition::may_have_written)
     }
@@ -700,13 +711,17 @@ impl Driver {
         Refusal::local(reason::TOPIC_ID_MISMATCH, Code::FailedPrecondition, text)
     }
 
-    /// Another topic has the name. If nothing was written yet, all goes there, from the beginning: also under another identity, because it may
-    /// be another cluster, where somebody else has this one. False if this producer has to end.
+    /// Switches to a re-created topic if nothing has been written yet. Returns false if this
+    /// incarnation must end instead.
+    ///
+    /// The producer id is discarded too: the topic may be in a new cluster, where another producer
+    /// has that id.
     fn change_topic(&mut self, view: &TopicView) -> bool {
         let may_have_written = self.may_have_written();
         if may_have_written || !self.shared.change_topic(view) {
             let refusal = self.another_topic();
-            // Where the new topic has other partitions, keys belong elsewhere: whoever sends again is right.
+            // If only the partition count differs, the error is retriable: resent events are
+            // partitioned correctly.
             self.poison(&if may_have_written { refusal } else { refusal.worth_another_try() });
             return false;
         }
@@ -717,7 +732,7 @@ impl Driver {
         self.shared.learn(view)
     }
 
-    /// Ends this life of the producer: nothing that it holds or is given can be written any more.
+    /// Ends this incarnation with a fatal error, which fails every unsent and future event.
     fn poison(&mut self, refusal: &Refusal) {
         self.ending.get_or_insert_with(|| refusal.clone());
         self.shared.poison(refusal);
@@ -733,10 +748,10 @@ impl Driver {
 
 /// How a partition's leader can be reached.
 enum Route {
-    /// Over this stream.
+    /// Through the stream with this id.
     Ready(u64),
-    /// Not before this moment.
+    /// Not before this time.
     NotBefore(Instant),
-    /// Not until something happens.
+    /// Not until metadata arrives or a stream opens.
     Waiting,
 }

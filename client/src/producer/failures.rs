@@ -1,6 +1,4 @@
-//! What failed, for those who flush: several tasks may, and each has to hear of it.
-//!
-//! Owns: which failures are kept for whom. Never: decides what is one.
+//! A log of send failures, so that `flush` reports them to every clone of a producer.
 
 use std::collections::VecDeque;
 
@@ -8,29 +6,29 @@ use parking_lot::Mutex;
 
 use crate::error::SendError;
 
-/// Failures kept at the most: one for each flush that heard of any, so that this is seldom reached.
+/// The most failures kept. At most one is added between two flushes, so this is rarely reached.
 const KEPT_MAX: usize = 64;
 
-/// See the module. Who listens remembers how many failures there were when it last did.
+/// The failure log. Each reader remembers the failure count at its last read.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(Mutex<Log>);
 
 #[derive(Debug, Default)]
 struct Log {
-    /// How many there were.
+    /// The total number of failures.
     count: u64,
-    /// The most that any listener has heard of.
+    /// The highest count that any reader has seen.
     heard: u64,
-    /// Some of them with their numbers, from 1 on, oldest first: for each listener the first that it has not heard of.
+    /// Each reader's first unseen failure, with its 1-based number, oldest first.
     kept: VecDeque<(u64, SendError)>,
 }
 
 impl Failures {
-    /// Takes in a failure.
+    /// Records a failure.
     pub(crate) fn note(&self, error: &SendError) {
         let mut log = self.0.lock();
         log.count += 1;
-        // While nobody has heard of the last one that is kept, no later one is anybody's first.
+        // While no reader has seen the last kept failure, a later one cannot be any reader's first.
         if log.kept.back().is_some_and(|(number, _)| *number > log.heard) {
             return;
         }
@@ -41,12 +39,12 @@ impl Failures {
         log.kept.push_back((number, error.clone()));
     }
 
-    /// How many there were so far.
+    /// Returns the total number of failures.
     pub(crate) fn count(&self) -> u64 {
         self.0.lock().count
     }
 
-    /// The first failure after so many, and how many there are now.
+    /// Returns the first failure after the first `seen` ones, and the current count.
     pub(crate) fn after(&self, heard: u64) -> (Option<SendError>, u64) {
         let mut log = self.0.lock();
         let first = log.kept.iter().find(|(number, _)| *number > heard);

@@ -1,6 +1,5 @@
-//! Where admitted events gather until they are sent: batches under construction, one line for each partition.
-//!
-//! Owns: the order of admission and when a batch is full or has waited long enough. Never: sequences, streams, waiting.
+//! Accumulates events into batches, in one queue (a [`Lane`]) for each partition, and decides when
+//! a batch is ready to send.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,17 +11,17 @@ use tokio::time::Instant;
 use crate::producer::completion::{Completion, Ticket};
 use crate::record::Record;
 
-/// What the encoding of a record takes beside its bytes, roughly; also what an empty record counts for.
+/// The approximate encoding overhead of a record, and so the cost of an empty one.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// A batch under construction or waiting to be sent.
 #[derive(Debug)]
 pub(crate) struct Gathered {
-    /// Its place in the producer's register of unresolved batches.
+    /// The batch's key in the producer's map of unresolved batches.
     pub(crate) id: u64,
     pub(crate) builder: BatchBuilder,
     pub(crate) completion: Arc<Completion>,
-    /// Bytes of the producer's bound that its events hold.
+    /// The bytes that its events count towards `unacked_bytes_max`.
     pub(crate) cost: usize,
     /// When its first event was admitted.
     pub(crate) since: Instant,
@@ -33,36 +32,37 @@ pub(crate) struct Gathered {
 pub(crate) struct Lane {
     open: Option<Gathered>,
     sealed: VecDeque<Gathered>,
-    /// A builder to use again.
+    /// A builder to reuse.
     spare: Option<BatchBuilder>,
-    /// Room for the next batch: it will be about as large as the last, and a buffer that is a little too small is copied to grow.
+    /// The capacity of the next batch: slightly more than the last one's size, because growing a
+    /// buffer copies it.
     room_bytes: usize,
 }
 
-/// An event found its place.
+/// The result of appending an event.
 #[derive(Debug)]
 pub(crate) struct Pushed {
     pub(crate) ticket: Ticket,
-    /// It is the first of a new batch, which must be registered: its id and completion.
+    /// Set if the event started a new batch, which the caller must register.
     pub(crate) opened: Option<Arc<Completion>>,
-    /// There is something to do for whoever sends.
+    /// Whether the driver must be woken.
     pub(crate) wake: bool,
 }
 
-/// What there is to send.
+/// The result of [`Lane::take`].
 #[derive(Debug)]
 pub(crate) enum Take {
-    /// This batch.
+    /// A batch that is ready to send.
     Batch(Gathered),
-    /// A batch, but not before this moment.
+    /// A batch is lingering until this time.
     NotBefore(Instant),
-    /// A batch, when nothing of the partition is in flight any more.
+    /// A batch will be ready when the partition has nothing in flight.
     WhenIdle,
-    /// Nothing.
+    /// The lane is empty.
     Nothing,
 }
 
-/// What a lane is told with each event.
+/// The settings that apply to new batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) compression: Compression,
@@ -71,7 +71,7 @@ pub(crate) struct Limits {
 }
 
 impl Lane {
-    /// Puts an event behind the others. `id` and `now` are taken for a new batch only.
+    /// Appends an event. `fresh` supplies the id and the time if it starts a new batch.
     pub(crate) fn push(
         &mut self,
         record: &Record,
@@ -123,7 +123,7 @@ impl Lane {
         Ok(Pushed { ticket, opened, wake })
     }
 
-    /// Closes the batch under construction; true if there was one.
+    /// Seals the open batch. Returns whether there was one.
     pub(crate) fn seal(&mut self) -> bool {
         let Some(open) = self.open.take() else { return false };
         let bytes = open.builder.estimated_bytes();
@@ -132,7 +132,7 @@ impl Lane {
         true
     }
 
-    /// The next batch to send. `idle` says that nothing of this partition is in flight.
+    /// Takes the next batch if it is ready. `idle` means that the partition has nothing in flight.
     pub(crate) fn take(&mut self, now: Instant, linger: Duration, idle: bool) -> Take {
         if let Some(batch) = self.sealed.pop_front() {
             return Take::Batch(batch);
@@ -149,7 +149,7 @@ impl Lane {
         self.sealed.pop_front().map_or(Take::Nothing, Take::Batch)
     }
 
-    /// Takes out the batches whose first event was admitted at or before `latest`.
+    /// Removes the batches whose first event was admitted at or before `latest`.
     pub(crate) fn take_older(&mut self, latest: Instant) -> Vec<Gathered> {
         let mut old = Vec::new();
         while self.sealed.front().is_some_and(|batch| batch.since <= latest) {
@@ -161,23 +161,23 @@ impl Lane {
         old
     }
 
-    /// Takes out everything.
+    /// Removes all batches.
     pub(crate) fn take_all(&mut self) -> Vec<Gathered> {
         self.sealed.drain(..).chain(self.open.take()).collect()
     }
 
-    /// When the first event of the oldest batch was admitted.
+    /// Returns when the oldest queued event was admitted.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         self.sealed.front().or(self.open.as_ref()).map(|batch| batch.since)
     }
 
-    /// Gives a builder back for use again.
+    /// Keeps a builder for reuse.
     pub(crate) fn recycle(&mut self, builder: BatchBuilder) {
         self.spare = Some(builder);
     }
 }
 
-/// Whether a record that this batch does not take would be taken by an empty one.
+/// Returns whether a record that this batch rejected could fit in an empty one.
 fn fits_a_new_batch(error: &BatchError) -> bool {
     matches!(
         error,

@@ -1,9 +1,8 @@
-//! A producer outlives what it works with: a topic that was deleted and made again, a runtime that ended.
+//! Restarts a producer after a fatal error, such as a re-created topic or a runtime that shut down.
 //!
-//! Owns: its lives, one after the other, each with a task, a bound and a place in the log of its own. Never: admits or sends.
-//!
-//! A life ends when nothing more can be written in it. Whoever has an event in it hears that; if nobody has, the next `send` does. The one after
-//! that begins a new life.
+//! Each incarnation has its own task, byte budget and producer id. The error that ends one is
+//! reported to its pending tickets or, if there are none, to the next `send`. The `send` after that
+//! starts a new incarnation.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -19,21 +18,21 @@ use crate::client::Client;
 use crate::error::SendError;
 use crate::tasks::Task;
 
-/// See the module.
+/// The successive incarnations of a producer.
 #[derive(Debug)]
 pub(super) struct Lives {
     client: Client,
     settings: Settings,
     pub(super) failures: Arc<Failures>,
     is_closed: AtomicBool,
-    /// Most producers have no other: nothing is locked for it.
+    /// Accessible without a lock, since most producers never need another.
     first: Arc<Shared>,
     later: RwLock<Option<Arc<Shared>>>,
-    /// Those that ended with events under way.
+    /// Ended incarnations that still have events in flight.
     ending: Mutex<Vec<Arc<Shared>>>,
 }
 
-/// The life that events go to now.
+/// The incarnation that accepts new events.
 pub(super) enum Now<'a> {
     First(&'a Arc<Shared>),
     Later(Arc<Shared>),
@@ -73,7 +72,7 @@ impl Lives {
         &self.client
     }
 
-    /// The life that events go to now; begun if the last one is over.
+    /// Returns the current incarnation, starting a new one if the last has ended.
     pub(super) fn now(&self) -> Now<'_> {
         if !self.first.is_over() {
             return Now::First(&self.first);
@@ -97,7 +96,7 @@ impl Lives {
         Now::Later(next)
     }
 
-    /// All that may have events under way.
+    /// Returns every incarnation that may have events in flight.
     fn all(&self) -> Vec<Arc<Shared>> {
         let mut all = vec![Arc::clone(&self.first)];
         all.extend(self.ending.lock().iter().cloned());
@@ -105,13 +104,14 @@ impl Lives {
         all
     }
 
-    /// Admits nothing more. What was admitted is sent without lingering.
+    /// Stops accepting events, and sends the queued ones without lingering.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.all().iter().for_each(|life| life.close());
     }
 
-    /// Waits until everything admitted so far is resolved; fails with the first failure among it.
+    /// Waits until every event admitted so far is resolved, and returns the first failure among
+    /// them.
     pub(super) async fn flush(&self) -> Result<(), SendError> {
         let mut outcome = Ok(());
         for life in self.all() {
@@ -120,7 +120,7 @@ impl Lives {
         outcome
     }
 
-    /// Bytes admitted and not resolved.
+    /// Returns the bytes admitted and not yet resolved.
     pub(super) fn unacked_bytes(&self) -> usize {
         self.all().iter().map(|life| life.unacked_bytes()).sum()
     }

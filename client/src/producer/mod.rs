@@ -1,6 +1,5 @@
-//! Publishing: [`Producer`] takes events, [`Ticket`]s tell when they are durable.
-//!
-//! Owns: the public face and its settings. Never: sequences or streams (`partition`, `driver`).
+//! Publishing: a [`Producer`] accepts events, and a [`Ticket`] resolves when its event is
+//! acknowledged.
 
 mod completion;
 mod driver;
@@ -27,12 +26,12 @@ pub use completion::Ticket;
 use lives::Lives;
 use settings::Settings;
 
-/// The least a batch may be bounded to; less would put every record alone.
+/// The smallest batch size limit. Less would put every record in its own batch.
 const BATCH_BYTES_MIN: usize = 1 << 10;
-/// The most: what brokers accept, less room for a header.
+/// The largest batch size limit: the brokers' limit, minus room for a header.
 const BATCH_BYTES_MAX: usize = highwater_proto::batch::BATCH_BYTES_MAX - (4 << 10);
 
-/// Settings of a [`Producer`]; from [`Client::producer`].
+/// Configures a [`Producer`]; created by [`Client::producer`].
 #[derive(Clone, Debug)]
 pub struct ProducerBuilder {
     client: Client,
@@ -40,7 +39,7 @@ pub struct ProducerBuilder {
 }
 
 impl Client {
-    /// Publishes to a topic.
+    /// Returns a builder for a producer that publishes to `topic`.
     pub fn producer(&self, topic: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::new(self.clone(), topic.into())
     }
@@ -67,52 +66,62 @@ impl ProducerBuilder {
         Self { client, settings }
     }
 
-    /// How long an event may wait for company, at most half of the delivery timeout. Default: zero, which sends as soon as the partition has
-    /// nothing in flight; what arrives meanwhile goes together.
+    /// Sets how long an event may wait for others to join its batch, up to half the delivery
+    /// timeout.
+    ///
+    /// Default: zero, which sends as soon as the partition has nothing in flight. Events that
+    /// arrive meanwhile form the next batch.
     pub fn linger(mut self, linger: Duration) -> Self {
         self.settings.linger = bounded(linger);
         self
     }
 
-    /// About how large a batch may grow, in bytes before compression. Default: 1 MiB; at most 4 MiB less a little.
+    /// Sets the approximate maximum size of a batch before compression, from 1 KiB to just under 4
+    /// MiB. Default: 1 MiB.
     pub fn batch_bytes_max(mut self, bytes: usize) -> Self {
         self.settings.batch_bytes_max = bytes.clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX);
         self
     }
 
-    /// Bytes admitted and not yet acknowledged before `send` waits. Default: 8 MiB, which is enough to keep a
-    /// broker busy; more only makes events wait longer when a broker is slower than the producer.
+    /// Sets how many bytes may be unacknowledged before `send` waits.
+    ///
+    /// Default: 8 MiB, which keeps a broker busy. More only adds latency when the broker is slower
+    /// than the producer.
     pub fn unacked_bytes_max(mut self, bytes: usize) -> Self {
         self.settings.unacked_bytes_max = bytes;
         self
     }
 
-    /// The codec of batches. Default: none.
+    /// Sets the compression codec of batches. Default: none.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.settings.compression = compression;
         self
     }
 
-    /// How durable an event must be before its ticket resolves. Default: [`Acks::QuorumFsync`].
+    /// Sets how durable an event must be before its ticket resolves. Default:
+    /// [`Acks::QuorumFsync`].
     pub fn acks(mut self, acks: Acks) -> Self {
         self.settings.acks = acks;
         self
     }
 
-    /// Whether the broker recognises batches that are sent twice. Default: true. Without it, a batch whose outcome is unknown
-    /// is not sent again but fails, and only one batch of a partition is in flight at a time, so that order is kept.
+    /// Sets whether the broker deduplicates retried batches. Default: true.
+    ///
+    /// Without idempotence, a batch whose outcome is unknown fails instead of being retried, and
+    /// each partition has only one batch in flight, to preserve the order.
     pub fn idempotent(mut self, idempotent: bool) -> Self {
         self.settings.idempotent = idempotent;
         self
     }
 
-    /// How long one try of a batch may take before it is tried again. Default: 10 s.
+    /// Sets the timeout of one attempt to send a batch. Default: 10 s.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = bounded(timeout);
         self
     }
 
-    /// How long an event may take from `send` to its acknowledgement, retries included. Default: 30 s.
+    /// Sets how long an event may take from `send` to its acknowledgement, including retries.
+    /// Default: 30 s.
     ///
     /// Neither this nor the request timeout expires while the broker acknowledges batches at the
     /// rate of the user's quota.
@@ -121,36 +130,38 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sends every event to this partition, whatever its key. Default: by key, else spread.
+    /// Sends every event to this partition, regardless of its key. By default, events are
+    /// partitioned by key, and those without a key are spread over all partitions.
     pub fn partition(mut self, partition: u32) -> Self {
         self.settings.partition = Some(partition);
         self
     }
 
-    /// How long the first `send` waits for a topic that does not exist yet, for services that start before their topics. Default: half a second,
-    /// the time in which all nodes learn of a new one; then it fails with UNKNOWN_TOPIC.
+    /// Sets how long the first `send` waits for the topic to be created before it fails with
+    /// `UNKNOWN_TOPIC`. Default: 500 ms, the time that a new topic needs to reach every node.
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.settings.topic_wait = bounded(time);
         self
     }
 
-    /// Whether events wait for room where a broker's disk is full, as long as they may take to be delivered. Default: true; otherwise they fail
-    /// with DISK_FULL at once.
+    /// Sets whether events are retried, up to the delivery timeout, while a broker's disk is full.
+    /// If false, they fail immediately with `DISK_FULL`. Default: true.
     pub fn wait_for_room(mut self, waits: bool) -> Self {
         self.settings.waits_for_room = waits;
         self
     }
 
-    /// Who publishes, as [`Producer::publish`] says it of every event (`ce_source`): a URI reference. Default: `/` and the client's id.
+    /// Sets the `ce_source` attribute that [`Producer::publish`] adds to events: a URI reference
+    /// that identifies the publisher. Default: `/` followed by the client id.
     pub fn source(mut self, source: impl Into<String>) -> Self {
         self.settings.source = source.into();
         self
     }
 
-    /// The producer. It connects when it has something to send.
+    /// Creates the producer. It connects when it first has something to send.
     pub fn build(self) -> Producer {
         let Self { client, mut settings } = self;
-        // Who lingers longer than an event may take would never send one.
+        // With a linger time beyond the delivery timeout, events would expire unsent.
         settings.linger = settings.linger.min(settings.delivery_timeout / 2);
         Producer {
             handle: Arc::new(Handle(Lives::new(client, settings))),
@@ -159,26 +170,28 @@ impl ProducerBuilder {
     }
 }
 
-/// A client's id is free text, and a source is a URI reference, which must not be empty.
+/// Converts a free-text client id into a non-empty URI reference.
 fn source_of(client_id: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._~/".contains(c);
     let text: String = client_id.chars().map(|c| if plain(c) { c } else { '-' }).collect();
     format!("/{text}")
 }
 
-/// Publishes events to one topic. Cheap to clone; clones share batches and the bound on unacknowledged bytes, and each hears from
-/// [`Producer::flush`] what has failed since it last did: give each task its own.
+/// Publishes events to one topic.
 ///
-/// Events of one partition are written in the order in which `send` admitted them. Dropping the last clone sends what was
-/// admitted, in the background; [`Producer::close`] waits for it.
+/// Clones are cheap, and share batches and the limit on unacknowledged bytes. [`Producer::flush`]
+/// reports failures to each clone separately, so give each task its own.
 ///
-/// If the topic is deleted and created again, events that are under way fail with TOPIC_ID_MISMATCH; what is sent after that goes to the new
-/// topic. A producer that has written nothing goes to the new one at once.
+/// Events are written to each partition in the order in which `send` accepted them. Dropping the
+/// last clone sends the queued events in the background; [`Producer::close`] waits for them.
+///
+/// If the topic is deleted and re-created, pending events fail with `TOPIC_ID_MISMATCH` and later
+/// ones go to the new topic. A producer that has written nothing switches immediately.
 ///
 /// ```no_run
 /// # async fn run(client: highwater_client::Client) -> Result<(), highwater_client::SendError> {
 /// let producer = client.producer("orders").build();
-/// let ticket = producer.send(("customer-7", "order placed")).await?; // admitted
+/// let ticket = producer.send(("customer-7", "order placed")).await?; // queued
 /// let ack = ticket.await?; // durable
 /// println!("partition {} offset {}", ack.partition, ack.offset);
 /// producer.close().await?;
@@ -187,7 +200,7 @@ fn source_of(client_id: &str) -> String {
 #[derive(Debug)]
 pub struct Producer {
     handle: Arc<Handle>,
-    /// How many failures there were when this one last flushed, or was cloned.
+    /// The failure count when this clone was created or last flushed.
     heard: AtomicU64,
 }
 
@@ -198,7 +211,7 @@ impl Clone for Producer {
     }
 }
 
-/// Held by all clones of a producer; its tasks hold only what they share with it.
+/// Closes the producer when its last clone is dropped. Background tasks do not hold it.
 #[derive(Debug)]
 struct Handle(Lives);
 
@@ -209,14 +222,15 @@ impl Drop for Handle {
 }
 
 impl Producer {
-    /// Admits an event; waits while the bytes bound is reached. The ticket resolves when it is acknowledged or has failed.
+    /// Queues an event, waiting while `unacked_bytes_max` is reached. The returned ticket resolves
+    /// when the event is acknowledged or has failed.
     pub async fn send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = Publishing::begin(self.topic(), &mut record);
         self.admit(record, span).await
     }
 
-    /// The same with the record's headers as they are, whatever is traced: one that was published before may have room for nothing more.
+    /// Sends a record without adding trace headers. A republished record may have no room for them.
     pub(crate) async fn send_unmarked(&self, record: Record) -> Result<Ticket, SendError> {
         let span = Publishing::begin(self.topic(), &mut record.clone());
         self.admit(record, span).await
@@ -233,7 +247,7 @@ impl Producer {
         Self::follow(span, admitted.await)
     }
 
-    /// The span ends when the event is acknowledged, or now if it is not even admitted.
+    /// Ends the span when the ticket resolves, or now if the event was rejected.
     fn follow(span: Publishing, admitted: Result<Ticket, SendError>) -> Result<Ticket, SendError> {
         match &admitted {
             Ok(ticket) => ticket.follow(span),
@@ -242,8 +256,10 @@ impl Producer {
         admitted
     }
 
-    /// Admits a typed event, with an id drawn for it, the time taken, and the trace of the event that is being handled if this is called
-    /// within a handler. To say these yourself, [`Producer::send`] a [`Record::of`] it.
+    /// Queues a typed event with a random id, the current time and, inside a handler, the trace
+    /// context of the event being handled.
+    ///
+    /// To set these attributes yourself, pass the result of [`Record::of`] to [`Producer::send`].
     pub async fn publish<E: event::Event>(&self, event: &E) -> Result<Ticket, SendError> {
         let (settings, env) = (self.handle.0.settings(), &self.handle.0.client().shared.env);
         let mut attributes =
@@ -254,7 +270,7 @@ impl Producer {
         self.send(record).await
     }
 
-    /// The same as [`Producer::send`], to this partition whatever the key says.
+    /// Queues an event like [`Producer::send`], for this partition regardless of its key.
     pub async fn send_to_partition(
         &self,
         partition: u32,
@@ -263,8 +279,10 @@ impl Producer {
         self.send(record.into().with_partition(partition)).await
     }
 
-    /// Admits an event without waiting: [`SendError::Full`] when the bound is reached, or as long as the topic is being looked up, which the
-    /// first call begins.
+    /// Queues an event without waiting.
+    ///
+    /// Fails with [`SendError::Full`] while `unacked_bytes_max` is reached, and until the topic
+    /// lookup, which the first call starts, has finished.
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = Publishing::begin(self.topic(), &mut record);
@@ -274,10 +292,13 @@ impl Producer {
         Self::follow(span, admitted)
     }
 
-    /// Waits until everything admitted so far is acknowledged or has failed. Fails with the first failure among that, and since this clone last
-    /// flushed or was made: also of events whose tickets were dropped, and whoever else has heard of it.
+    /// Waits until every event queued so far is acknowledged or has failed.
+    ///
+    /// Returns the first failure since this clone was created or last flushed. That includes events
+    /// whose tickets were dropped, and failures that a ticket or another clone has already
+    /// reported.
     pub async fn flush(&self) -> Result<(), SendError> {
-        // Looked up first: another task that flushes through this same clone must not hear of it alone.
+        // Read before waiting, so that concurrent flushes of this clone all report the failure.
         let heard = self.heard.load(Ordering::Acquire);
         let waited_for = self.handle.0.flush().await;
         let (first, count) = self.handle.0.failures.after(heard);
@@ -285,23 +306,24 @@ impl Producer {
         first.map_or(waited_for, Err)
     }
 
-    /// Admits no more events and flushes.
+    /// Stops accepting events, and flushes.
     pub async fn close(&self) -> Result<(), SendError> {
         self.handle.0.close();
         self.flush().await
     }
 
-    /// Bytes admitted and not yet acknowledged.
+    /// Returns the bytes that are queued or in flight.
     pub fn unacked_bytes(&self) -> usize {
         self.handle.0.unacked_bytes()
     }
 
-    /// Whether the user's quota is slowing this producer down. Its timeouts do not expire meanwhile.
+    /// Returns whether the user's quota is throttling this producer. Its timeouts do not expire
+    /// meanwhile.
     pub fn is_throttled(&self) -> bool {
         self.handle.0.now().is_throttled()
     }
 
-    /// The topic.
+    /// Returns the topic's name.
     pub fn topic(&self) -> &str {
         &self.handle.0.settings().topic
     }

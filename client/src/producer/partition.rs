@@ -1,23 +1,25 @@
-//! What is in flight for one partition: sequences, answers, and how to go on after a failure.
+//! The batches in flight for one partition: sequence numbers, responses and recovery from failures.
 //!
-//! Owns: the rules that keep events in order and written once. Never: sockets, clocks, tasks; time comes in as an argument,
-//! so that every rule can be tested in a plain test.
+//! This state machine does no I/O and takes the time as an argument. Its rules keep events in order
+//! and written once:
 //!
-//! The rules:
-//!
-//! 1. A batch gets its sequence when it is first sent and keeps it, byte for byte, in every further try. The broker knows the
-//!    last five batches of a producer, and no more than five are in flight: whatever is sent again is recognised.
-//! 2. After any failure nothing new is sent until every answer still out has come or its stream is gone ("recovering"). Then
-//!    all unresolved batches go again, in order, to whoever leads.
-//! 3. Batches resolve from the front, so that tickets resolve in order.
-//! 4. A batch that failed for good leaves a gap in the sequence. The partition then continues under the next producer epoch
-//!    from sequence 0; that also fences what the network may still hold of the old one. Only batches that were certainly
-//!    not written are carried over; those in doubt fail, and their errors say that they may have been written.
-//! 5. OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER for the first unresolved batch means that the leader's log does not hold what
-//!    was acknowledged before it (possible with acks below quorum-fsync), or forgot the producer, or that the node only
-//!    believes to lead. If nothing is in doubt, rule 4 applies at once; otherwise the batches are tried a few times more and
-//!    then rule 4 applies.
-//! 6. Without idempotence only one batch is in flight, and one whose outcome is unknown fails instead of going again.
+//! 1. A batch gets its sequence when it is first sent, and every retry is identical. The broker
+//!    remembers a producer's last five batches and at most five are in flight, so it detects every
+//!    duplicate.
+//! 2. After any failure, nothing is sent until every request in flight has a response or has lost
+//!    its stream ("recovering"). Then all unresolved batches are resent, in order, to the current
+//!    leader.
+//! 3. Batches resolve from the front, so tickets resolve in order.
+//! 4. A batch that fails permanently leaves a gap in the sequence. The partition then continues
+//!    from sequence 0 in the next producer epoch, which also fences delayed requests of the old
+//!    one. Only batches that were certainly not written are carried over. Those in doubt fail, with
+//!    an error that they may have been written.
+//! 5. OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER for the first unresolved batch means that the
+//!    leader lost acknowledged batches (possible with acks below quorum-fsync), forgot the
+//!    producer, or has been deposed. If no batch is in doubt, rule 4 applies immediately; otherwise
+//!    it applies after a few retries.
+//! 6. Without idempotence, only one batch is in flight, and it fails instead of being retried if
+//!    its outcome is unknown.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,34 +33,34 @@ use crate::config::Backoff;
 use crate::error::{Refusal, SendError, reason};
 use crate::producer::completion::{BatchAck, Completion, Outcome};
 
-/// Batches in flight of an idempotent producer: as many as the broker recognises.
+/// The most batches in flight for an idempotent producer: as many as the broker can deduplicate.
 const IN_FLIGHT_MAX: usize = 5;
-/// How often batches in doubt are tried again when the broker says that their sequence is wrong.
+/// How often batches in doubt are retried after the broker rejects their sequence.
 const SEQUENCE_TRIES_MAX: u32 = 5;
 
-/// A batch that has been sent at least once and is not settled yet.
+/// A batch that has its sequence and is not resolved yet.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Its place in the producer's register of unresolved batches.
+    /// The batch's key in the producer's map of unresolved batches.
     pub(crate) id: u64,
     pub(crate) completion: Arc<Completion>,
     pub(crate) cost: usize,
     pub(crate) deadline: Instant,
     pub(crate) record_count: u32,
     pub(crate) batch: Bytes,
-    /// The try under way, if there is one.
+    /// The attempt in flight, if any.
     pub(crate) sent: Option<Sent>,
-    /// An earlier try may have been written.
+    /// Whether an earlier attempt may have been written.
     pub(crate) doubt: bool,
-    /// The last try was refused because of its sequence.
+    /// Whether the last attempt was rejected for its sequence.
     pub(crate) sequence_refused: bool,
-    /// What became of it, until those before it are resolved too.
+    /// The outcome, held until all earlier batches are resolved.
     pub(crate) outcome: Option<Outcome>,
-    /// The last obstacle.
+    /// The last error.
     pub(crate) last: Option<Refusal>,
 }
 
-/// One try of a batch.
+/// One attempt to send a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sent {
     pub(crate) stream: u64,
@@ -66,7 +68,7 @@ pub(crate) struct Sent {
     pub(crate) at: Instant,
 }
 
-/// A batch whose fate is known.
+/// A batch whose outcome is final.
 #[derive(Debug)]
 pub(crate) struct Resolved {
     pub(crate) id: u64,
@@ -75,37 +77,37 @@ pub(crate) struct Resolved {
     pub(crate) outcome: Outcome,
 }
 
-/// Who the batches say they are from.
+/// The producer id and epoch that batches are stamped with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
 }
 
-/// One partition's flight.
+/// The send state of one partition.
 ///
-/// Invariants: sequences of `pending` follow one another under `identity`; `pending` is no longer than the limit; its front has
-/// no outcome; while `recovering`, nothing is sent.
+/// Invariants: the sequences in `pending` are consecutive under `identity`; `pending` is within the
+/// in-flight limit; its front has no outcome; nothing is sent while `recovering`.
 #[derive(Debug)]
 pub(crate) struct Partition {
     idempotent: bool,
-    /// A full disk is an obstacle, not an answer.
+    /// Whether `DISK_FULL` is retried.
     waits_for_room: bool,
     identity: Option<Identity>,
     next_sequence: i32,
     pending: VecDeque<Pending>,
     recovering: bool,
-    /// A sequence was given out to a batch that failed: rule 4 is due.
+    /// Whether a failed batch has left a gap in the sequence, so that rule 4 must be applied.
     gap: bool,
     sequence_tries: u32,
-    /// Something may be in the log.
+    /// Whether any batch may have been written.
     may_have_written: bool,
-    /// Set for good once a newer instance has taken the producer's place.
+    /// Set permanently once a newer instance has fenced this producer.
     pub(crate) fenced: Option<Refusal>,
     pub(crate) backoff: Backoff,
-    /// Nothing is tried again before.
+    /// The earliest time of the next retry.
     pub(crate) retry_at: Option<Instant>,
-    /// The last obstacle of the partition as a whole.
+    /// The partition's last error.
     pub(crate) obstacle: Option<Refusal>,
     resolved: Vec<Resolved>,
 }
@@ -130,18 +132,18 @@ impl Partition {
         }
     }
 
-    /// The identity for the next batch, and its sequence.
+    /// Returns the identity and sequence for the next batch.
     pub(crate) fn stamp(&mut self, of_producer: Identity) -> (Identity, i32) {
         (*self.identity.get_or_insert(of_producer), self.next_sequence)
     }
 
-    /// Whether something may be in the log of the topic that this writes to.
+    /// Returns whether any batch may have been written.
     pub(crate) fn may_have_written(&self) -> bool {
         self.may_have_written
     }
 
-    /// Begins in another topic of the same name: nothing was written to the one before. What is here goes there, once it has been
-    /// [identified](Partition::identify).
+    /// Switches to a re-created topic. Nothing may have been written to the old one. The pending
+    /// batches are sent once [`Partition::identify`] has restamped them.
     pub(crate) fn change_topic(&mut self) {
         self.settle();
         self.identity = None;
@@ -153,10 +155,10 @@ impl Partition {
         }
     }
 
-    /// Says who the batches are from that were left by [`Partition::change_topic`].
+    /// Stamps the batches left by [`Partition::change_topic`] with a new identity.
     ///
     /// # Errors
-    /// If a batch cannot be stamped anew (memory was damaged).
+    /// If a batch cannot be restamped, which means that memory was corrupted.
     pub(crate) fn identify(&mut self, of_producer: Identity) -> Result<(), BatchError> {
         if self.identity.is_none() && !self.pending.is_empty() {
             self.identity = Some(of_producer);
@@ -165,34 +167,34 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether another new batch may be sent now.
+    /// Returns whether a new batch may be sent now.
     pub(crate) fn has_room(&self) -> bool {
         let limit = if self.idempotent { IN_FLIGHT_MAX } else { 1 };
         !self.recovering && !self.gap && self.fenced.is_none() && self.pending.len() < limit
     }
 
-    /// Whether nothing is in flight.
+    /// Returns whether no batch is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Whether answers are still out, so that recovering has to wait.
+    /// Returns whether responses are outstanding, which recovery must wait for.
     pub(crate) fn is_waiting(&self) -> bool {
         self.pending.iter().any(|pending| pending.sent.is_some())
     }
 
-    /// Whether sending is suspended after a failure.
+    /// Returns whether sending is suspended after a failure.
     pub(crate) fn is_recovering(&self) -> bool {
         self.recovering
     }
 
-    /// Takes in a batch that is about to be sent for the first time, stamped with what [`Partition::stamp`] gave.
+    /// Adds a new batch, stamped with the values from [`Partition::stamp`].
     pub(crate) fn add(&mut self, pending: Pending) {
         self.next_sequence = sequence_add(self.next_sequence, pending.record_count);
         self.pending.push_back(pending);
     }
 
-    /// The first batch that should be on its way but is not.
+    /// Returns the next pending batch to send.
     pub(crate) fn next_unsent(&mut self) -> Option<&mut Pending> {
         let gap = self.gap;
         self.pending
@@ -201,7 +203,7 @@ impl Partition {
             .find(|pending| pending.sent.is_none() && pending.outcome.is_none())
     }
 
-    /// A try succeeded. False if the answer fits no batch (any more).
+    /// Handles an acknowledgement. Returns false if it matches no attempt in flight.
     pub(crate) fn on_ack(&mut self, request_id: u64, ack: BatchAck) -> bool {
         let Some(pending) = self.by_request(request_id) else { return false };
         pending.sent = None;
@@ -217,7 +219,7 @@ impl Partition {
         true
     }
 
-    /// A try failed. True if the partition has just begun to recover.
+    /// Handles a failed attempt. Returns true if this starts a recovery.
     pub(crate) fn on_failure(&mut self, request_id: u64, refusal: Refusal) -> bool {
         let idempotent = self.idempotent;
         self.may_have_written |= refusal.may_have_been_written();
@@ -250,7 +252,8 @@ impl Partition {
         self.begin_recovery()
     }
 
-    /// A stream broke: what was sent on it may have been written. True if the partition has just begun to recover.
+    /// Handles a lost stream, whose batches may have been written. Returns true if this starts a
+    /// recovery.
     pub(crate) fn on_stream_lost(&mut self, stream: u64, refusal: &Refusal) -> bool {
         let mut touched = false;
         for pending in &mut self.pending {
@@ -276,7 +279,7 @@ impl Partition {
         self.begin_recovery()
     }
 
-    /// Gives up what is out of time. Returns whether anything was.
+    /// Fails the batches whose delivery timeout has expired. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Instant, after: Duration) -> bool {
         let mut any = false;
         for pending in &mut self.pending {
@@ -298,7 +301,7 @@ impl Partition {
         any
     }
 
-    /// Fails everything in flight for good.
+    /// Fails every pending batch permanently.
     pub(crate) fn fail_all(&mut self, refusal: &Refusal) {
         for pending in &mut self.pending {
             let may_have_been_written = pending.doubt || pending.sent.is_some();
@@ -313,7 +316,8 @@ impl Partition {
         self.begin_recovery();
     }
 
-    /// Fails what is not on its way for good. What is on its way is answered, which tells whether it was written.
+    /// Permanently fails the batches that are not in flight. The others await their responses,
+    /// which show whether they were written.
     pub(crate) fn fail_unsent(&mut self, refusal: &Refusal) {
         for pending in self.pending.iter_mut().filter(|pending| pending.sent.is_none()) {
             let (refusal, may_have_been_written) = (refusal.clone(), pending.doubt);
@@ -325,11 +329,12 @@ impl Partition {
         self.begin_recovery();
     }
 
-    /// Ends recovering: afterwards [`Partition::next_unsent`] gives what to send again. Call it only when no answer is out
-    /// and the wait is over.
+    /// Ends the recovery, after which [`Partition::next_unsent`] returns the batches to resend.
+    /// Call it only when no response is outstanding and the backoff has elapsed.
     ///
     /// # Errors
-    /// If the producer's epochs are used up, or a batch cannot be stamped anew (memory was damaged).
+    /// If the producer epochs are exhausted, or a batch cannot be restamped because memory was
+    /// corrupted.
     pub(crate) fn end_recovery(&mut self) -> Result<(), BatchError> {
         debug_assert!(!self.is_waiting(), "recovering waits for the answers that are out");
         let mut broken = false;
@@ -338,7 +343,7 @@ impl Partition {
             self.sequence_tries += 1;
             broken = !in_doubt || self.sequence_tries > SEQUENCE_TRIES_MAX;
         }
-        // Batches before the gap are not touched by it: they go on under the old epoch first.
+        // Batches before the gap are unaffected, and are first retried in the old epoch.
         if broken || (self.gap && !self.gap_lies_behind()) {
             self.start_over()?;
         }
@@ -350,9 +355,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Rule 4: fails what is in doubt and puts the rest under the next epoch.
+    /// Applies rule 4: fails the batches in doubt and moves the rest to the next epoch.
     fn start_over(&mut self) -> Result<(), BatchError> {
-        // What stands before an acknowledged batch cannot follow it any more without changing the order.
+        // Resending a batch that precedes an acknowledged one would reorder them.
         let acked = self.pending.iter().rposition(|pending| matches!(pending.outcome, Some(Ok(_))));
         for (at, pending) in self.pending.iter_mut().enumerate() {
             if pending.doubt || acked.is_some_and(|acked| at < acked) {
@@ -375,7 +380,7 @@ impl Partition {
         self.stamp_anew()
     }
 
-    /// Numbers what is left from 0, under the identity there is.
+    /// Renumbers the remaining batches from sequence 0, with the current identity.
     fn stamp_anew(&mut self) -> Result<(), BatchError> {
         let Some(Identity { producer_id, epoch }) = self.identity else { return Ok(()) };
         self.next_sequence = 0;
@@ -387,7 +392,7 @@ impl Partition {
         Ok(())
     }
 
-    /// When something has to happen although no answer comes: a batch is out of time or a try has taken too long.
+    /// Returns the earliest time at which a delivery or an attempt times out.
     pub(crate) fn next_deadline(&self, try_max: Duration) -> Option<Instant> {
         let of = |pending: &Pending| match pending.sent {
             Some(sent) => pending.deadline.min(sent.at + try_max),
@@ -396,18 +401,18 @@ impl Partition {
         self.pending.iter().filter(|pending| pending.outcome.is_none()).map(of).min()
     }
 
-    /// The oldest try under way.
+    /// Returns the oldest attempt in flight.
     pub(crate) fn oldest_sent(&self) -> Option<Sent> {
         self.pending.iter().filter_map(|pending| pending.sent).min_by_key(|sent| sent.at)
     }
 
-    /// A stream on which a try has taken too long.
+    /// Returns a stream on which an attempt has timed out.
     pub(crate) fn stalled_stream(&self, now: Instant, try_max: Duration) -> Option<u64> {
         let sent = self.pending.iter().filter_map(|pending| pending.sent);
         sent.filter(|sent| sent.at + try_max <= now).map(|sent| sent.stream).next()
     }
 
-    /// What has been resolved since the last call, in order.
+    /// Returns the batches resolved since the last call, in order.
     pub(crate) fn take_resolved(&mut self) -> Vec<Resolved> {
         std::mem::take(&mut self.resolved)
     }
@@ -422,12 +427,12 @@ impl Partition {
         self.pending.iter_mut().find(is_it)
     }
 
-    /// Whether a batch failed for good while one before it is still to be resolved.
+    /// Returns whether a batch has failed permanently while an earlier one is still unresolved.
     fn gap_lies_behind(&self) -> bool {
         self.pending.iter().any(|pending| matches!(pending.outcome, Some(Err(_))))
     }
 
-    /// Moves out what is resolved at the front.
+    /// Moves the batches at the front that have an outcome to `resolved`.
     fn settle(&mut self) {
         while self.pending.front().is_some_and(|front| front.outcome.is_some()) {
             let front = self.pending.pop_front();

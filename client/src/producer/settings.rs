@@ -1,10 +1,10 @@
-//! What a producer was told. Owns: plain data. Never: defaults; the builder has them.
+//! A producer's settings. `ProducerBuilder` documents them and sets the defaults.
 
 use std::time::Duration;
 
 use crate::record::{Acks, Compression};
 
-/// What a producer was told.
+/// A producer's settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) topic: String,

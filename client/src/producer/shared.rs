@@ -1,6 +1,7 @@
-//! What a producer's handles and its driver share: lanes, the bound on unacknowledged bytes, the register of batches.
+//! The state that a producer's handles share with its driver, and the admission of events.
 //!
-//! Owns: admission. Never: sends anything; it only wakes the driver.
+//! Admitting an event charges it to the budget of unacknowledged bytes, appends it to its
+//! partition's lane and wakes the driver.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -23,34 +24,35 @@ use crate::producer::settings::Settings;
 use crate::record::Record;
 use crate::topic;
 
-/// See the module.
+/// The shared state of one incarnation of a producer.
 ///
-/// Invariants: every batch that has not been resolved is in `register`; the bound's missing permits are the costs of the
-/// events in those batches; once `closed` or `poisoned` is set and a lane has been locked since, nothing enters that lane.
+/// Invariants: every unresolved batch is in `unresolved`; the permits taken from `budget` equal the
+/// cost of those batches; once `closed` or `poisoned` is set and a lane has then been locked,
+/// nothing enters that lane.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) wake: Notify,
-    /// By partition number; empty until the topic is known; grows only.
+    /// Indexed by partition. Empty until the topic is known, and never shrinks.
     lanes: RwLock<Vec<Mutex<Lane>>>,
-    /// The id of the topic that is written to: one of the same name that is created later is another topic.
+    /// Distinguishes the topic from a later one with the same name.
     topic_id: Mutex<Option<String>>,
-    /// Somebody wants to send and does not wait until the topic is known.
+    /// Set by `try_send` to make the driver look the topic up.
     is_wanted: AtomicBool,
     record_bytes_max: AtomicUsize,
     batch_bytes_max: AtomicUsize,
     bound: Semaphore,
     register: Mutex<BTreeMap<u64, Arc<Completion>>>,
     next_id: AtomicU64,
-    /// Partitions that have got something to send.
+    /// Partitions with new batches to send.
     dirty: Mutex<Vec<u32>>,
-    /// Where records without a key go at the moment.
+    /// The current partition for records without a key.
     keyless: AtomicU32,
     closed: AtomicBool,
-    /// Why nothing more can be written.
+    /// The fatal error, if any.
     poisoned: OnceLock<Refusal>,
-    /// Somebody has heard of that.
+    /// Whether the fatal error has been reported to the application.
     is_told: AtomicBool,
     failures: Arc<Failures>,
     /// Nothing times out before this: the broker works through the backlog at the user's quota.
@@ -84,12 +86,12 @@ impl Shared {
         }
     }
 
-    /// The id of the topic that this producer writes to; empty until it is known.
+    /// Returns the topic's id, or an empty string until it is known.
     pub(crate) fn topic_id(&self) -> String {
         self.topic_id.lock().clone().unwrap_or_default()
     }
 
-    /// Takes in what became known of the topic. False if it is another topic of the same name.
+    /// Applies the topic's metadata. Returns false if the topic was re-created.
     pub(crate) fn learn(&self, view: &TopicView) -> bool {
         if self.topic_id.lock().get_or_insert_with(|| view.id.clone()) != &view.id {
             return false;
@@ -105,7 +107,8 @@ impl Shared {
         true
     }
 
-    /// Writes to another topic of the same name from now on, if events would be in the same partitions there.
+    /// Switches to a re-created topic if it has as many partitions, so that keys map the same way.
+    /// Returns whether it did.
     pub(crate) fn change_topic(&self, view: &TopicView) -> bool {
         let fits = self.lanes.read().len() == view.leaders.len();
         if fits {
@@ -114,12 +117,12 @@ impl Shared {
         fits
     }
 
-    /// Whether somebody waits for the topic to be known without waiting here.
+    /// Returns whether `try_send` has requested the topic's metadata.
     pub(crate) fn is_wanted(&self) -> bool {
         self.is_wanted.load(Ordering::Acquire)
     }
 
-    /// Takes in the largest batch that a broker accepts.
+    /// Lowers the batch size limit to what a broker accepts.
     pub(crate) fn limit_batches(&self, bytes: usize) {
         if bytes > 0 {
             self.batch_bytes_max.fetch_min(bytes, Ordering::Relaxed);
@@ -130,7 +133,7 @@ impl Shared {
         !self.lanes.read().is_empty()
     }
 
-    /// Learns about the topic, if that has not been done.
+    /// Looks the topic up, unless it is already known.
     pub(crate) async fn prepare(&self) -> Result<(), SendError> {
         if self.is_ready() {
             return Ok(());
@@ -151,7 +154,8 @@ impl Shared {
         Ok(())
     }
 
-    /// What an event holds of the bound: never more than all of it, so that a large one is admitted alone.
+    /// Returns an event's cost in bytes. It is capped at the whole budget, so that a larger event
+    /// can still be admitted alone.
     pub(crate) fn cost_of(&self, record: &Record) -> usize {
         let cost = record.payload_bytes() + RECORD_OVERHEAD_BYTES;
         cost.min(self.settings.unacked_bytes_max.max(1)).min(u32::MAX as usize)
@@ -170,7 +174,7 @@ impl Shared {
         self.throttled_until(self.client.shared.env.now()).is_some()
     }
 
-    /// Takes `cost` from the bound, waiting as long as an event may take to be delivered.
+    /// Takes `cost` from the budget, waiting up to the delivery timeout.
     pub(crate) async fn reserve(&self, cost: usize) -> Result<(), SendError> {
         match self.try_reserve(cost) {
             Err(SendError::Full) => {}
@@ -197,7 +201,7 @@ impl Shared {
         }
     }
 
-    /// Takes `cost` from the bound, if it is there.
+    /// Takes `cost` from the budget without waiting.
     pub(crate) fn try_reserve(&self, cost: usize) -> Result<(), SendError> {
         let permits = u32::try_from(cost).unwrap_or(u32::MAX);
         match self.bound.try_acquire_many(permits) {
@@ -210,7 +214,7 @@ impl Shared {
         }
     }
 
-    /// Puts an event whose `cost` is reserved into its lane; on failure the reservation is given back.
+    /// Appends an event whose `cost` is reserved to its lane. Releases the reservation on failure.
     pub(crate) fn admit(&self, record: &Record, cost: usize) -> Result<Ticket, SendError> {
         let admitted = self.try_admit(record, cost);
         if admitted.is_err() {
@@ -245,7 +249,7 @@ impl Shared {
             record_bytes_max,
         };
         let mut lane = lane.lock();
-        // Looked at under the lane's lock: whoever closes locks each lane afterwards.
+        // Checked under the lane's lock, because closing locks each lane after setting the flag.
         self.check_open()?;
         let mut id = 0;
         let fresh = || {
@@ -266,7 +270,7 @@ impl Shared {
         Ok(pushed.ticket)
     }
 
-    /// Why nothing is admitted any more.
+    /// Returns the error for an event that is sent after closing.
     fn closed(&self) -> SendError {
         self.check_open().err().unwrap_or(SendError::Closed)
     }
@@ -294,13 +298,14 @@ impl Shared {
         SendError::Unroutable(refusal)
     }
 
-    /// Whether records without a key go to this partition at the moment.
+    /// Returns whether records without a key currently go to this partition.
     pub(crate) fn takes_keyless(&self, partition: u32) -> bool {
         let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX).max(1);
         self.keyless.load(Ordering::Relaxed) % count == partition
     }
 
-    /// Records without a key go to the next partition from now on, if they went to this one: true then. Only the driver says so.
+    /// Moves keyless records on to the next partition if they go to this one, and returns whether
+    /// it did. Only the driver calls this.
     pub(crate) fn move_keyless(&self, partition: u32) -> bool {
         let moves = self.takes_keyless(partition);
         if moves {
@@ -309,14 +314,14 @@ impl Shared {
         moves
     }
 
-    /// The next batch of a partition, see [`Lane::take`].
+    /// Calls [`Lane::take`] for a partition.
     pub(crate) fn take(&self, partition: u32, now: Instant, idle: bool) -> Take {
         let lanes = self.lanes.read();
         let Some(lane) = lanes.get(partition as usize) else { return Take::Nothing };
         lane.lock().take(now, self.settings.linger, idle)
     }
 
-    /// Does something with the lane of a partition.
+    /// Runs `act` with a partition's lane locked.
     pub(crate) fn with_lane<T>(
         &self,
         partition: u32,
@@ -325,39 +330,40 @@ impl Shared {
         self.lanes.read().get(partition as usize).map(|lane| act(&mut lane.lock()))
     }
 
-    /// Gives a builder back to its partition.
+    /// Returns a builder to its lane for reuse.
     pub(crate) fn recycle(&self, partition: u32, builder: BatchBuilder) {
         self.with_lane(partition, |lane| lane.recycle(builder));
     }
 
-    /// Partitions that have got something to send since the last call.
+    /// Returns the partitions that have received new batches since the last call.
     pub(crate) fn take_dirty(&self) -> Vec<u32> {
         std::mem::take(&mut *self.dirty.lock())
     }
 
-    /// Ends a batch: its tickets resolve, its bytes are free again.
+    /// Resolves a batch's tickets and releases its bytes.
     pub(crate) fn resolve(&self, id: u64, completion: &Completion, cost: usize, outcome: Outcome) {
         if let Err(error) = &outcome {
             self.failures.note(error);
         }
-        // The bytes are free before anybody is told, and nobody misses the batch in the register before all are told.
+        // Release the bytes before waking the tickets, and wake them before unregistering the
+        // batch.
         self.bound.add_permits(cost);
         completion.complete(outcome);
         self.register.lock().remove(&id);
     }
 
-    /// Ends batches that were never sent.
+    /// Fails batches that were never sent.
     pub(crate) fn fail_gathered(&self, batches: Vec<Gathered>, error: &SendError) {
         for Gathered { id, completion, cost, .. } in batches {
             self.resolve(id, &completion, cost, Err(error.clone()));
         }
     }
 
-    /// Admits nothing more, because nothing more can be written, and fails what has not been sent.
+    /// Records a fatal error: stops accepting events and fails the queued ones.
     pub(crate) fn poison(&self, refusal: &Refusal) {
         _ = self.poisoned.set(refusal.clone());
         if !self.register.lock().is_empty() {
-            // Whoever holds a ticket hears of it.
+            // The pending tickets report the error.
             self.is_told.store(true, Ordering::Release);
         }
         let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
@@ -367,17 +373,19 @@ impl Shared {
         }
     }
 
-    /// The driver is about to go: nothing more is admitted here. Said before the first ticket hears of it, for whoever does may send again at once.
+    /// Stops accepting events because the driver is exiting. Must run before any ticket fails,
+    /// since its holder may resend immediately.
     pub(crate) fn stop(&self) {
         let stopped = Refusal::stopped("the producer").nothing_sent();
         if !self.closed.swap(true, Ordering::AcqRel) && self.poisoned.set(stopped).is_ok() {
-            // Events that were under way say it. If there were none, nothing has happened that anybody must hear of.
+            // Pending tickets report the error. If there are none, nothing was lost and no report
+            // is needed.
             self.is_told.store(true, Ordering::Release);
         }
         self.bound.close();
     }
 
-    /// Ends every batch there is, after [`Shared::stop`]: nobody else would.
+    /// Fails every remaining batch after [`Shared::stop`], since no driver is left to resolve them.
     pub(crate) fn abandon(&self) {
         let stopped = Refusal::stopped("the producer");
         let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
@@ -394,7 +402,7 @@ impl Shared {
         }
     }
 
-    /// Admits nothing more. What was admitted is sent without lingering.
+    /// Stops accepting events, and sends the queued ones without lingering.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.bound.close();
@@ -402,12 +410,12 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Whether nothing more can be written here, and somebody knows.
+    /// Returns whether this incarnation has failed and the error has been reported.
     pub(crate) fn is_over(&self) -> bool {
         self.is_told.load(Ordering::Acquire)
     }
 
-    /// Whether nothing more comes and everything is resolved.
+    /// Returns whether no more events are accepted and every batch is resolved.
     pub(crate) fn is_finished(&self) -> bool {
         let is_last = self.closed.load(Ordering::Acquire) || self.poisoned.get().is_some();
         is_last && self.register.lock().is_empty()
@@ -424,10 +432,11 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Waits until everything admitted so far is resolved; the first failure among what was not yet.
+    /// Waits for the batches that are unresolved now, and returns the first failure among them.
     pub(crate) async fn flush(&self) -> Result<(), SendError> {
         self.seal_all();
-        // What has failed by now is in `failures`, though it may still be in the register: it would be told twice.
+        // Skip completed batches that are still registered. Their failures are already in
+        // `failures`, and would be reported twice.
         let admitted: Vec<_> = {
             let register = self.register.lock();
             register.values().filter(|it| !it.is_complete()).cloned().collect()
@@ -439,7 +448,7 @@ impl Shared {
         outcome
     }
 
-    /// Bytes admitted and not resolved.
+    /// Returns the bytes admitted and not yet resolved.
     pub(crate) fn unacked_bytes(&self) -> usize {
         let bound = self.settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         bound.saturating_sub(self.bound.available_permits())
@@ -464,7 +473,7 @@ mod tests {
         shared.failures.note(&SendError::Closed);
         completion.complete(Err(SendError::Closed));
         soon("flushing", producer.flush()).await.unwrap_err();
-        // Any task may flush, on whatever thread it goes on: only what can be sent to one can be boxed like this.
+        // `boxed` also checks that the future is `Send`.
         soon("flushing again", producer.flush().boxed()).await.unwrap();
     }
 }

@@ -1,6 +1,4 @@
-//! One ProduceStream to one broker: opens it and hands everything that comes back to the driver.
-//!
-//! Owns: the handshake and its deadline. Never: decides what to send or what an answer means.
+//! One ProduceStream to a broker: opens it with a timeout and forwards its responses to the driver.
 
 use std::sync::Arc;
 
@@ -17,7 +15,7 @@ use crate::error::Refusal;
 use crate::last_word::LastWord;
 use crate::tasks::Task;
 
-/// What happens on a stream.
+/// An event on a stream.
 #[derive(Debug)]
 pub(crate) enum Heard {
     /// The broker is ready for batches.
@@ -26,22 +24,22 @@ pub(crate) enum Heard {
     Ack(v1::ProduceAck),
     /// A batch failed.
     Failure(v1::ProduceFailure),
-    /// Send nothing more here.
+    /// The broker accepts no more batches on this stream.
     Goodbye,
-    /// The stream is gone; nothing follows.
+    /// The stream has ended. This is the last event.
     Lost(Refusal),
 }
 
 /// The driver's end of a stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    /// Bounded by what the producer may have unacknowledged: everything in it counts there.
+    /// Bounded in effect by `unacked_bytes_max`.
     requests: mpsc::UnboundedSender<v1::ProduceStreamRequest>,
     task: tokio::task::JoinHandle<()>,
 }
 
 impl Stream {
-    /// Opens a stream to `address`; what is heard goes to `heard` with this `id`.
+    /// Opens a stream to `address`, and sends its events to `inbound`, tagged with `id`.
     pub(crate) fn open(
         client: &Client,
         address: Arc<str>,
@@ -62,7 +60,7 @@ impl Stream {
         Self { requests, task }
     }
 
-    /// Sends a batch. If the stream is gone, the driver hears of that by [`Heard::Lost`].
+    /// Sends a batch. If the stream has ended, the driver receives [`StreamEvent::Lost`].
     pub(crate) fn send(&self, batch: v1::ProduceBatch) {
         let message = Some(Request::Batch(batch));
         _ = self.requests.send(v1::ProduceStreamRequest { message });
@@ -75,7 +73,7 @@ impl Drop for Stream {
     }
 }
 
-/// Reads until the stream ends; returns why it did.
+/// Forwards responses until the stream ends, and returns why it ended.
 async fn listen(
     client: &Client,
     address: &Arc<str>,
@@ -119,7 +117,7 @@ async fn listen(
             Some(Response::Ack(ack)) => Heard::Ack(ack),
             Some(Response::Failure(failure)) => Heard::Failure(failure),
             Some(Response::Goodbye(_)) => Heard::Goodbye,
-            // A message of a later version; it does not concern batches in flight.
+            // A message type from a later version, which does not affect batches in flight.
             None => continue,
             Some(Response::Initialized(_)) => {
                 return Refusal::connection(format!("{address} opened the stream twice"));

@@ -1,6 +1,4 @@
-//! A service's instances, kept up to date: a task that keeps a stream to some node.
-//!
-//! Owns: what was told last, and finding another node when the stream breaks. Never: decides who lives.
+//! Watches a service's instances through a stream to any node, and reconnects when it breaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,16 +16,18 @@ use crate::error::{AdminError, Refusal};
 use crate::opening::{open_in_time, open_once};
 use crate::tasks::Task;
 
-/// The instances of a service, kept up to date in the background; from [`Registry::watch`](super::Registry::watch).
+/// The instances of a service, kept up to date in the background; created by
+/// [`Registry::watch`](super::Registry::watch).
 ///
-/// If the node that tells of changes goes away, another one is asked; until one answers, this shows who was there last.
+/// If the watched node is lost, the client reconnects to another. Meanwhile the last known
+/// instances are returned.
 #[derive(Debug)]
 pub struct Instances {
     client: Client,
     service: String,
-    /// Its end ends the task.
+    /// Dropping this stops the task.
     seen: watch::Receiver<Arc<[Instance]>>,
-    /// Whose turn it is.
+    /// The round-robin counter of `pick`.
     turn: AtomicUsize,
 }
 
@@ -42,7 +42,7 @@ impl Instances {
             place: None,
         };
         let told = open_in_time(shared, TELL, |address| watcher.open_at(address)).await;
-        // It only reads.
+        // A watch has no side effects.
         let told = told.map_err(|refusal| AdminError::Refused(refusal.nothing_sent()))?;
         let stream = watcher.begin(told);
         let (tell, seen) = watch::channel(watcher.list());
@@ -50,20 +50,23 @@ impl Instances {
         Ok(Self { seen, turn: AtomicUsize::new(turn), client, service })
     }
 
-    /// Those there are now, by id.
+    /// Returns the current instances, sorted by id.
     pub fn current(&self) -> Arc<[Instance]> {
         self.seen.borrow().clone()
     }
 
-    /// One of those there are now, another one each time; none if nobody is there.
+    /// Picks an instance round-robin, or returns `None` if there are none.
     pub fn pick(&self) -> Option<Instance> {
         let current = self.current();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(current.len())?;
         current.get(turn).cloned()
     }
 
-    /// Waits until there are others than when this was last called, and answers with them; `None` if there will be no news, because the
-    /// client's runtime has ended and no node tells who is there. Changes that come faster than this is called are told as one. Cancel safe.
+    /// Waits until the instances differ from those of the last call, and returns them. Changes
+    /// between calls are coalesced. Cancel safe.
+    ///
+    /// Returns `None` if the background task died with its runtime and the watch could not be
+    /// restarted.
     pub async fn changed(&mut self) -> Option<Arc<[Instance]>> {
         if self.seen.changed().await.is_err() {
             self.begin_anew().await?;
@@ -71,10 +74,11 @@ impl Instances {
         Some(self.seen.borrow_and_update().clone())
     }
 
-    /// Waits until somebody is there, and answers with one, another one each time; `None` as with [`Instances::changed`].
+    /// Waits until there is an instance, and picks one round-robin. Returns `None` in the same case
+    /// as [`Instances::changed`].
     pub async fn wait_for_any(&mut self) -> Option<Instance> {
         loop {
-            // The borrow locks the list, for as long as it lives.
+            // Drop the borrow immediately, because it locks the list.
             let found = self.seen.wait_for(|instances| !instances.is_empty()).await.map(drop);
             match found {
                 Ok(()) => return self.pick(),
@@ -83,7 +87,7 @@ impl Instances {
         }
     }
 
-    /// The task ended unasked, most often with its runtime. What it saw last may be old.
+    /// Restarts the watch after its task has died, usually with its runtime.
     async fn begin_anew(&mut self) -> Option<()> {
         match Self::begin(self.client.clone(), self.service.clone()).await {
             Ok(anew) => {
@@ -98,22 +102,22 @@ impl Instances {
     }
 }
 
-/// What a node is asked to do.
+/// The action named in errors: "ADDRESS did not ...".
 const TELL: &str = "tell who is there";
 
-/// What a node has told, and will tell.
+/// An open watch stream with its first message, the full list.
 struct Told {
     first: v1::RegistryServiceWatchResponse,
     stream: Streaming<v1::RegistryServiceWatchResponse>,
     place: Place,
 }
 
-/// The task's side.
+/// The state of the background task.
 struct Watcher {
     client: Client,
     service: String,
     known: BTreeMap<String, Instance>,
-    /// On a connection, for as long as the stream lives.
+    /// Held for as long as the stream is open.
     place: Option<Place>,
 }
 
@@ -130,7 +134,7 @@ impl Watcher {
         }
     }
 
-    /// For ever.
+    /// Applies updates forever, and reconnects when the stream breaks.
     async fn follow(
         &mut self,
         mut stream: Streaming<v1::RegistryServiceWatchResponse>,
@@ -166,7 +170,7 @@ impl Watcher {
         }
     }
 
-    /// At whichever node tells who is there.
+    /// Opens a watch on the first node that accepts it.
     async fn open(&self) -> Result<Told, Refusal> {
         open_once(&self.client.shared, TELL, |address| self.open_at(address)).await
     }
@@ -182,7 +186,7 @@ impl Watcher {
         }
     }
 
-    /// Who is there, and the stream that tells of changes.
+    /// Applies a new watch's full list, and returns its stream of changes.
     fn begin(&mut self, told: Told) -> Streaming<v1::RegistryServiceWatchResponse> {
         self.place = Some(told.place);
         self.take_in(told.first);
@@ -205,7 +209,7 @@ impl Watcher {
         self.known.values().cloned().collect()
     }
 
-    /// What another node told may be what was known.
+    /// Publishes the list if it has changed. After a reconnect, it often has not.
     fn show(&self, tell: &watch::Sender<Arc<[Instance]>>) {
         let list = self.list();
         tell.send_if_modified(|shown| {

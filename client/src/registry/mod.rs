@@ -1,7 +1,4 @@
-//! The registry of services: announce an instance, find those of others.
-//!
-//! Owns: [`Registry`] and what instances look like to services. Never: keeps a lease (`registration` does) or follows changes
-//! (`instances` does).
+//! The service registry: announce an instance, and discover the instances of other services.
 
 mod instances;
 mod registration;
@@ -19,13 +16,14 @@ use crate::error::AdminError;
 pub use instances::Instances;
 pub use registration::Registration;
 
-/// The lease of an instance that does not say otherwise.
+/// The default lease of an instance.
 const LEASE_DEFAULT: Duration = Duration::from_secs(10);
 
-/// The registry of services, kept by the cluster; from [`Client::registry`]. Cheap to clone.
+/// A handle to the cluster's service registry, created by [`Client::registry`]. Cheap to clone.
 ///
-/// A service announces its instance when it is ready to work. The instance stays as long as its [`Registration`] lives; if the process dies
-/// without a word, it goes when its lease ends. Others watch the service and always have somebody who lives.
+/// A service announces its instance when it is ready to serve. The instance stays registered as
+/// long as its [`Registration`] lives. If the process crashes, it is removed when its lease
+/// expires. Callers watch the service to find live instances.
 ///
 /// ```
 /// # #[tokio::main]
@@ -41,10 +39,10 @@ const LEASE_DEFAULT: Duration = Duration::from_secs(10);
 /// let instance = NewInstance::at("10.0.0.7:9000").attribute("requests", "pricing.requests");
 /// let registration = client.registry().announce("pricing", instance).await?;
 ///
-/// // Who needs it:
+/// // The caller:
 /// let mut pricing = client.registry().watch("pricing").await?;
-/// let somebody = pricing.pick().ok_or("nobody is there")?;
-/// assert_eq!(somebody.attribute("requests"), Some("pricing.requests"));
+/// let instance = pricing.pick().ok_or("no instances")?;
+/// assert_eq!(instance.attribute("requests"), Some("pricing.requests"));
 ///
 /// registration.close().await?;
 /// assert!(pricing.changed().await.is_some_and(|instances| instances.is_empty()));
@@ -57,7 +55,7 @@ pub struct Registry {
 }
 
 impl Client {
-    /// The registry of services: who is there.
+    /// Returns a handle to the service registry.
     pub fn registry(&self) -> Registry {
         Registry::new(self.clone())
     }
@@ -68,7 +66,8 @@ impl Registry {
         Self { client }
     }
 
-    /// Announces an instance of a service under an id that nobody else has, and keeps it announced for as long as the answer lives.
+    /// Registers an instance of a service under a unique id, for as long as the returned
+    /// [`Registration`] lives.
     pub async fn announce(
         &self,
         service: impl Into<String>,
@@ -80,18 +79,18 @@ impl Registry {
             id: format!("{:032x}", self.client.shared.env.unique()),
             address,
             attributes,
-            // 0 would mean the default; the broker refuses what is too short or too long.
+            // 0 would mean the default. The broker rejects a lease that is too short or too long.
             lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX).max(1),
         };
         Registration::begin(self.client.clone(), instance).await
     }
 
-    /// The instances of a service, kept up to date. It is no error if there are none.
+    /// Watches the instances of a service. A service without instances is not an error.
     pub async fn watch(&self, service: impl Into<String>) -> Result<Instances, AdminError> {
         Instances::begin(self.client.clone(), service.into()).await
     }
 
-    /// The instances there are now, by service and id: of one service, or of all.
+    /// Lists the current instances of one service or of all, sorted by service and id.
     pub async fn list(&self, service: Option<&str>) -> Result<Vec<Instance>, AdminError> {
         let request =
             v1::RegistryServiceListRequest { service: service.unwrap_or_default().to_owned() };
@@ -107,58 +106,61 @@ impl Registry {
 /// An instance to announce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewInstance {
-    /// Where it is reached, in whatever form its users understand; empty if requests go over topics.
+    /// The instance's address, in any form that its callers understand; empty if requests go
+    /// through topics.
     pub address: String,
-    /// What else its users must know. At most 32, with keys of up to 64 and values of up to 256 bytes.
+    /// Metadata for callers: at most 32 entries, with keys of up to 64 bytes and values of up to
+    /// 256.
     pub attributes: BTreeMap<String, String>,
-    /// How long it stays without a heartbeat: from 1 s to 1 h. It sends one every third of that time.
+    /// How long the instance stays registered without a heartbeat, from 1 s to 1 h. The client
+    /// sends at least three heartbeats per lease.
     pub lease: Duration,
 }
 
 impl Default for NewInstance {
-    /// Without address and attributes, with a lease of 10 s.
+    /// No address, no attributes, and a lease of 10 s.
     fn default() -> Self {
         Self { address: String::new(), attributes: BTreeMap::new(), lease: LEASE_DEFAULT }
     }
 }
 
 impl NewInstance {
-    /// An instance that is reached at this address.
+    /// Creates an instance with this address.
     pub fn at(address: impl Into<String>) -> Self {
         Self { address: address.into(), ..Self::default() }
     }
 
-    /// Adds something that its users must know, for example the topic that it takes requests from.
+    /// Adds metadata for callers, such as the topic on which the instance accepts requests.
     pub fn attribute(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.attributes.insert(key.into(), value.into());
         self
     }
 
-    /// Sets how long it stays without a heartbeat. A short lease takes a dead instance out sooner, and a live one that cannot reach the
-    /// cluster for a while too.
+    /// Sets how long the instance stays registered without a heartbeat. A short lease removes a
+    /// dead instance sooner, but also a live one that briefly cannot reach the cluster.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
         self
     }
 }
 
-/// An instance of a service that is announced.
+/// A registered instance of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
     /// The service.
     pub service: String,
-    /// Its id, which no other instance has, nor the same process after a restart.
+    /// A unique id, which changes when the process restarts.
     pub id: String,
-    /// Where it is reached; may be empty.
+    /// The instance's address; may be empty.
     pub address: String,
-    /// What else its users must know.
+    /// Metadata for callers.
     pub attributes: BTreeMap<String, String>,
-    /// How long it stays without a heartbeat.
+    /// How long the instance stays registered without a heartbeat.
     pub lease: Duration,
 }
 
 impl Instance {
-    /// An attribute, if the instance has it.
+    /// Returns the value of an attribute.
     pub fn attribute(&self, key: &str) -> Option<&str> {
         self.attributes.get(key).map(String::as_str)
     }

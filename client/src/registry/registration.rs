@@ -1,6 +1,5 @@
-//! One announced instance: a task that renews its lease, and announces it again when the lease was lost.
-//!
-//! Owns: when to renew. Never: says who is there; the lease on the broker does.
+//! Keeps one instance registered: a task renews its lease, and registers it again if the lease
+//! expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,28 +16,29 @@ use crate::connections::registry_service;
 use crate::error::{AdminError, Refusal, reason};
 use crate::tasks::Task;
 
-/// Renewals in the time of one lease.
+/// The minimum number of renewals in one lease period.
 const RENEWALS_PER_LEASE: u32 = 3;
-/// The shortest time that a renewal is given.
+/// The minimum timeout of a renewal.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
-/// Longest wait for the cluster to take the instance out.
+/// The maximum timeout of a deregistration.
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 
-/// Who waits for an instance to be taken out.
+/// Delivers the outcome of the deregistration to the caller of `close`.
 type Farewell = oneshot::Sender<Result<(), AdminError>>;
 
-/// An instance that is announced; from [`Registry::announce`](super::Registry::announce).
+/// Keeps an instance registered; created by [`Registry::announce`](super::Registry::announce).
 ///
-/// It renews its lease in the background. If the lease was lost, because the cluster could not be reached for that long, it announces the
-/// instance again as soon as it can. Dropped, it takes the instance out, without waiting for that; [`Registration::close`] waits.
+/// It renews the lease in the background. If the lease expires while the cluster is unreachable, it
+/// registers the instance again as soon as possible. Dropping it deregisters the instance in the
+/// background; [`Registration::close`] waits for that.
 #[derive(Debug)]
 pub struct Registration {
     client: Client,
     service: String,
     id: String,
-    /// The instance is certainly announced until then.
+    /// The time until which the lease is certainly valid.
     held_until: Arc<Mutex<Instant>>,
-    /// Its end, or somebody who waits, ends the task.
+    /// Stops the task when it is used or dropped.
     closing: oneshot::Sender<Farewell>,
 }
 
@@ -62,26 +62,28 @@ impl Registration {
         Ok(Self { client, service, id, held_until, closing })
     }
 
-    /// The service.
+    /// Returns the service's name.
     pub fn service(&self) -> &str {
         &self.service
     }
 
-    /// The instance's id, by which others find it among those of the service.
+    /// Returns the instance's id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether the lease is certainly held: the cluster has renewed it within its time. If not, others may not see the instance.
+    /// Returns whether the lease is certainly valid. If it is not, callers may not see the
+    /// instance.
     pub fn is_held(&self) -> bool {
         self.client.shared.env.now() < *self.held_until.lock()
     }
 
-    /// Takes the instance out; others know it when this returns. If it fails, the instance goes when its lease ends.
+    /// Deregisters the instance and waits for the cluster to confirm. On failure, the instance is
+    /// removed when its lease expires.
     pub async fn close(self) -> Result<(), AdminError> {
         let (farewell, gone) = oneshot::channel();
         _ = self.closing.send(farewell);
-        // Its task ends only when it is told to, or with the runtime.
+        // This fails only if the task has already died, usually with its runtime.
         gone.await.unwrap_or_else(|_| {
             let stopped = Refusal::stopped("the task that kept the instance announced");
             Err(AdminError::Refused(stopped))
@@ -89,7 +91,7 @@ impl Registration {
     }
 }
 
-/// The task's side.
+/// The state of the background task.
 struct Keeper {
     admin: Admin,
     instance: v1::ServiceInstance,
@@ -105,7 +107,7 @@ impl Keeper {
         };
         let gone = self.leave().await;
         match waiting {
-            // Nobody may be waiting.
+            // The receiver may be gone.
             Some(waiting) => _ = waiting.send(gone),
             None => {
                 if let Err(error) = gone {
@@ -116,7 +118,7 @@ impl Keeper {
         }
     }
 
-    /// Renews for ever.
+    /// Renews the lease forever.
     async fn keep(&self) {
         let shared = &self.admin.client.shared;
         let patience = (self.lease / RENEWALS_PER_LEASE).max(PATIENCE_MIN);
@@ -160,7 +162,7 @@ impl Keeper {
     async fn register(&self, patience: Duration) -> Result<(), AdminError> {
         let sent_at = self.admin.client.shared.env.now();
         let request = v1::RegistryServiceRegisterRequest { instance: Some(self.instance.clone()) };
-        // The same twice is the same as once.
+        // Registering again is idempotent.
         self.admin
             .call_within(patience, Repeat::Freely, request, async |channel, request| {
                 registry_service(channel).register(request).await
@@ -183,7 +185,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// The broker counts from when the call arrived, which is later.
+    /// Extends the lease from the send time. That is conservative: the broker counts from the
+    /// arrival.
     fn hold(&self, sent_at: Instant) {
         *self.held_until.lock() = sent_at + self.lease;
     }

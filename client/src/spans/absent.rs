@@ -1,4 +1,4 @@
-//! What [`recorded`](super) does, without the feature: nothing.
+//! No-op stand-ins for [`recorded`](super), used without the `opentelemetry` feature.
 
 use crate::error::SendError;
 use crate::event::CurrentTrace;

@@ -1,7 +1,7 @@
-//! Spans by OpenTelemetry's conventions for messaging, which may still change: all names are in this file.
+//! Spans that follow OpenTelemetry's messaging conventions. The conventions may still change, so
+//! all names are in this file.
 //!
-//! Owns: what is a span, whose child it is, and what it says. Never: exports; the service sets its provider, and without one nothing is
-//! recorded.
+//! The application installs the tracer provider. Without one, nothing is recorded.
 
 use opentelemetry::trace::{
     FutureExt, Link, Span, SpanBuilder, SpanContext, SpanId, SpanKind, Status, TraceContextExt,
@@ -14,10 +14,10 @@ use crate::error::SendError;
 use crate::event::{self, CurrentTrace, TRACEPARENT, TRACESTATE, TraceContext};
 use crate::record::{Event, Header, Record};
 
-/// The version of the conventions that the names below are of.
+/// The version of the conventions that the names follow.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.37.0";
 const SYSTEM: &str = "highwater";
-/// Of a batch with more events, the first ones are linked.
+/// The most events of a batch that its span links to.
 const LINKS_MAX: usize = 128;
 
 fn tracer() -> global::BoxedTracer {
@@ -27,7 +27,7 @@ fn tracer() -> global::BoxedTracer {
     global::tracer_with_scope(scope.build())
 }
 
-/// A span named `OPERATION TOPIC`.
+/// Builds a span named `OPERATION TOPIC`.
 fn span_of(
     (operation, kind_of_operation): (&'static str, &'static str),
     topic: &str,
@@ -53,7 +53,7 @@ fn offset(offset: i64) -> KeyValue {
     KeyValue::new("messaging.highwater.offset", offset)
 }
 
-/// A step that was taken elsewhere.
+/// Converts a propagated trace context into a remote span context.
 fn remote(step: &CurrentTrace) -> SpanContext {
     let state = step.state.as_deref().and_then(|state| state.parse::<TraceState>().ok());
     SpanContext::new(
@@ -65,7 +65,7 @@ fn remote(step: &CurrentTrace) -> SpanContext {
     )
 }
 
-/// A span as events name it; `None` if there is none.
+/// Converts a span context for propagation. Returns `None` if it is invalid.
 fn step_of(span: &SpanContext) -> Option<CurrentTrace> {
     let trace = u128::from_be_bytes(span.trace_id().to_bytes());
     let parent = u64::from_be_bytes(span.span_id().to_bytes());
@@ -74,7 +74,7 @@ fn step_of(span: &SpanContext) -> Option<CurrentTrace> {
     Some(CurrentTrace { trace, state: (!state.is_empty()).then(|| state.into()) })
 }
 
-/// What comes before: the service's own span, or else this step.
+/// Returns the parent context: the application's active span, or else `trace_context`.
 fn parent(step: Option<&CurrentTrace>) -> Context {
     let context = Context::current();
     match step {
@@ -83,19 +83,20 @@ fn parent(step: Option<&CurrentTrace>) -> Context {
     }
 }
 
-/// The way of an event from `send` to its acknowledgement.
+/// The span from an event's `send` to its acknowledgement.
 #[derive(Debug)]
 pub(crate) struct Publishing(Option<global::BoxedSpan>);
 
 impl Publishing {
-    /// Whoever reads the event comes after this span, unless the event names another step.
+    /// Starts the span and writes it into the record's headers, unless the record brings a trace
+    /// context of its own.
     pub(crate) fn begin(topic: &str, record: &mut Record) -> Self {
         let brought = event::trace_of(&record.headers);
         let current = event::current_trace();
         let parent = parent(brought.as_ref().or(current.as_ref()));
         let span = span_of(("publish", "send"), topic, SpanKind::Producer, []);
         let span = tracer().build_with_context(span, &parent);
-        // Without a provider there is no span, and this is the parent's.
+        // Without a provider no span is created, and the parent's context is returned.
         if span.span_context().span_id() == parent.span().span_context().span_id() {
             return Self(None);
         }
@@ -110,7 +111,7 @@ impl Publishing {
         Self(Some(span))
     }
 
-    /// With the event's partition and offset, or why it was not published.
+    /// Ends the span with the event's partition and offset, or with its error.
     pub(crate) fn end(self, outcome: Result<(u32, i64), &SendError>) {
         let Some(mut span) = self.0 else { return };
         match outcome {
@@ -126,7 +127,7 @@ fn fail(span: &mut impl Span, kind: &str, text: String) {
     span.set_status(Status::error(text));
 }
 
-/// The spans of a batch's events, by their places in it.
+/// The spans of a batch's events, with their indexes in the batch.
 #[derive(Debug, Default)]
 pub(crate) struct Followed(Mutex<Vec<(u32, Publishing)>>);
 
@@ -137,7 +138,7 @@ impl Followed {
         }
     }
 
-    /// Ends all there are, with the batch's partition and first offset.
+    /// Ends all spans with the batch's partition and base offset, or with its error.
     pub(crate) fn end(&self, outcome: Result<(u32, i64), &SendError>) {
         for (index, span) in std::mem::take(&mut *self.0.lock()) {
             span.end(outcome.map(|(partition, first)| (partition, first + i64::from(index))));
@@ -145,11 +146,11 @@ impl Followed {
     }
 }
 
-/// One call of a handler.
+/// The span of one handler call.
 pub(crate) struct Processing(Context);
 
 impl Processing {
-    /// `step` is what the event comes after.
+    /// Starts the span. `trace_context` is the one that the event carries.
     pub(crate) fn begin(event: &Event, group: &str, step: Option<&CurrentTrace>) -> Self {
         let parent = parent(step);
         let more = [
@@ -158,7 +159,7 @@ impl Processing {
             KeyValue::new("messaging.consumer.group.name", group.to_owned()),
         ];
         let mut span = span_of(("process", "process"), &event.topic, SpanKind::Consumer, more);
-        // Within a span of the service the event's own is no parent.
+        // If the application's span is the parent, link to the publisher's span instead.
         if let Some(step) = step.filter(|_| Context::current().has_active_span()) {
             span = span.with_links(vec![Link::with_context(remote(step))]);
         }
@@ -166,12 +167,13 @@ impl Processing {
         Self(parent.with_span(span))
     }
 
-    /// What the handler's events come after; what was received, if nothing is recorded.
+    /// Returns the context for events that the handler publishes: this span, or `received` if
+    /// nothing is recorded.
     pub(crate) fn step(&self, received: Option<CurrentTrace>) -> Option<CurrentTrace> {
         step_of(self.0.span().span_context()).or(received)
     }
 
-    /// The handler's own spans are within this one.
+    /// Runs the handler with this span as the parent of its own spans.
     pub(crate) async fn around<F: Future>(&self, handling: F) -> F::Output {
         handling.with_context(self.0.clone()).await
     }
@@ -186,7 +188,8 @@ impl Processing {
     }
 }
 
-/// Events of one partition were given to the service at once. Without a length: a service that waits for events does nothing.
+/// Records the delivery of a batch to the application. The span has no duration, because waiting
+/// for events is not work.
 pub(crate) fn received(topic: &str, number: u32, events: &[Event]) {
     let count = i64::try_from(events.len()).unwrap_or(i64::MAX);
     let more = [partition(number), KeyValue::new("messaging.batch.message_count", count)];
@@ -196,7 +199,7 @@ pub(crate) fn received(topic: &str, number: u32, events: &[Event]) {
     tracer().build(span).end();
 }
 
-/// Spans that begin in this future come after the step, whatever span is around it.
+/// Runs a future whose spans are children of `trace_context`, regardless of the enclosing span.
 pub(crate) async fn after<F: Future>(step: &CurrentTrace, future: F) -> F::Output {
     future.with_context(Context::current().with_remote_span_context(remote(step))).await
 }

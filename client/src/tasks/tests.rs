@@ -1,4 +1,4 @@
-//! Ends each kind of task under whoever waits for it, and holds what the list says of that.
+//! Aborts each kind of task while a caller depends on it, and checks the documented behaviour.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ impl Case {
         soon("publishing", sent).await.map(|ack| ack.offset)
     }
 
-    /// Ends all tasks of a kind, as soon as there is one.
+    /// Waits for a task of this kind, then aborts all of them.
     async fn kill(&self, task: Task) {
         let env = &self.client.shared.env;
         until(format_args!("a task of kind {task:?}"), async || env.kill(task) > 0).await;
@@ -86,7 +86,7 @@ impl Case {
         self.send("next").await.unwrap();
     }
 
-    /// What a stream is asked for goes on with another one.
+    /// Checks that a stream's work continues on a new stream.
     async fn kill_streams(&self, task: Task) {
         let mut events = self.client.consumer(TOPIC).subscribe().await.unwrap();
         soon("an event", events.next()).await.unwrap().unwrap();
@@ -145,7 +145,7 @@ impl Case {
         assert_eq!(error.reason(), reason::STOPPED);
     }
 
-    /// The task that takes questions, or the one that answers.
+    /// Aborts the task that receives requests, or the one that handles a request.
     async fn kill_answering(&self, task: Task) {
         let pricing = self.client.service("pricing");
         let has_begun = Arc::new(Notify::new());

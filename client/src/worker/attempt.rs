@@ -1,6 +1,5 @@
-//! One call of a handler, and what its failure says.
-//!
-//! Owns: when handlers may run, how long, and whether a failure counts against its event. Never: what follows from an outcome (`lanes`).
+//! One call of a handler: its concurrency limit, circuit breaker and timeout, and whether a failure
+//! counts against the event.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -21,15 +20,17 @@ use crate::event::{self, Cause};
 use crate::record::Event;
 use crate::spans::Processing;
 
-/// What is known of an event's attempts.
+/// The history of one event's attempts.
 pub(super) struct Tries<'a> {
-    /// How often a handler was called.
+    /// The number of handler calls.
     pub(super) attempts: u32,
-    /// How often it failed by the event's own fault.
+    /// The number of failures attributed to the event.
     pub(super) failures: u32,
-    /// How often it failed while the breaker was closed: pauses grow with that. After an outage nobody waits for long.
+    /// The number of failures while the breaker was closed. Only these grow the backoff, so that
+    /// retries resume promptly after an outage.
     pub(super) pauses: u32,
-    /// When the breaker last counted a failure: while others do well, one event's tries are one.
+    /// When the breaker last counted a failure. While other events succeed, this event counts once
+    /// per window.
     counted: Option<Instant>,
     suspect: Suspect<'a>,
 }
@@ -41,7 +42,8 @@ impl<'a> Tries<'a> {
 }
 
 impl<S: Send + Sync + 'static> KeyedExecutor<S> {
-    /// Calls the handler once. Also says whether a failure is the event's own affair. `None` if the event is not this worker's any more.
+    /// Calls the handler once. Returns its outcome and whether a failure counts against the event,
+    /// or `None` if the partition was lost.
     pub(super) async fn attempt(
         self: &Arc<Self>,
         job: &Job,
@@ -56,11 +58,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             if let Ok(pass) = breaker.try_pass(env.now()) {
                 break (Some(pass), slot);
             }
-            // Whoever waits for the breaker keeps no handler from running.
+            // Free the handler slot while waiting for the breaker.
             drop(slot);
             drop(self.wait(breaker.pass(|| env.now())).await);
         };
-        // It may have waited for long.
+        // The partition may have been lost during the wait.
         if self.is_lost(job) {
             return None;
         }
@@ -88,7 +90,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             tries.counted = Some(now);
         }
         let counts = match outcome {
-            // It says nothing about how handlers fare.
+            // These outcomes are no evidence of the handlers' health.
             Outcome::RetryAfter(_) | Outcome::Fatal(_) => false,
             Outcome::Retry(_) => {
                 let is_closed = pass.over(went, now - began, now);
@@ -105,7 +107,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     async fn call(&self, event: &Arc<Event>, number: u32) -> Outcome {
         let state = Arc::clone(&self.state);
         let context = Context::new(state, Arc::clone(event), number, self.client.clone());
-        // The parent stays the one that was received: a step that nobody recorded would leave a gap.
+        // Keep the received parent span: an unrecorded span would leave a gap in the trace.
         let received = event.step();
         let span = tracing::info_span!(
             "handle",
@@ -133,7 +135,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     }
 }
 
-/// What a service's own code answers; a panic in it is an error.
+/// Calls application code, and converts a panic into an error.
 pub(super) async fn unless_it_panics<'a, T>(
     call: impl FnOnce() -> BoxFuture<'a, Result<T, Cause>>,
 ) -> Result<T, String> {

@@ -1,6 +1,5 @@
-//! The dead-letter topic: where events go that could not be handled, with why.
-//!
-//! Owns: the headers that say so, and that the topic is there. Never: decides which events go there.
+//! Creates the dead-letter topic and publishes failed events to it, with headers that describe the
+//! failure.
 
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};
@@ -8,23 +7,24 @@ use crate::producer::Producer;
 use crate::record::{Event, Header, Record};
 use crate::types::NewTopic;
 
-/// The header that says why an event is in a dead-letter topic.
+/// The header with the reason why an event was dead-lettered.
 pub const DEAD_LETTER_REASON: &str = "dead-letter-reason";
-/// How often it was tried.
+/// The header with the number of attempts.
 pub const DEAD_LETTER_ATTEMPTS: &str = "dead-letter-attempts";
-/// The consumer group whose worker gave it up.
+/// The header with the consumer group that gave up on the event.
 pub const DEAD_LETTER_GROUP: &str = "dead-letter-group";
-/// The topic that it was read from.
+/// The header with the event's original topic.
 pub const DEAD_LETTER_TOPIC: &str = "dead-letter-topic";
-/// The partition.
+/// The header with the event's original partition.
 pub const DEAD_LETTER_PARTITION: &str = "dead-letter-partition";
-/// The offset.
+/// The header with the event's original offset.
 pub const DEAD_LETTER_OFFSET: &str = "dead-letter-offset";
 
-/// What headers hold at the most of a reason.
+/// The length at which the reason header is truncated.
 const REASON_BYTES_MAX: usize = 4 << 10;
 
-/// What is said of an event that leaves no room for all of it: from everything to nothing, which is as much as the event's own topic took.
+/// The header sets to try, in order, until the record fits. The last is empty, which leaves the
+/// record no larger than in its original topic.
 const HEADERS: [&[&str]; 4] = [
     &[
         DEAD_LETTER_REASON,
@@ -45,7 +45,7 @@ const HEADERS: [&[&str]; 4] = [
     &[],
 ];
 
-/// Creates the topic if it is not there.
+/// Creates the topic if it does not exist.
 pub(super) async fn ensure(client: &Client, topic: &str) -> Result<(), AdminError> {
     let admin = client.admin();
     match admin.get_topic(topic).await {
@@ -54,27 +54,28 @@ pub(super) async fn ensure(client: &Client, topic: &str) -> Result<(), AdminErro
         Err(error) => return Err(error),
     }
     match admin.create_topic(NewTopic::new(topic).partitions(1)).await {
-        // Another worker of the group starts as well.
+        // Another worker of the group may have just created it.
         Err(error) if error.reason() != reason::TOPIC_EXISTS => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Whether an event is back in its topic for the sake of another group, which had given it up. All others have handled it.
+/// Returns whether an event is another group's dead letter that was republished to its topic. This
+/// group has already handled the original.
 pub(super) fn is_for_another(event: &Event, group: &str) -> bool {
     event.header_str(DEAD_LETTER_TOPIC) == Some(&*event.topic)
         && event.header_str(DEAD_LETTER_GROUP).is_some_and(|other| other != group)
 }
 
-/// Why an event is not in the dead-letter topic.
+/// The error of publishing a dead letter.
 pub(super) enum Unburied {
-    /// Another try may go well.
+    /// A retry may succeed.
     YetToCome(String),
-    /// However often it is tried.
+    /// A retry would fail again.
     Never(SendError),
 }
 
-/// Publishes an event as it is, with why it could not be handled; returns when that is durable.
+/// Publishes an event unchanged except for the dead-letter headers, and waits until it is durable.
 pub(super) async fn send_to_dead_letter(
     client: &Client,
     producer: &Producer,
@@ -98,7 +99,7 @@ pub(super) async fn send_to_dead_letter(
     let mut outcome = Ok(());
     for kept in HEADERS {
         let mut headers = event.headers.clone();
-        // An event that was buried before says where it came from this time.
+        // Replace the headers of an earlier dead-lettering.
         headers.retain(|header| !header.key.starts_with("dead-letter-"));
         let said = said.iter().filter(|(name, _)| kept.contains(name));
         headers.extend(said.map(|(name, value)| Header::new(*name, value.clone())));
@@ -117,7 +118,8 @@ pub(super) async fn send_to_dead_letter(
     }
     let Err(error) = outcome else { return Ok(()) };
     if error.refusal().is_some_and(Refusal::is_about_another_topic) {
-        // Somebody emptied it, by deleting it. Where it was made again already, the next try goes there.
+        // The topic was deleted, probably to empty it. Make sure that it exists for the next
+        // attempt.
         let made = ensure(client, producer.topic()).await;
         let why = made.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(Unburied::YetToCome(why));

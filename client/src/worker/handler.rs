@@ -1,6 +1,4 @@
-//! Handlers: async functions by event type, and what is put around them.
-//!
-//! Owns: [`Context`], the routing by type, and the service that tower's layers wrap. Never: retries, order, progress (`lanes`).
+//! Routes events to handlers by type, as a tower service that layers can wrap.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -16,15 +14,15 @@ use crate::client::Client;
 use crate::event::{self, Cause, TYPE};
 use crate::record::Event;
 
-/// What a handler is given beside the event. Cheap to clone.
+/// The context that a handler receives with each event. Cheap to clone.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Context<S> {
-    /// What all handlers of the worker share.
+    /// The state that all handlers of the worker share.
     pub state: Arc<S>,
-    /// The event as it was read: topic, partition, offset, headers.
+    /// The raw event, with its topic, partition, offset and headers.
     pub event: Arc<Event>,
-    /// How often it was tried, this time included; 1 for the first.
+    /// The number of this attempt, starting at 1.
     pub attempt: u32,
     /// The worker's client.
     pub client: Client,
@@ -47,7 +45,8 @@ impl<S> Context<S> {
     }
 }
 
-/// The handlers as a tower service: what [`WorkerBuilder::layer`](super::WorkerBuilder::layer) wraps.
+/// The handlers as a tower service, which [`WorkerBuilder::layer`](super::WorkerBuilder::layer)
+/// wraps.
 pub type HandlerService<S> = BoxCloneSyncService<Context<S>, Outcome, Cause>;
 
 type Handler<S> = Box<dyn Fn(Context<S>) -> BoxFuture<'static, Outcome> + Send + Sync>;
@@ -64,7 +63,7 @@ impl<S> Default for Routes<S> {
 }
 
 impl<S: Send + Sync + 'static> Routes<S> {
-    /// False if the type has a handler already.
+    /// Registers a handler. Returns false if the type already had one.
     pub(super) fn add<E, F, Fut>(&mut self, handler: F) -> bool
     where
         E: event::Event,
@@ -77,7 +76,7 @@ impl<S: Send + Sync + 'static> Routes<S> {
                     let handling = handler(event, context);
                     Box::pin(async move { handling.await.into() })
                 }
-                // However often it is read, it stays as it is.
+                // Retrying cannot fix a decoding error.
                 Err(error) => Box::pin(std::future::ready(Outcome::DeadLetter(error.to_string()))),
             }
         });
@@ -88,7 +87,8 @@ impl<S: Send + Sync + 'static> Routes<S> {
         self.handlers.is_empty()
     }
 
-    /// Whether this is for a handler, or for the dead-letter topic because nobody can say what it is.
+    /// Returns whether the event has a handler, or must be dead-lettered because its envelope is
+    /// unreadable.
     pub(super) fn handle(&self, event: &Event) -> bool {
         match event.attribute(TYPE) {
             Some(name) => self.handlers.contains_key(&*name),

@@ -1,6 +1,4 @@
-//! Deduplication: which events were handled already.
-//!
-//! Owns: [`Inbox`] and the one in memory. Never: decides when to ask (`lanes`).
+//! Deduplication of redelivered events: the [`Inbox`] trait and an in-memory implementation.
 
 use std::borrow::Cow;
 use std::collections::{HashSet, VecDeque};
@@ -11,37 +9,39 @@ use parking_lot::Mutex;
 use crate::event::{Cause, ID, SOURCE};
 use crate::record::Event;
 
-/// What makes an event the same one: its source and its id, as CloudEvents has it.
+/// The identity of an event: its CloudEvents source and id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EventId {
-    /// Who published it.
+    /// The publisher.
     pub source: String,
-    /// Its id there.
+    /// The id, unique within the source.
     pub id: String,
 }
 
 impl EventId {
-    /// The id of an event; `None` if it does not say.
+    /// Returns an event's identity, or `None` if it lacks a source or an id.
     pub fn of(event: &Event) -> Option<Self> {
         let text = |name| event.attribute(name).map(Cow::into_owned);
         Some(Self { source: text(SOURCE)?, id: text(ID)? })
     }
 }
 
-/// Remembers which events were handled. Events come at least once, and sometimes twice: what is in the inbox is not handled again.
+/// A store of handled events, which a worker uses to skip duplicates.
 ///
-/// An inbox beside the service's store, [`MemoryInbox`] for example, catches most duplicates: not the one that follows a process that died
-/// between handling and remembering. To catch that as well, the handler itself writes the id ([`EventId::of`]) in the same transaction as
-/// what it does; then [`Inbox::remember`] has nothing to do.
+/// An inbox that is separate from the service's database, such as [`MemoryInbox`], catches most
+/// duplicates, but not one caused by a crash between handling an event and recording it. To catch
+/// those too, have the handler write the id ([`EventId::of`]) in the same transaction as its
+/// changes, and make [`Inbox::remember`] a no-op.
 pub trait Inbox: Send + Sync + 'static {
-    /// Whether the event was handled. An error is tried again like a failed handler.
+    /// Returns whether the event has been handled. An error is retried with backoff.
     fn contains<'a>(&'a self, id: &'a EventId) -> BoxFuture<'a, Result<bool, Cause>>;
 
-    /// The event is handled. Called before its progress is committed. An error is tried again like a failed handler, without the handler.
+    /// Records that the event has been handled, before its offset is committed. An error is retried
+    /// with backoff, without calling the handler again.
     fn remember<'a>(&'a self, id: &'a EventId) -> BoxFuture<'a, Result<(), Cause>>;
 }
 
-/// An inbox in memory: it knows the last so many events, and none after a restart.
+/// An in-memory inbox of the most recent events. It is empty after a restart.
 #[derive(Debug)]
 pub struct MemoryInbox {
     events_max: usize,
@@ -55,7 +55,7 @@ struct Known {
 }
 
 impl MemoryInbox {
-    /// Remembers so many events; the oldest is forgotten for a new one.
+    /// Creates an inbox that holds up to `events_max` events, and evicts the oldest.
     pub fn new(events_max: usize) -> Self {
         Self { events_max: events_max.max(1), known: Mutex::default() }
     }

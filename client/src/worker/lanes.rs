@@ -1,7 +1,7 @@
-//! What happens to an event between its arrival and its progress: order per key, attempts, outcomes.
+//! Runs each event from its delivery to its acknowledgement: ordering by key, retries and outcomes.
 //!
-//! Owns: lanes (one for each key at hand, in which events wait for one another), the bounds. Never: calls handlers (`attempt` does), reads
-//! topics or commits; it acknowledges deliveries, and the group's session does the rest.
+//! Each key with events in progress has a lane, a queue that one task handles in order. `attempt`
+//! calls the handlers, and the group session commits the acknowledged offsets.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -26,34 +26,35 @@ use crate::producer::Producer;
 use crate::record::Event;
 use crate::tasks::Task;
 
-/// How a worker comes to its end.
+/// The stage of a worker's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    /// It takes events.
+    /// The worker accepts events.
     Running,
-    /// It takes no more events and finishes those it has.
+    /// The worker accepts no more events, and finishes those in progress.
     Draining,
-    /// It lets go of what is not done.
+    /// The worker drops the events in progress.
     Abandoned,
 }
 
-/// Events with one key of one partition, which are handled one after the other.
+/// The topic, partition and key whose events are handled in order.
 pub(super) type LaneKey = (Arc<str>, u32, Bytes);
 
-/// An event, whatever it was delivered by: the topic with its id, partition and offset.
+/// Identifies an event across deliveries: topic, topic id, partition and offset.
 type Place = (Arc<str>, Option<Arc<str>>, u32, i64);
 
-/// Events at hand, each with what brought it again: a partition that was lost and is back brings what is still being handled.
+/// The events in progress, each with its redeliveries. A partition that is lost and regained
+/// redelivers events that are still being handled.
 pub(super) type AtHand = Mutex<HashMap<Place, Vec<Delivery>>>;
 
-/// An event and its place within the bound of those at hand.
+/// An event in progress, with its permit.
 pub(super) struct Job {
     delivery: Delivery,
     place: Place,
     _permit: OwnedSemaphorePermit,
 }
 
-/// What one worker's lanes share.
+/// The state that a worker's tasks share.
 pub(super) struct KeyedExecutor<S> {
     pub(super) client: Client,
     pub(super) group: String,
@@ -65,9 +66,9 @@ pub(super) struct KeyedExecutor<S> {
     pub(super) inbox: Option<Arc<dyn Inbox>>,
     pub(super) graveyard: Producer,
     pub(super) breaker: Option<Arc<CircuitBreaker>>,
-    /// Handlers that may run at once.
+    /// Limits the handlers that run concurrently.
     pub(super) running: Arc<Semaphore>,
-    /// Events that may be at hand, waiting ones included.
+    /// Limits the events in progress, including those that are waiting.
     pub(super) at_hand: Arc<Semaphore>,
     pub(super) at_hand_max: u32,
     pub(super) phase: watch::Sender<Phase>,
@@ -76,11 +77,11 @@ pub(super) struct KeyedExecutor<S> {
     pub(super) lanes: Mutex<HashMap<LaneKey, VecDeque<Job>>>,
     pub(super) events: AtHand,
     pub(super) witness: Witness,
-    /// The longest that one attempt may take.
+    /// The timeout of one attempt.
     pub(super) handling_max: Duration,
 }
 
-/// Sees to it that a task of the worker does not end unasked without a word.
+/// Fails the worker if one of its tasks is dropped before it finishes.
 pub(super) struct LastWord<S: Send + Sync + 'static> {
     lanes: Arc<KeyedExecutor<S>>,
     is_asked: bool,
@@ -91,7 +92,7 @@ impl<S: Send + Sync + 'static> LastWord<S> {
         Self { lanes: Arc::clone(lanes), is_asked: false }
     }
 
-    /// The task ends as it should.
+    /// Marks the task as finished normally.
     pub(super) fn keep(mut self) {
         self.is_asked = true;
     }
@@ -106,7 +107,7 @@ impl<S: Send + Sync + 'static> Drop for LastWord<S> {
 }
 
 impl<S: Send + Sync + 'static> KeyedExecutor<S> {
-    /// Moves on to a later phase.
+    /// Advances to `phase`, unless the worker is already past it.
     pub(super) fn enter(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
             let is_later = phase > *now;
@@ -122,36 +123,37 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         _ = phases.wait_for(|now| *now >= phase).await;
     }
 
-    /// The worker cannot go on. The first reason counts.
+    /// Stops the worker with an error. The first error is kept.
     pub(super) fn fail(&self, error: WorkerError) {
         self.error.lock().get_or_insert(error);
         self.enter(Phase::Abandoned);
     }
 
-    /// Waits until one more event may be at hand: while the breaker lets nothing through there is no use in more.
+    /// Waits for a permit for one more event. No events are accepted while the breaker blocks
+    /// calls.
     pub(super) async fn place(&self) -> OwnedSemaphorePermit {
         if let Some(breaker) = &self.breaker {
             let env = &self.client.shared.env;
-            // Leave that is given back at once: only the waiting counts.
+            // Only the wait matters, so the breaker's permit is dropped.
             drop(breaker.pass(|| env.now()).await);
         }
         let place = Arc::clone(&self.at_hand).acquire_owned().await;
         place.expect("the semaphore is never closed")
     }
 
-    /// Whether any event is at hand, being handled or waiting for something; or none is taken on purpose.
+    /// Returns whether any event is in progress, or the breaker has paused consumption.
     pub(super) fn is_busy(&self) -> bool {
         let is_closed = |breaker: &Arc<CircuitBreaker>| breaker.state() == BreakerState::Closed;
         !self.events.lock().is_empty() || !self.breaker.as_ref().is_none_or(is_closed)
     }
 
-    /// Completes when no event is at hand.
+    /// Completes when no event is in progress.
     pub(super) async fn drained(&self) {
         let all = self.at_hand.acquire_many(self.at_hand_max).await;
         drop(all.expect("the semaphore is never closed"));
     }
 
-    /// Takes in an event.
+    /// Starts handling an event, or queues it in its key's lane.
     pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery, permit: OwnedSemaphorePermit) {
         if !self.routes.handle(&delivery) || is_for_another(&delivery, &self.group) {
             self.stats.lock().skipped += 1;
@@ -163,7 +165,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let place = (topic, delivery.topic_id(), delivery.partition, delivery.offset);
         let mut events = self.events.lock();
         if let Some(again) = events.get_mut(&place) {
-            // It is being handled, or waits for that: once is enough.
+            // A redelivery of an event in progress is acknowledged together with the original.
             return again.push(delivery);
         }
         events.insert(place.clone(), Vec::new());
@@ -200,7 +202,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let mut next = Some(first);
         while let Some(job) = next {
             self.work(job).await;
-            // What follows an event that ended the worker must not overtake it.
+            // Later events must not overtake the one that stopped the worker.
             if *self.phase.borrow() == Phase::Abandoned {
                 return;
             }
@@ -219,14 +221,15 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         }
     }
 
-    /// Something has become of an event: its progress may go on, by whatever brought it.
+    /// Acknowledges every delivery of a finished event.
     fn settle(&self, job: Job) {
         let again = self.events.lock().remove(&job.place);
         again.into_iter().flatten().for_each(Delivery::ack);
         job.delivery.ack();
     }
 
-    /// Whether an event's partition is somebody else's by now. Then it is let go: it comes again there.
+    /// Returns whether the event's partition was lost. If so, forgets the event, which the new
+    /// owner will receive.
     pub(super) fn is_lost(&self, job: &Job) -> bool {
         let mut events = self.events.lock();
         let again = events.get(&job.place).into_iter().flatten();
@@ -237,12 +240,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         is_lost
     }
 
-    /// Handles one event until something has become of it.
+    /// Handles one event, with retries, until it has a final outcome.
     async fn work(self: &Arc<Self>, job: Job) {
         let event = Arc::new(job.delivery.event().clone());
         let id = self.inbox.as_ref().and_then(|_| EventId::of(&event));
         let mut tries = Tries::new(&self.witness);
-        // Why it goes to the dead-letter topic.
         let grave = loop {
             let (outcome, counts) = match self.is_known(id.as_ref()).await {
                 Ok(true) => {
@@ -298,7 +300,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         self.settle(job);
     }
 
-    /// Puts an event into the dead-letter topic, however long that takes; fails if it can never be there.
+    /// Publishes a dead letter, retrying until it succeeds or fails permanently.
     async fn send_to_dead_letter(
         &self,
         event: &Event,
@@ -326,7 +328,8 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         }
     }
 
-    /// Notes an event in the inbox, however long that takes: progress must not pass what is not noted.
+    /// Records an event in the inbox, retrying until it succeeds: its offset must not be committed
+    /// earlier.
     async fn remember(&self, id: Option<&EventId>) {
         let (Some(inbox), Some(id)) = (&self.inbox, id) else { return };
         let mut failures = 0;
@@ -348,7 +351,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         self.wait(tokio::time::sleep(pause)).await;
     }
 
-    /// Waits for something that is not the handler, and says so.
+    /// Awaits `future`, and counts the event as waiting in the statistics meanwhile.
     pub(super) async fn wait<F: Future>(&self, future: F) -> F::Output {
         struct Waiting<'a>(&'a Mutex<WorkerStats>);
         impl Drop for Waiting<'_> {
@@ -362,10 +365,10 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     }
 }
 
-/// Where an event is, for people.
+/// Formats an event's location as `topic:partition@offset`.
 fn place_of(event: &Event) -> String {
     format!("{}:{}@{}", event.topic, event.partition, event.offset)
 }
 
-/// How long a member with events at hand asks not to be taken for stuck.
+/// The extension of the progress timeout that a busy worker requests.
 pub(super) const EXTENSION: Duration = Duration::from_secs(60);

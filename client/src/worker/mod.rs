@@ -1,6 +1,5 @@
-//! Workers: async handlers of typed events, with everything around them that a service needs and nobody wants to write again.
-//!
-//! Owns: the public face, the reading of topics, the end of a worker. Never: what a handler does.
+//! Workers: async handlers for typed events, with ordering by key, retries, a dead-letter topic,
+//! deduplication and graceful shutdown.
 //!
 //! ```no_run
 //! use highwater_client::event::Event;
@@ -27,18 +26,23 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # What can be relied on
+//! # Guarantees
 //!
-//! - An event is handled at least once, and its progress is committed only when something has become of it: done, skipped, or durable in
-//!   the dead-letter topic. With an [`Inbox`] it is handled once, as far as the inbox remembers.
-//! - Events with the same key are handled one after the other, in order, also while one of them is tried again. Others go on meanwhile.
-//! - At most [`WorkerBuilder::concurrency`] handlers run at once, and a bounded number of events is at hand.
-//! - A handler may take longer than the group's progress timeout: the worker says that it is at work, up to
-//!   [`WorkerBuilder::handling_max`]. An event that is at hand is not handled again beside that.
-//! - While the [breaker](BreakerPolicy) is open nothing is read and no attempt is counted: a database that is down costs time, not
-//!   events. Only what fails alone, or while others succeed, goes to the dead-letter topic.
-//! - It never stands still without a word: what it cannot mend by trying again ends it, and [`Worker::failed`] and
-//!   [`Worker::run_until`] say why.
+//! - An event is handled at least once. Its offset is committed only after it is done, skipped, or
+//!   durable in the dead-letter topic. With an [`Inbox`], duplicates are skipped for as long as the
+//!   inbox remembers the event.
+//! - Events with the same key are handled one at a time and in order, even during retries. Other
+//!   keys are not blocked.
+//! - At most [`WorkerBuilder::concurrency`] handlers run concurrently, and the number of events in
+//!   progress is bounded.
+//! - A handler may run longer than the group's progress timeout, up to
+//!   [`WorkerBuilder::handling_max`], because the worker extends that timeout. A worker does not
+//!   start a second handler for an event in progress.
+//! - While the [breaker](BreakerPolicy) is open, nothing is consumed and no failure is counted, so
+//!   a database outage delays events but does not dead-letter them. Retries dead-letter an event
+//!   only if it fails alone, or while others succeed.
+//! - A worker never stalls silently. An error that retries cannot fix stops it: [`Worker::failed`]
+//!   completes, and [`Worker::run_until`] returns the error.
 
 mod attempt;
 mod dead_letter;
@@ -81,20 +85,20 @@ use handler::{Router, Routes};
 use lanes::{EXTENSION, KeyedExecutor, LastWord, Phase};
 use witness::Witness;
 
-/// What a worker's members of the group are told.
+/// Customizes the worker's group members.
 type Membership = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
 
-/// A layer, whatever its type.
+/// A type-erased layer.
 type Wrap<S> = Box<dyn FnOnce(HandlerService<S>) -> HandlerService<S> + Send>;
 
-/// Says what to handle and how; from [`Client::worker`].
+/// Configures a [`Worker`]; created by [`Client::worker`].
 pub struct WorkerBuilder<S> {
     client: Client,
     group: String,
     state: Arc<S>,
     topics: Vec<String>,
     routes: Routes<S>,
-    /// What is wrong with what was said.
+    /// A configuration error, which `start` reports.
     mistake: Option<String>,
     layers: Vec<Wrap<S>>,
     concurrency: usize,
@@ -108,7 +112,7 @@ pub struct WorkerBuilder<S> {
     topic_wait: Duration,
 }
 
-/// As long as a group may wait for a member at the most.
+/// The default timeout of an attempt: the longest that a group waits for a member.
 const HANDLING_MAX: Duration = Duration::from_secs(86_400);
 /// Services often start before their topics.
 const TOPIC_WAIT: Duration = Duration::from_secs(30);
@@ -121,7 +125,8 @@ impl<S> std::fmt::Debug for WorkerBuilder<S> {
 }
 
 impl Client {
-    /// Handles events as a member of a consumer group. All handlers share `state`; `()` if there is none.
+    /// Returns a builder for a worker in the consumer group `group`. All handlers share `state`;
+    /// pass `()` if they need none.
     pub fn worker<S: Send + Sync + 'static>(
         &self,
         group: impl Into<String>,
@@ -152,14 +157,14 @@ impl Client {
 }
 
 impl<S: Send + Sync + 'static> WorkerBuilder<S> {
-    /// Reads this topic, too.
+    /// Adds a topic to consume.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topics.push(topic.into());
         self
     }
 
-    /// Handles events of type `E`. Events of types that have no handler are skipped; a record of type `E` that cannot be decoded goes to
-    /// the dead-letter topic.
+    /// Registers the handler for events of type `E`. Events without a handler are skipped, and an
+    /// `E` that cannot be decoded is dead-lettered.
     pub fn on<E, F, Fut>(mut self, handler: F) -> Self
     where
         E: event::Event,
@@ -172,8 +177,10 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// Puts a tower layer around all handlers; the last one said is the outermost. It wraps each attempt: what it answers with as an error
-    /// is a failed attempt. A service that cannot be cloned, [`tower::limit::RateLimit`] for example, needs a buffer around it.
+    /// Wraps all handlers in a tower layer. The last layer added is the outermost.
+    ///
+    /// A layer applies to each attempt, and an error from it is a failed attempt. A service that is
+    /// not `Clone`, such as [`tower::limit::RateLimit`], needs a buffer around it.
     ///
     /// ```no_run
     /// # use highwater_client::worker::WorkerBuilder;
@@ -203,13 +210,14 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// How many handlers run at once. Default: 16. Twice as many events are at hand at the most.
+    /// Sets how many handlers run concurrently. Up to twice as many events are in progress,
+    /// including those that are waiting. Default: 16.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.concurrency = handlers;
         self
     }
 
-    /// How long to wait between attempts. Default: 100 ms doubling to 30 s, each shortened by a random part of up to half.
+    /// Sets the backoff between attempts. Default: 100 ms doubling to 30 s, with jitter.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         let (backoff_first, backoff_max) =
             (bounded(policy.backoff_first), bounded(policy.backoff_max));
@@ -217,53 +225,60 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// After so many failed attempts an event goes to the dead-letter topic. Default: 10. Attempts that failed while the breaker was about
-    /// to open, open, or half-open do not count, which is why this must be more than [`BreakerPolicy::calls_min`]; nor do those that failed
-    /// beside others while none succeeded.
+    /// Sets the number of failed attempts after which an event is dead-lettered. Default: 10.
+    ///
+    /// Failures during an outage do not count: those that open the breaker or occur while it is not
+    /// closed, and those while other events fail too and none succeeds. The value must therefore
+    /// exceed [`BreakerPolicy::calls_min`].
     pub fn failures_max(mut self, failures: u32) -> Self {
         self.failures_max = failures;
         self
     }
 
-    /// The dead-letter topic. Default: the group's name with `.dead-letter` behind. It is created with one partition if there is none.
+    /// Sets the dead-letter topic, which is created with one partition if it does not exist.
+    /// Default: `GROUP.dead-letter`.
     pub fn dead_letter(mut self, topic: impl Into<String>) -> Self {
         self.dead_letter = Some(topic.into());
         self
     }
 
-    /// Does not handle again what is in this inbox. Default: none.
+    /// Skips events that this inbox has already recorded. Default: no inbox.
     pub fn inbox(mut self, inbox: impl Inbox) -> Self {
         self.inbox = Some(Arc::new(inbox));
         self
     }
 
-    /// When to stop handling for a while because handlers keep failing. Default: [`BreakerPolicy::default`].
+    /// Sets the policy of the circuit breaker that pauses the worker when handlers keep failing.
+    /// Default: [`BreakerPolicy::default`].
     pub fn breaker(mut self, policy: BreakerPolicy) -> Self {
         self.breaker = Some(policy);
         self
     }
 
-    /// Handles on, however many handlers fail.
+    /// Disables the circuit breaker, so that the worker continues however many handlers fail.
     pub fn without_breaker(mut self) -> Self {
         self.breaker = None;
         self
     }
 
-    /// How long one attempt of a handler may take; then it is dropped where it waits, and has failed. Until then the event and its partition stay
-    /// with this worker, however short the group's progress timeout is. Default: a day. For less, and to tell what is slow from what hangs, set
-    /// it, or put tower's timeout [around](Self::layer) the handlers.
+    /// Sets the timeout of one attempt, after which the handler's future is dropped and the attempt
+    /// fails. Default: one day.
+    ///
+    /// Until then the worker keeps the event's partition, regardless of the group's progress
+    /// timeout. To detect hung handlers sooner, lower this or add tower's timeout as a
+    /// [layer](Self::layer).
     pub fn handling_max(mut self, time: Duration) -> Self {
         self.handling_max = bounded(time);
         self
     }
 
-    /// How long [`WorkerBuilder::start`] waits for a topic that does not exist yet. Default: 30 s.
+    /// Sets how long [`WorkerBuilder::start`] waits for a topic to be created. Default: 30 s.
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.topic_wait = bounded(time);
         self
     }
 
-    /// Changes how the group is joined: its timeouts, where it starts, a static id.
+    /// Customizes the group membership, such as its timeouts, start position or static id.
     pub fn membership(
         mut self,
         change: impl Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync + 'static,
@@ -297,7 +312,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         Ok(())
     }
 
-    /// Joins the group and begins to handle.
+    /// Joins the group and starts handling events.
     pub async fn start(self) -> Result<Worker, WorkerError> {
         self.check()?;
         let env = self.client.shared.env.clone();
@@ -345,7 +360,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             let member = self.client.consumer(topic).topic_wait(self.topic_wait);
             let member = member.group(self.group.clone());
             let subscribed = (self.membership)(member).explicit_acks().subscribe().await;
-            // Those that have begun end when the worker is dropped.
+            // On an error, the subscriptions that have already started are dropped.
             let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
             if let Some(breaker) = &lanes.breaker {
                 events.pauses_with(breaker.watch());
@@ -358,7 +373,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     }
 }
 
-/// Reads one topic until the worker ends; then waits until nothing is at hand, commits and leaves.
+/// Consumes one topic until the worker stops, then waits for the events in progress, commits and
+/// leaves the group.
 async fn read<S: Send + Sync + 'static>(lanes: Arc<KeyedExecutor<S>>, mut events: GroupEvents) {
     let last_word = LastWord::new(&lanes);
     let mut sign = Sign::new(&lanes);
@@ -410,8 +426,8 @@ async fn read<S: Send + Sync + 'static>(lanes: Arc<KeyedExecutor<S>>, mut events
     last_word.keep();
 }
 
-/// Says to the group that this member is at work, whatever its progress timeout: a handler may take long, and events may wait for something
-/// else than their handler.
+/// Extends the group's progress timeout while the worker is busy, because handlers and retries may
+/// take longer.
 struct Sign<'a, S> {
     lanes: &'a KeyedExecutor<S>,
     ticks: tokio::time::Interval,
@@ -419,7 +435,7 @@ struct Sign<'a, S> {
 }
 
 impl<'a, S: Send + Sync + 'static> Sign<'a, S> {
-    /// Each is good for four times as long.
+    /// A quarter of the extension.
     const INTERVAL: Duration = Duration::from_secs(EXTENSION.as_secs() / 4);
 
     fn new(lanes: &'a KeyedExecutor<S>) -> Self {
@@ -437,7 +453,8 @@ impl<'a, S: Send + Sync + 'static> Sign<'a, S> {
         }
     }
 
-    /// The first event after a while must not wait for the next tick: a progress timeout may be shorter.
+    /// Extends the timeout unless that was done recently. The first event after an idle period
+    /// cannot wait for the next tick, because the progress timeout may be shorter.
     fn give_if_old(&mut self, events: &GroupEvents) {
         let now = self.lanes.client.shared.env.now();
         if self.given.is_none_or(|given| now - given >= Self::INTERVAL) {
@@ -446,7 +463,7 @@ impl<'a, S: Send + Sync + 'static> Sign<'a, S> {
     }
 }
 
-/// What a worker can be asked whatever its state's type.
+/// A worker's controls, with its state type erased.
 trait Hands: Send + Sync {
     fn enter(&self, phase: Phase);
     fn stats(&self) -> WorkerStats;
@@ -480,7 +497,8 @@ impl<S: Send + Sync + 'static> Hands for KeyedExecutor<S> {
     }
 }
 
-/// A running worker. Dropped, it lets go of everything at once and leaves; what was not done comes again.
+/// A running worker. Dropping it cancels the handlers and leaves the group; unfinished events are
+/// redelivered.
 pub struct Worker {
     hands: Arc<dyn Hands>,
     tasks: Vec<JoinHandle<()>>,
@@ -499,39 +517,41 @@ impl Drop for Worker {
 }
 
 impl Worker {
-    /// What it has done so far.
+    /// Returns the worker's statistics.
     pub fn stats(&self) -> WorkerStats {
         self.hands.stats()
     }
 
-    /// The breaker's state, and how it changes; `None` without one.
+    /// Subscribes to the circuit breaker's state. Returns `None` if the breaker is disabled.
     pub fn breaker(&self) -> Option<watch::Receiver<BreakerState>> {
         self.hands.breaker()
     }
 
-    /// Completes when the worker has ended by itself: a handler said [`Outcome::Fatal`], another process has its place in the group, an event can
-    /// neither be handled nor become a dead letter, or its runtime has ended. [`Worker::shutdown`] says which.
+    /// Completes when an error has stopped the worker. [`Worker::shutdown`] returns the error.
+    ///
+    /// The causes are: a handler returned [`Outcome::Fatal`], another process fenced the member, an
+    /// event could be neither handled nor dead-lettered, or the runtime shut down.
     pub async fn failed(&self) {
         let mut phases = self.hands.phases();
         // The sender lives as long as `self`.
         _ = phases.wait_for(|phase| *phase == Phase::Abandoned).await;
     }
 
-    /// Ends in good order: takes no more events, lets handlers finish for at most `drain`, commits, leaves. What is not done by then is
-    /// given up and comes again to whoever reads it next.
+    /// Shuts down gracefully: stops consuming, lets handlers finish for up to `drain`, commits and
+    /// leaves the group. Events that are still unfinished are redelivered later.
     pub async fn shutdown(mut self, drain: Duration) -> Result<(), WorkerError> {
         self.hands.enter(Phase::Draining);
         let tasks = std::mem::take(&mut self.tasks);
         let mut ending = futures::future::join_all(tasks);
         if tokio::time::timeout(drain, &mut ending).await.is_err() {
             self.hands.enter(Phase::Abandoned);
-            // Leaving has a deadline of its own.
+            // Leaving the group has its own timeout.
             ending.await;
         }
         self.hands.take_error().map_or(Ok(()), Err)
     }
 
-    /// Works until `signal` completes, then ends as [`Worker::shutdown`] does; or until it ends by itself, with the reason.
+    /// Runs until `signal` completes or the worker fails, then calls [`Worker::shutdown`].
     pub async fn run_until(
         self,
         signal: impl Future<Output = ()>,
@@ -545,64 +565,67 @@ impl Worker {
     }
 }
 
-/// What a worker has done since it started.
+/// A worker's statistics since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkerStats {
-    /// Events that were done.
+    /// Events handled successfully.
     pub done: u64,
-    /// Events that nobody handles, or whose handler skipped them.
+    /// Events that have no handler, or that their handler skipped.
     pub skipped: u64,
-    /// Events that the inbox knew.
+    /// Events skipped because the inbox contained them.
     pub duplicates: u64,
-    /// Attempts that were followed by another one.
+    /// Attempts that were followed by a retry.
     pub retried: u64,
-    /// Events that went to the dead-letter topic.
+    /// Events published to the dead-letter topic.
     pub dead_lettered: u64,
-    /// Events at hand now.
+    /// Events currently in progress.
     pub at_hand: u32,
-    /// Those of them that wait for their next attempt or for the breaker.
+    /// Events in progress that are waiting for a retry or for the breaker.
     pub waiting: u32,
 }
 
-/// A worker that could not begin, or ended by itself.
+/// The error of a worker that could not start, or that stopped on its own.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WorkerError {
-    /// What it was told makes no sense.
+    /// The configuration is invalid.
     #[error("a worker cannot be set up like this: {why}")]
     Misconfigured {
-        /// What is wrong and what would be right.
+        /// What is wrong, and how to fix it.
         why: String,
     },
-    /// There is no dead-letter topic and none could be created.
+    /// The dead-letter topic could not be found or created.
     #[error("no dead-letter topic '{topic}': {error}")]
     DeadLetterTopic {
         /// Its name.
         topic: String,
-        /// Why.
+        /// The cause.
         error: Box<AdminError>,
     },
     /// A topic cannot be read.
     #[error(transparent)]
     Consume(Box<ConsumeError>),
-    /// A task of the worker has ended unasked: with the runtime that it ran on, or by a panic. What was not done comes again.
+    /// A task of the worker died with its runtime or panicked. Unfinished events are redelivered.
     #[error(
         "the worker has stopped: the runtime that it ran on has ended, or a task of it panicked; start another one"
     )]
     Ended,
-    /// An event was given up and can never be in the dead-letter topic, whatever is left out of what is said of it. It stays undone: give that
-    /// topic the `max.message.bytes` of the event's own, or let the handler skip it.
+    /// A failed event cannot be published to the dead-letter topic, even without the added headers,
+    /// and stays uncommitted.
+    ///
+    /// Raise that topic's `max.message.bytes` to the source topic's, or make the handler skip the
+    /// event.
     #[error("{at} was given up and cannot be put into '{topic}': {error}")]
     NotBuried {
         /// The dead-letter topic.
         topic: String,
         /// The event: topic, partition and offset.
         at: String,
-        /// Why.
+        /// The cause.
         error: Box<SendError>,
     },
-    /// A handler said that the service cannot go on.
+    /// A handler returned [`Outcome::Fatal`].
     #[error("the handler of {at} ended the worker: {why}")]
     Fatal {
         /// The event: topic, partition and offset.
@@ -613,7 +636,7 @@ pub enum WorkerError {
 }
 
 impl WorkerError {
-    /// Whether the same may succeed later.
+    /// Returns whether starting the worker again may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::DeadLetterTopic { error, .. } => error.is_retriable(),
@@ -624,7 +647,7 @@ impl WorkerError {
         }
     }
 
-    /// Whether something may have taken effect all the same: handlers may have run.
+    /// Returns whether the error arose from an event whose handler ran and may have had effects.
     pub fn may_have_been_written(&self) -> bool {
         matches!(self, Self::Fatal { .. } | Self::NotBuried { .. })
     }

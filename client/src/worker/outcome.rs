@@ -1,24 +1,28 @@
-//! What became of an event, as its handler says.
-//!
-//! Owns: [`Outcome`] and what turns into it. Never: what follows from it (`lanes`).
+//! The result of a handler, and the conversions into it.
 
 use std::fmt::Display;
 use std::time::Duration;
 
-/// What became of an event. Handlers may also return `()` (done), or a `Result`: an error is [`Outcome::Retry`] with its text.
+/// The result of handling an event.
+///
+/// A handler may also return `()`, which means [`Outcome::Done`], or a `Result`, whose error
+/// becomes [`Outcome::Retry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is done.
+    /// The event was handled.
     Done,
-    /// It is none of this service's business: done, and counted as skipped.
+    /// The event is irrelevant to this service. It is committed and counted as skipped.
     Skip,
-    /// It failed; try again after a pause that grows. After too many failures it goes to the dead-letter topic.
+    /// The attempt failed, and is retried with backoff. After too many failures the event is
+    /// dead-lettered.
     Retry(String),
-    /// It cannot be done yet; try again after this time. Does not count as a failure.
+    /// The event cannot be handled yet, and is retried after this delay. This does not count as a
+    /// failure.
     RetryAfter(Duration),
-    /// It can never be done: it goes to the dead-letter topic with this reason.
+    /// The event can never be handled, and is dead-lettered with this reason.
     DeadLetter(String),
-    /// The service cannot go on: the worker ends with this reason, and the event stays undone.
+    /// The service cannot continue. The worker stops with this reason, and the event stays
+    /// uncommitted.
     Fatal(String),
 }
 
@@ -32,7 +36,7 @@ impl<T: Into<Outcome>, E: Display> From<Result<T, E>> for Outcome {
     fn from(result: Result<T, E>) -> Self {
         match result {
             Ok(outcome) => outcome.into(),
-            // `#` brings what anyhow's errors were caused by.
+            // `#` includes the causes of an anyhow error.
             Err(error) => Self::Retry(format!("{error:#}")),
         }
     }

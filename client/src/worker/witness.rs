@@ -1,9 +1,9 @@
-//! Whether a failure is the event's own affair, where too few events come for a circuit breaker to say.
+//! Attributes a failure to its event or to an outage, when too few events arrive for the circuit
+//! breaker to open.
 //!
-//! Owns: the rule. Never: what follows from it (`lanes`), clocks, tasks.
-//!
-//! The rule: an event that fails while others are handled, or while nothing else fails, is at fault itself. If several fail and none is handled,
-//! what the handlers need is probably down, and that costs no event.
+//! An event is at fault if it fails while others succeed, or while no other event is failing. If
+//! several fail and none succeeds, a dependency is probably down, and the failures do not count
+//! against the events.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -11,18 +11,18 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use parking_lot::Mutex;
 
-/// See the module. Nothing is locked for events that do not fail.
+/// Tracks which events are failing. Events that succeed take no lock.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
-    /// Counts what happens.
+    /// A logical clock.
     now: AtomicU64,
-    /// When an event was handled last.
+    /// When an event last succeeded.
     handled: AtomicU64,
-    /// Events at hand that have failed, by when they first did.
+    /// The time of the first failure of each failing event in progress.
     failing: Mutex<BTreeSet<u64>>,
 }
 
-/// One event at hand, as the witness knows it.
+/// The failure state of one event in progress.
 #[derive(Debug)]
 pub(super) struct Suspect<'a> {
     /// When it first failed.
@@ -31,7 +31,7 @@ pub(super) struct Suspect<'a> {
 }
 
 impl Witness {
-    /// An event that is about to be handled.
+    /// Starts tracking an event.
     pub(super) fn suspect(&self) -> Suspect<'_> {
         Suspect { since: None, witness: self }
     }
@@ -42,12 +42,12 @@ impl Witness {
 }
 
 impl Suspect<'_> {
-    /// The event was handled.
+    /// Records that the event was handled.
     pub(super) fn handled(&self) {
         self.witness.handled.fetch_max(self.witness.next(), SeqCst);
     }
 
-    /// The event failed; true if that is its own affair.
+    /// Records a failure. Returns true if the event is at fault.
     pub(super) fn failed(&mut self) -> bool {
         let mut failing = self.witness.failing.lock();
         let since = *self.since.get_or_insert_with(|| self.witness.next());

@@ -26,7 +26,7 @@ impl Driver {
         }
     }
 
-    /// Ends all partitions but these.
+    /// Ends every partition that is not in `but`.
     fn end_all(&mut self, refusal: &Refusal, but: &BTreeSet<u32>) {
         if self.is_for_the_group(refusal) {
             self.refresher.want();
@@ -40,7 +40,7 @@ impl Driver {
         }
     }
 
-    /// Takes in where the partitions are led, and which there are.
+    /// Applies the topic's current partitions and leaders.
     pub(super) fn learn(&mut self, view: &TopicView) {
         self.refresher.knows(view);
         let revived = std::mem::take(&mut self.revived);
@@ -64,7 +64,7 @@ impl Driver {
         let now = self.client.shared.env.now();
         if self.settings.partitions.is_none() {
             for number in 0..view.partitions() {
-                // A partition that is new to a running subscription is read whole, or its first events would be missed.
+                // Read a newly added partition from the start, or its first events would be missed.
                 self.cursors.entry(number).or_insert_with(|| Cursor::new(Start::Earliest, now));
             }
         }
@@ -89,7 +89,7 @@ impl Driver {
             slot.clone_from(new);
             self.refresher.was_new();
             let Some(cursor) = self.cursors.get_mut(&number) else { continue };
-            // Whoever leads now has not refused anything yet.
+            // The backoff does not apply to a new leader.
             cursor.retry_at = None;
             if cursor.near.is_some() {
                 continue;
@@ -98,7 +98,7 @@ impl Driver {
             if let (Some(line), Some(leader)) = (line, new)
                 && line.address != leader.address
             {
-                // The old leader may not know it yet, and would have nothing to say any more.
+                // The old leader may not know that it was deposed, and would just go silent.
                 cursor.detach(now, None);
             }
         }

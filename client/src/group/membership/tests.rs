@@ -1,4 +1,4 @@
-//! What a member owns, without a coordinator: data in, data out.
+//! Tests of a member's state, without a coordinator.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -23,7 +23,8 @@ fn a_release_that_the_coordinator_did_not_hear_is_said_again() {
     membership.assigned(&[assigned(7, false)]);
     membership.assigned(&[assigned(7, true)]);
     assert_eq!(membership.take_released(), released);
-    // It died before that was stored; the next one knows nothing of it.
+    // The coordinator died before storing the release, so its successor assigns the partition
+    // again.
     membership.assigned(&[assigned(7, false)]);
     assert_eq!(membership.partitions(), [0; 0], "it was released at this epoch");
     assert!(membership.can_release());
@@ -73,7 +74,7 @@ fn no_more_is_handed_out_than_may_be_undone() {
     assert!(has_room(&membership, &waker));
 }
 
-/// Whether the session was told something since the last call.
+/// Returns whether the session was notified since the last call.
 fn is_told(membership: &Membership) -> bool {
     use futures::FutureExt;
     membership.changed.notified().now_or_never().is_some()
@@ -125,7 +126,7 @@ fn begin_run(membership: &Membership, offset: i64) -> Option<HandedOut> {
     membership.hand_out(Arrived { partition, generation, first, last, events: 1 }, true)
 }
 
-/// What a commit says now, of the one partition there is.
+/// Returns the offset that would now be committed for the only partition.
 fn committed(membership: &Membership) -> Option<i64> {
     membership.take_commit().first().map(|it| it.offset)
 }

@@ -1,4 +1,4 @@
-//! Rules of sequence and order, one by one.
+//! Tests of the sequence and ordering rules.
 
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
 use tonic::Code;
@@ -10,10 +10,10 @@ use crate::record::Acks;
 const IDENTITY: Identity = Identity { producer_id: 7, epoch: 0 };
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A batch by its id: acknowledged, or the reason and whether it may have been written.
+/// A batch's id, and either success or its error reason and whether it may have been written.
 type Told = (u64, Result<(), (String, bool)>);
 
-/// A partition, and a leader that remembers what it was sent.
+/// A partition, with helpers that play the driver and the leader.
 struct Bench {
     partition: Partition,
     now: Instant,
@@ -27,7 +27,7 @@ impl Bench {
         Self { partition: Partition::new(idempotent, true), now, next_request: 0 }
     }
 
-    /// Puts a batch of `records` in flight and sends it; its id and request.
+    /// Adds and sends a batch of `records` records. Returns its id, which is also its request id.
     fn send_new(&mut self, records: u32) -> u64 {
         let mut builder = BatchBuilder::new(Compression::None);
         if self.partition.idempotent {
@@ -55,7 +55,7 @@ impl Bench {
         id
     }
 
-    /// Sends everything that is to be sent, on stream 1; the requests with epoch and sequence of each.
+    /// Sends every unsent batch on stream 1. Returns the request id, epoch and sequence of each.
     fn send_unsent(&mut self) -> Vec<(u64, i16, i32)> {
         let mut sent = Vec::new();
         while let Some(pending) = self.partition.next_unsent() {
@@ -89,7 +89,7 @@ impl Bench {
         self.partition.on_failure(request_id, Refusal::connection("unknown"));
     }
 
-    /// What has been resolved since the last call.
+    /// Returns the batches resolved since the last call.
     fn resolved(&mut self) -> Vec<Told> {
         let told = |outcome: Outcome| match outcome {
             Ok(_) => Ok(()),

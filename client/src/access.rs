@@ -133,7 +133,7 @@ impl FromStr for Right {
         let parts: Vec<&str> = text.split_whitespace().collect();
         let form = || {
             format!(
-                "'{text}' is no right: write see|publish|consume|admin, then topic NAME, group NAME or cluster"
+                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME or cluster"
             )
         };
         let (word, kind, name) = match parts[..] {

@@ -510,7 +510,8 @@ impl Admin {
             }
             let next = backoff.failed(&shared.config.retry, &shared.env);
             if next >= deadline {
-                let refusal = last.unwrap_or_else(|| Refusal::connection("no address to ask"));
+                let refusal =
+                    last.unwrap_or_else(|| Refusal::connection("no broker address is known"));
                 return Err(AdminError::Refused(refusal));
             }
             tokio::time::sleep_until(next).await;

@@ -339,13 +339,13 @@ mod tests {
                 probes: 2,
                 ..BreakerPolicy::default()
             };
-            #[expect(clippy::disallowed_methods, reason = "a place to count from")]
+            #[expect(clippy::disallowed_methods, reason = "the origin of the test's clock")]
             let now = Instant::now();
             Self { breaker: Arc::new(CircuitBreaker::new(policy, now)), now }
         }
 
         fn pass(&self) -> Pass {
-            self.breaker.try_pass(self.now).expect("calls are let through")
+            self.breaker.try_pass(self.now).expect("the breaker allows calls")
         }
 
         fn call(&self, failed: bool) -> bool {
@@ -387,13 +387,13 @@ mod tests {
         let mut case = Case::new();
         assert!(case.call(true));
         for _ in 0..50 {
-            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "its own affair");
+            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "the item is at fault");
         }
         assert_eq!(case.state(), BreakerState::Closed);
         case.open();
         case.later(5);
         for _ in 0..5 {
-            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "its own affair");
+            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "the item is at fault");
         }
         case.call(false);
         case.call(false);
@@ -452,10 +452,14 @@ mod tests {
         assert_eq!(case.state(), BreakerState::HalfOpen);
         assert_eq!(case.breaker.try_pass(case.now).err(), Some(None));
         one.over(Went::Well, QUICK, case.now);
-        assert_eq!(case.breaker.try_pass(case.now).err(), Some(None), "one more is under way");
+        assert_eq!(
+            case.breaker.try_pass(case.now).err(),
+            Some(None),
+            "one probe is still in flight"
+        );
         two.over(Went::Well, QUICK, case.now);
         assert_eq!(case.state(), BreakerState::Closed);
-        assert!(case.call(true), "what was counted before is forgotten");
+        assert!(case.call(true), "the window was reset");
     }
 
     #[test]
@@ -463,7 +467,7 @@ mod tests {
         let mut case = Case::new();
         case.open();
         case.later(5);
-        assert!(!case.call(true), "a probe's failure is nobody's fault");
+        assert!(!case.call(true), "a probe's failure is attributed to the outage");
         assert_eq!(case.state(), BreakerState::Open);
         case.later(4);
         assert!(case.breaker.try_pass(case.now).is_err());

@@ -181,7 +181,7 @@ impl ClientBuilder {
             (certificate, key) => Err(ConnectError::InvalidOption {
                 what: "tls identity",
                 value: certificate.or(key).unwrap_or_default(),
-                why: format!("set both {CERT_FILE_VARIABLE} and {KEY_FILE_VARIABLE}, or none"),
+                why: format!("set both {CERT_FILE_VARIABLE} and {KEY_FILE_VARIABLE}, or neither"),
             }),
         }
     }
@@ -261,7 +261,8 @@ impl TlsFiles {
                 return Err(ConnectError::InvalidOption {
                     what: "servers",
                     value: servers.to_owned(),
-                    why: "certificates are of no use in plain text; write https://".to_owned(),
+                    why: "TLS files are configured, but http:// disables TLS; use https://"
+                        .to_owned(),
                 });
             }
             Scheme::None if !is_asked => return Ok(None),
@@ -304,7 +305,7 @@ fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
             what: "tls files",
             value: "of the system".to_owned(),
             why: format!(
-                "{}; name the brokers' authority ({CA_FILE_VARIABLE}), or install the package ca-certificates",
+                "{}; specify the brokers' CA ({CA_FILE_VARIABLE}), or install the ca-certificates package",
                 with_causes(&error)
             ),
         }),
@@ -337,9 +338,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
         let home = std::env::var_os("HOME");
         let meant = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());
         let meant = meant.filter(|meant| meant != path).and_then(|meant| read(&meant).ok());
-        meant.ok_or_else(|| {
-            unusable_file(path, format!("{error}; name a PEM file that can be read"))
-        })
+        meant.ok_or_else(|| unusable_file(path, format!("{error}; specify a readable PEM file")))
     })
 }
 
@@ -380,7 +379,7 @@ fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
     if let Some(path) = list.strip_prefix(SOCKET) {
         let path = path.strip_prefix("//").unwrap_or(path);
         return match path.is_empty() {
-            true => Err(invalid("name the socket's file, for example unix:DIR/admin.sock")),
+            true => Err(invalid("specify the socket's path, for example unix:DIR/admin.sock")),
             false => Ok((Scheme::None, vec![format!("{SOCKET}{path}")])),
         };
     }
@@ -390,17 +389,17 @@ fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
         let (own, part) = split_scheme(part).map_err(|why| invalid(&why))?;
         let first = *scheme.get_or_insert(own.unwrap_or(Scheme::None));
         if own.is_some_and(|own| own != first) {
-            return Err(invalid("all addresses must have the scheme of the first"));
+            return Err(invalid("all addresses must use the same scheme"));
         }
         let part = part.trim_end_matches('/');
         if part.is_empty() {
-            return Err(invalid("an address is empty; write host:port,host:port"));
+            return Err(invalid("an address is empty; use host:port,host:port"));
         }
         if part.contains('@') {
-            return Err(invalid("names and passwords do not belong into an address"));
+            return Err(invalid("an address must not contain a user name or password"));
         }
         let address = with_port(part).ok_or_else(|| {
-            invalid(&format!("'{part}' is not an address; write host:port or [v6]:port"))
+            invalid(&format!("'{part}' is not a valid address; use host:port or [v6]:port"))
         })?;
         if !addresses.contains(&address) {
             addresses.push(address);
@@ -417,7 +416,7 @@ fn split_scheme(address: &str) -> Result<(Option<Scheme>, &str), String> {
         "http" => Ok((Some(Scheme::Plain), rest)),
         "https" => Ok((Some(Scheme::Tls), rest)),
         _ => Err(format!(
-            "scheme '{scheme}' is not known; write highwater://host:port,host:port, or https:// for TLS"
+            "unknown scheme '{scheme}'; use highwater://host:port,host:port, or https:// for TLS"
         )),
     }
 }

@@ -241,7 +241,7 @@ impl Connections {
     fn connect(&self, address: &Arc<str>, breaker: &Arc<CircuitBreaker>) -> Result<Line, Refusal> {
         let socket = self.socket.as_ref().map(AdminSocket::address).transpose()?;
         let endpoint = self.endpoint(socket.as_deref().unwrap_or(address)).map_err(|error| {
-            let text = format!("'{address}' is not an address: {error}");
+            let text = format!("'{address}' is not a valid address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
         // The channel spawns a task.
@@ -369,7 +369,8 @@ mod tests {
             let mut service = cluster_service(connections.channel(&address).unwrap());
             let call = service.get_cluster(v1::GetClusterRequest::default());
             let answer = tokio::time::timeout(Duration::from_secs(60), call).await;
-            let refusal = Refusal::from_status(&answer.expect("it ends").unwrap_err());
+            let refusal =
+                Refusal::from_status(&answer.expect("the call must time out").unwrap_err());
             assert!(refusal.is_retriable() && !refusal.may_have_been_written(), "{refusal}");
             // The client did connect.
             listener.accept().await.unwrap();
@@ -392,7 +393,7 @@ mod tests {
         assert_eq!(count(), (1, 2));
         drop((reading, publishing));
         let _one = take(Traffic::Rest);
-        assert_eq!(count(), (1, 1), "the second went with its streams");
+        assert_eq!(count(), (1, 1), "the second connection closed with its last stream");
         assert_eq!(connections.states().len(), 1);
     }
 }

@@ -119,9 +119,7 @@ impl Env {
         let here = Handle::try_current();
         let mut home = self.home.write();
         if let (true, Ok(here)) = (home.has_ended(), here) {
-            tracing::info!(
-                "the runtime of this client has ended; it goes on in the one it is used in"
-            );
+            tracing::info!("the client's runtime has shut down; continuing on the current runtime");
             *home = Home::new(here, home.number + 1);
         }
         (home.runtime.clone(), home.number)
@@ -187,7 +185,7 @@ mod tests {
         };
         assert_eq!((run(&env), env.home().1), (Some(7), 0));
         drop(one);
-        assert_eq!(run(&env), None, "nobody says which runtime to take");
+        assert_eq!(run(&env), None, "there is no current runtime");
         let _used_in = two.enter();
         let task = env.spawn(Task::Question, async { 8 });
         assert_eq!(two.block_on(task).ok(), Some(8));

@@ -186,7 +186,7 @@ impl Refusal {
             code: Code::Unavailable,
             reason: reason::STOPPED.to_owned(),
             message: format!(
-                "{who} has stopped: the runtime that it ran on has ended, or it panicked; what is asked for next begins anew"
+                "{who} has stopped because its runtime shut down or it panicked; retry the operation"
             ),
             metadata: BTreeMap::new(),
             retriable: true,
@@ -369,10 +369,10 @@ pub enum ConnectError {
         why: String,
     },
     /// A broker rejected the credentials.
-    #[error("not let in: {0}")]
+    #[error("authentication failed: {0}")]
     NotLetIn(Refusal),
     /// No address responded in time.
-    #[error("no broker answered within {after:?}: {}", list(.attempts))]
+    #[error("no broker responded within {after:?}: {}", list(.attempts))]
     Unreachable {
         /// The connect timeout.
         after: Duration,
@@ -418,7 +418,7 @@ impl ConnectError {
 #[non_exhaustive]
 pub enum SendError {
     /// The batch was rejected and is not retried.
-    #[error("refused by the broker: {refusal}")]
+    #[error("rejected by the broker: {refusal}")]
     Refused {
         /// The cause.
         refusal: Refusal,
@@ -453,7 +453,7 @@ pub enum SendError {
     #[error(transparent)]
     NotEncoded(#[from] EncodeError),
     /// The record is larger than the topic allows.
-    #[error("the record's {bytes} bytes are more than the {bytes_max} allowed (max.message.bytes)")]
+    #[error("the record's {bytes} bytes exceed the limit of {bytes_max} (max.message.bytes)")]
     TooLarge {
         /// Size of key, value and headers in bytes.
         bytes: usize,
@@ -465,7 +465,7 @@ pub enum SendError {
     Unroutable(Refusal),
     /// Only from `try_send`: `unacked_bytes_max` is reached, or the topic's metadata has not been
     /// fetched yet.
-    #[error("the producer is full for now")]
+    #[error("the producer's buffer is full, or its topic lookup is still pending")]
     Full,
     /// The producer was closed before it accepted the event.
     #[error("the producer is closed")]
@@ -477,7 +477,7 @@ fn outcome(may_have_been_written: bool) -> &'static str {
 }
 
 fn last_text(last: &Option<Refusal>) -> String {
-    last.as_ref().map_or_else(String::new, |last| format!("; last obstacle: {last}"))
+    last.as_ref().map_or_else(String::new, |last| format!("; last error: {last}"))
 }
 
 impl SendError {
@@ -575,7 +575,7 @@ pub enum ConsumeError {
         truncated_to: i64,
     },
     /// A corrupt batch arrived. The partition stops until `seek` restarts it.
-    #[error("partition {partition} of '{topic}': damaged batch at offset {offset}: {source}")]
+    #[error("partition {partition} of '{topic}': corrupt batch at offset {offset}: {source}")]
     Damaged {
         /// The topic.
         topic: String,
@@ -613,7 +613,7 @@ pub enum ConsumeError {
         last: Refusal,
     },
     /// Offsets could not be committed. The commit is retried in the background.
-    #[error("progress was not stored: {refusal}")]
+    #[error("offsets were not committed: {refusal}")]
     NotCommitted {
         /// The cause.
         refusal: Refusal,
@@ -682,7 +682,7 @@ pub enum AdminError {
     #[error("{0}")]
     Refused(Refusal),
     /// The response is invalid, for example because a required field is missing.
-    #[error("malformed answer: {what}")]
+    #[error("malformed response: {what}")]
     Malformed {
         /// What is wrong.
         what: String,

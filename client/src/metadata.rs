@@ -330,7 +330,8 @@ struct Poll {
 
 /// Builds the error for nodes that disagree on a topic's id.
 fn behind(topic: &str) -> Refusal {
-    let text = format!("nodes do not agree on which topic '{topic}' is; one of them is behind");
+    let text =
+        format!("nodes disagree on the id of topic '{topic}'; one of them has stale metadata");
     Refusal::local(reason::NOT_READY, Code::Unavailable, text)
 }
 
@@ -397,7 +398,7 @@ impl State {
         let is_believed = !self.topics.contains_key(topic) || poll.unknown * 2 > self.nodes.len();
         let refusal =
             if is_believed { unknown.or(poll.obstacle) } else { poll.obstacle.or(unknown) };
-        Err(refusal.unwrap_or_else(|| Refusal::connection("no address to ask")))
+        Err(refusal.unwrap_or_else(|| Refusal::connection("no broker address is known")))
     }
 
     /// Inserts or updates a topic.
@@ -434,7 +435,7 @@ pub(crate) async fn within<T>(
     match tokio::time::timeout(patience, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Refusal::from_status(&status)),
-        Err(_late) => Err(Refusal::connection(format!("no answer within {patience:?}"))),
+        Err(_late) => Err(Refusal::connection(format!("no response within {patience:?}"))),
     }
 }
 
@@ -567,10 +568,13 @@ mod tests {
         let (view, count) = asked(&mut state, &answers, now);
         assert_eq!((&*view.unwrap().id, count), ("b", 2));
         let one = asked(&mut state, &[(1, None)], now).0.unwrap_err();
-        assert_eq!(one.reason(), reason::UNKNOWN_TOPIC, "nobody else was asked");
+        assert_eq!(one.reason(), reason::UNKNOWN_TOPIC, "no other node was queried");
         let mut poll = Poll { obstacle: Some(Refusal::connection("away")), ..Poll::default() };
         assert!(state.hear(&mut poll, "t", &Arc::from("h1:1"), None, now).is_none());
-        assert!(state.conclude(poll, "t", now).unwrap_err().is_retriable(), "the others are away");
+        assert!(
+            state.conclude(poll, "t", now).unwrap_err().is_retriable(),
+            "the others are unreachable"
+        );
         let mut poll = Poll { obstacle: Some(Refusal::connection("away")), ..Poll::default() };
         for node in ["h1:1", "h2:1"] {
             assert!(state.hear(&mut poll, "t", &Arc::from(node), None, now).is_none());

@@ -18,7 +18,7 @@ where
     Opening: Future<Output = Result<T, Refusal>>,
 {
     let metadata = &shared.metadata;
-    let mut last = Refusal::connection("no address to ask");
+    let mut last = Refusal::connection("no broker address is known");
     for address in metadata.candidates(Order::Turns) {
         last = match tokio::time::timeout(ATTEMPT_MAX, open_at(Arc::clone(&address))).await {
             Ok(Ok(opened)) => {

@@ -29,7 +29,7 @@ pub(crate) enum Proof {
 
 impl fmt::Debug for Proof {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Proof")
+        formatter.write_str("Credentials")
     }
 }
 
@@ -53,7 +53,7 @@ impl Proof {
                 return Err(ConnectError::InvalidOption {
                     what: "user",
                     value: name.clone(),
-                    why: "a name has at least one character, and no colon".to_owned(),
+                    why: "a user name must not be empty or contain a colon".to_owned(),
                 });
             }
             Self::User(name, password) => {
@@ -64,7 +64,7 @@ impl Proof {
         let unusable = |_| ConnectError::InvalidOption {
             what,
             value: "(hidden)".to_owned(),
-            why: "holds characters that no key has".to_owned(),
+            why: "contains invalid characters".to_owned(),
         };
         let mut header = HeaderValue::try_from(text).map_err(unusable)?;
         header.set_sensitive(true);

@@ -172,7 +172,9 @@ impl std::str::FromStr for Acks {
             "quorum-fsync" => Ok(Self::QuorumFsync),
             "quorum" => Ok(Self::Quorum),
             "leader" => Ok(Self::Leader),
-            _ => Err(format!("'{text}' is none of quorum-fsync, quorum, leader")),
+            _ => Err(format!(
+                "'{text}' is not a valid acks level: use one of quorum-fsync, quorum, leader"
+            )),
         }
     }
 }

@@ -60,7 +60,7 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        let why = "the task that asked for the topic has ended";
+        let why = "the metadata refresh task has stopped";
         _ = self.0.take().map(|asker| asker.send(Err(Refusal::connection(why))));
     }
 }

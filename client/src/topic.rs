@@ -36,7 +36,7 @@ pub(crate) async fn find(
         let found = match &known {
             Some(known) => {
                 let asked = metadata.refresh(connections, topic, known.generation);
-                let late = |_| Err(Refusal::connection("no node tells of topics in time"));
+                let late = |_| Err(Refusal::connection("the metadata refresh timed out"));
                 tokio::time::timeout(RENEWAL_MAX, asked).await.unwrap_or_else(late)
             }
             None => metadata.lookup(connections, &shared.config, topic, deadline).await,

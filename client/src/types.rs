@@ -442,7 +442,7 @@ pub(crate) fn numbered(noun: &str, numbers: &[u32]) -> String {
 
 /// Unwraps a required field of a response.
 pub(crate) fn required<T>(part: Option<T>, what: &str) -> Result<T, AdminError> {
-    part.ok_or_else(|| AdminError::Malformed { what: format!("no {what} in the answer") })
+    part.ok_or_else(|| AdminError::Malformed { what: format!("the {what} is missing") })
 }
 
 impl From<NewTopic> for v1::TopicServiceCreateRequest {

@@ -42,14 +42,14 @@ impl Options {
         } else if meta.path.is_ident("format") {
             once(&mut self.format, meta)
         } else {
-            Err(meta.error("unknown option: there are name, version, key and format"))
+            Err(meta.error("unknown option: expected name, version, key or format"))
         }
     }
 }
 
 fn once<T: syn::parse::Parse>(option: &mut Option<T>, meta: &ParseNestedMeta<'_>) -> Result<()> {
     if option.is_some() {
-        return Err(meta.error("said twice"));
+        return Err(meta.error("duplicate option"));
     }
     *option = Some(meta.value()?.parse()?);
     Ok(())
@@ -65,7 +65,7 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let version = match &options.version {
         Some(version) => match version.base10_parse::<u32>() {
             Ok(0) | Err(_) => {
-                return Err(Error::new(version.span(), "a version is a number from 1 on"));
+                return Err(Error::new(version.span(), "the version must be a positive integer"));
             }
             Ok(number) => number,
         },
@@ -75,7 +75,9 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
         None => quote!(Json),
         Some((format, _)) if format == "json" => quote!(Json),
         Some((format, _)) if format == "protobuf" => quote!(Protobuf),
-        Some((_, span)) => return Err(Error::new(span, "there are \"json\" and \"protobuf\"")),
+        Some((_, span)) => {
+            return Err(Error::new(span, "unknown format: expected \"json\" or \"protobuf\""));
+        }
     };
     let key = match &options.key {
         Some(key) => key_of(input, key)?,
@@ -104,13 +106,13 @@ fn check_name(name: &LitStr) -> Result<()> {
     if parts_are_fine {
         return Ok(());
     }
-    let text = "a name is words of a-z, 0-9, - and _ with dots between them: \"order.placed\"";
+    let text = "invalid name: use dot-separated words of a-z, 0-9, - and _, as in \"order.placed\"";
     Err(Error::new(name.span(), text))
 }
 
 fn key_of(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
     let Data::Struct(data) = &input.data else {
-        let text = "a key is a field of a struct; for this type, write the implementation of Event";
+        let text = "`key` requires a struct; implement Event manually for this type";
         return Err(Error::new(key.span(), text));
     };
     let wanted = key.value();
@@ -123,8 +125,8 @@ fn key_of(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
         let names: Vec<String> =
             data.fields.iter().enumerate().map(|(n, field)| name_of(n, field)).collect();
         let text = match &data.fields {
-            Fields::Unit => format!("no field '{wanted}': there are none"),
-            _ => format!("no field '{wanted}': there are {}", names.join(", ")),
+            Fields::Unit => format!("no field '{wanted}': the struct has no fields"),
+            _ => format!("no field '{wanted}': expected one of {}", names.join(", ")),
         };
         return Err(Error::new(key.span(), text));
     };
@@ -159,21 +161,24 @@ mod tests {
             ("", "an event needs a name: #[event(name = \"order.placed\", key = \"order_id\")]"),
             (
                 r#"#[event(name = "Order Placed")]"#,
-                "a name is words of a-z, 0-9, - and _ with dots between them: \"order.placed\"",
+                "invalid name: use dot-separated words of a-z, 0-9, - and _, as in \"order.placed\"",
             ),
-            (r#"#[event(name = "order.placed", version = 0)]"#, "a version is a number from 1 on"),
+            (
+                r#"#[event(name = "order.placed", version = 0)]"#,
+                "the version must be a positive integer",
+            ),
             (
                 r#"#[event(name = "order.placed", format = "avro")]"#,
-                "there are \"json\" and \"protobuf\"",
+                "unknown format: expected \"json\" or \"protobuf\"",
             ),
             (
                 r#"#[event(name = "order.placed", key = "id")]"#,
-                "no field 'id': there are order_id, amount",
+                "no field 'id': expected one of order_id, amount",
             ),
-            (r#"#[event(name = "order.placed", name = "order.paid")]"#, "said twice"),
+            (r#"#[event(name = "order.placed", name = "order.paid")]"#, "duplicate option"),
             (
                 r#"#[event(name = "order.placed", topic = "orders")]"#,
-                "unknown option: there are name, version, key and format",
+                "unknown option: expected name, version, key or format",
             ),
         ];
         for (attribute, expected) in cases {

@@ -59,7 +59,9 @@ impl<A> Stream for Answers<A> {
                     None => continue,
                 },
                 Some(Err(status)) => Refusal::from_status(&status),
-                None => Refusal::connection("the node ended the answers before all had come"),
+                None => {
+                    Refusal::connection("the node closed the stream before all responses arrived")
+                }
             };
             self.stream = None;
             return Poll::Ready(Some(Err(AskError::Refused(refusal))));

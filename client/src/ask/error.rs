@@ -50,19 +50,19 @@ impl From<ServiceError> for v1::ServiceError {
 #[non_exhaustive]
 pub enum AskError {
     /// The service's handler returned an error.
-    #[error("the service answered with an error: {0}")]
+    #[error("the service returned an error: {0}")]
     Service(ServiceError),
     /// No response arrived. [`AskError::reason`] gives the cause.
     #[error("{0}")]
     Refused(Refusal),
     /// The request cannot be serialized as JSON.
-    #[error("the question cannot be written as JSON: {why}")]
+    #[error("cannot serialize the request as JSON: {why}")]
     NotEncoded {
         /// The serializer's error.
         why: String,
     },
     /// The response cannot be deserialized as the expected type.
-    #[error("the answer of service '{service}' cannot be read: {why}")]
+    #[error("cannot decode the response of service '{service}': {why}")]
     NotDecoded {
         /// The service.
         service: String,

@@ -234,7 +234,7 @@ impl Service {
         let deadline = shared.env.now() + self.timeout;
         let mut backoff = Backoff::default();
         loop {
-            let mut last = Refusal::connection("no address to ask").nothing_sent();
+            let mut last = Refusal::connection("no broker address is known").nothing_sent();
             for address in shared.metadata.candidates(Order::Steady) {
                 let left = deadline.saturating_duration_since(shared.env.now());
                 let channel = shared.connections.channel(&address).map_err(AskError::Refused)?;
@@ -273,6 +273,6 @@ fn payload(said: v1::AskResponse) -> Result<Payload, AskError> {
             Ok(Payload { value, headers: headers.into_iter().map(Into::into).collect() })
         }
         Some(v1::answer::Outcome::Error(error)) => Err(AskError::Service(error.into())),
-        None => Err(AskError::Refused(Refusal::connection("an answer without anything in it"))),
+        None => Err(AskError::Refused(Refusal::connection("the response is empty"))),
     }
 }

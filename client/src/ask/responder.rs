@@ -31,7 +31,7 @@ use crate::record::Header;
 use crate::tasks::Task;
 
 /// The action named in errors: "ADDRESS did not ...".
-const TAKE_IN: &str = "take the service in";
+const TAKE_IN: &str = "register the instance";
 
 /// A type-erased request handler.
 type Handler =
@@ -68,9 +68,7 @@ impl Responder {
         let (farewell, gone) = oneshot::channel();
         _ = self.closing.send(farewell);
         // This fails only if the task has already died, usually with its runtime.
-        gone.await.map_err(|_| {
-            AdminError::Refused(Refusal::stopped("the task that answered for the service"))
-        })
+        gone.await.map_err(|_| AdminError::Refused(Refusal::stopped("the responder")))
     }
 }
 
@@ -90,12 +88,18 @@ impl Service {
             let handler = Arc::clone(&handler);
             async move {
                 let wrong = |error: serde_json::Error| {
-                    ServiceError::new("INVALID_QUESTION", format!("it cannot be read: {error}"))
+                    ServiceError::new(
+                        "INVALID_QUESTION",
+                        format!("cannot decode the request: {error}"),
+                    )
                 };
                 let question = serde_json::from_slice(&question.value).map_err(wrong)?;
                 let answer = handler(question).await.map_err(Into::into)?;
                 Payload::json(&answer).map_err(|error| {
-                    ServiceError::new("FAILED", format!("the answer is no JSON: {error}"))
+                    ServiceError::new(
+                        "FAILED",
+                        format!("cannot serialize the response as JSON: {error}"),
+                    )
                 })
             }
         })
@@ -180,7 +184,7 @@ impl Drop for Owed {
         // If the stream has ended, the node itself reports the instance as lost.
         let Some(say) = self.say.upgrade() else { return };
         let stopped = || {
-            let why = "the handler panicked, or was stopped";
+            let why = "the handler panicked or was cancelled";
             Outcome::Error(ServiceError::new("FAILED", why).into())
         };
         let outcome = Some(self.answer.take().unwrap_or_else(stopped));
@@ -212,7 +216,7 @@ impl Answering {
             self.is_answering.store(false, Ordering::Relaxed);
             drop(line);
             let service = &self.instance.service;
-            tracing::info!(service, %lost, "answering through another node");
+            tracing::info!(service, %lost, "request stream lost; reconnecting");
             let mut backoff = Backoff::default();
             line = loop {
                 let opened = tokio::select! {
@@ -226,7 +230,7 @@ impl Answering {
                     Ok(line) => break line,
                     Err(refusal) => {
                         if backoff.failures() == 0 {
-                            tracing::warn!(service, %refusal, "no node passes questions on; trying again");
+                            tracing::warn!(service, %refusal, "cannot register the responder on any node; retrying");
                         }
                         let next = backoff.failed(&shared.config.retry, &shared.env);
                         tokio::time::sleep_until(next).await;
@@ -251,7 +255,7 @@ impl Answering {
                     // `None` is a message type from a later version.
                     Some(Told::Serving(_)) | None => {}
                 },
-                Ok(None) => return Refusal::connection("the node ended the stream"),
+                Ok(None) => return Refusal::connection("the node closed the stream"),
                 Err(status) => return Refusal::from_status(&status),
             }
         }
@@ -273,7 +277,7 @@ impl Answering {
                 }
                 Ok(Err(error)) => Outcome::Error(error.into()),
                 Err(_late) => {
-                    let why = "nobody waits for the answer any more";
+                    let why = "the handler did not finish before the request timed out";
                     Outcome::Error(ServiceError::new("TOO_LATE", why).into())
                 }
             });
@@ -306,7 +310,9 @@ impl Answering {
         let mut told = answer.map_err(|status| Refusal::from_status(&status))?.into_inner();
         match told.message().await.map_err(|status| Refusal::from_status(&status))? {
             Some(v1::ServeResponse { message: Some(Told::Serving(_)) }) => {}
-            _ => return Err(Refusal::connection(format!("{address} did not take the service in"))),
+            _ => {
+                return Err(Refusal::connection(format!("{address} did not register the instance")));
+            }
         }
         Ok(Line { say, told, at_hand: AtHand::default(), _place: place })
     }

@@ -82,7 +82,7 @@ impl Guarded {
     /// Builds the error for a call that the breaker blocks.
     fn refusal(&self) -> tonic::Status {
         let text = format!(
-            "calls to {} kept failing and are not made for a while: its circuit breaker is {}",
+            "calls to {} are suspended after repeated failures: its circuit breaker is {}",
             self.address,
             self.state()
         );
@@ -109,7 +109,7 @@ impl Call {
                 BreakerState::Open => {
                     tracing::warn!(%address, "calls keep failing: circuit breaker open")
                 }
-                _ => tracing::info!(%address, state = %after, "circuit breaker"),
+                _ => tracing::info!(%address, state = %after, "circuit breaker changed state"),
             }
         }
     }
@@ -149,9 +149,9 @@ fn from_proxy(address: &str, answer: &http::Response<Body>) -> Option<tonic::Sta
         429 | 502 | 503 | 504 => Code::Unavailable,
         _ => Code::Unknown,
     };
-    let content_type = String::from_utf8_lossy(content_type.unwrap_or(b"nothing")).into_owned();
+    let content_type = String::from_utf8_lossy(content_type.unwrap_or(b"(none)")).into_owned();
     let text = format!(
-        "{address} answered with HTTP {status} and {content_type} instead of gRPC: a proxy, or another service at this address"
+        "{address} returned HTTP {status} with content type {content_type} instead of gRPC; check for a proxy or another service at this address"
     );
     Some(tonic::Status::new(code, text))
 }
@@ -231,19 +231,19 @@ mod tests {
         }
         let answer = guarded.call(http::Request::new(Body::empty()));
         let answer = tokio::time::timeout(Duration::from_secs(10), answer).await;
-        assert!(answer.expect("it hangs").is_err());
+        assert!(answer.expect("the call must not hang").is_err());
         assert!(guarded.has_ended());
     }
 
     #[test]
     fn a_brokers_own_refusal_is_no_failure_of_the_connection() {
         let mut headers = http::HeaderMap::new();
-        assert!(!is_from_nobody(&headers), "an answer that goes on");
+        assert!(!is_from_nobody(&headers), "no status in the headers");
         headers.insert("grpc-status", http::HeaderValue::from_static("5"));
         assert!(!is_from_nobody(&headers));
         headers.insert("grpc-status", http::HeaderValue::from_static("14"));
-        assert!(is_from_nobody(&headers), "of a proxy, for example");
+        assert!(is_from_nobody(&headers), "from a proxy, for example");
         headers.insert("grpc-status-details-bin", http::HeaderValue::from_static("AA"));
-        assert!(!is_from_nobody(&headers), "not ready yet, for example");
+        assert!(!is_from_nobody(&headers), "a broker's error, such as NOT_READY");
     }
 }

@@ -220,7 +220,7 @@ mod tests {
         for (message, gap) in cases {
             let mut cursor = cursor_at(10);
             assert_eq!(cursor.on_batches(&message), Err(gap));
-            assert_eq!(cursor.next, Start::Offset(10), "the place stays");
+            assert_eq!(cursor.next, Start::Offset(10), "the position is unchanged");
         }
     }
 

@@ -255,7 +255,12 @@ impl Driver {
             self.leave_replicas_of(id, now);
         }
         for id in silent {
-            self.lose(id, &Refusal::connection(format!("nothing heard for {heartbeat_timeout:?}")));
+            self.lose(
+                id,
+                &Refusal::connection(format!(
+                    "no heartbeat from the broker for {heartbeat_timeout:?}"
+                )),
+            );
         }
         wake
     }
@@ -472,7 +477,7 @@ impl Driver {
             Ok(false) => {}
             Err(gap) => {
                 let text = format!(
-                    "offset {} is not in the log any more: it starts at {}",
+                    "offset {} is no longer in the log, which starts at {}",
                     gap.expected, gap.found
                 );
                 let refusal = Refusal::local(reason::OFFSET_OUT_OF_RANGE, Code::OutOfRange, text);
@@ -488,7 +493,7 @@ impl Driver {
         let Some(line) = self.lines.get_mut(&stream) else { return };
         line.credit = line.credit.saturating_sub_unsigned(bytes);
         if line.credit < -OVERDRAFT_BYTES_MAX {
-            self.lose(stream, &Refusal::connection("the broker sends more than it may"));
+            self.lose(stream, &Refusal::connection("the broker exceeded its flow-control credit"));
             return;
         }
         let Some(cursor) = self.cursor(stream, number) else { return };
@@ -520,7 +525,11 @@ impl Driver {
                 _ = self.items.send(Item::Chunk(chunk));
             }
             Err(gap) => {
-                tracing::warn!(partition = number, ?gap, "the broker left something out");
+                tracing::warn!(
+                    partition = number,
+                    ?gap,
+                    "the broker skipped offsets; reconnecting"
+                );
                 let text = format!(
                     "partition {number}: expected offset {}, got {}",
                     gap.expected, gap.found
@@ -568,7 +577,7 @@ impl Driver {
             return;
         }
         cursor.leave_near(now + shared.config.metadata_age_max);
-        let text = "the partition is led by another node now";
+        let text = "the partition has a new leader";
         cursor.detach(now, Some(Refusal::local(reason::NOT_LEADER, Code::Unavailable, text)));
         let first = cursor.backoff.failures() == 0;
         let retry_at = cursor.backoff.failed(&shared.config.retry, &shared.env);

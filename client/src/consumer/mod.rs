@@ -121,7 +121,7 @@ impl ConsumerBuilder {
     }
 
     /// The former name of [`heartbeat_timeout`](Self::heartbeat_timeout).
-    #[deprecated(note = "it is called heartbeat_timeout")]
+    #[deprecated(note = "renamed to heartbeat_timeout")]
     pub fn silence_max(self, silence: Duration) -> Self {
         self.heartbeat_timeout(silence)
     }
@@ -227,6 +227,7 @@ fn check_partitions(settings: &Settings, view: &TopicView) -> Result<(), Refusal
         return Ok(());
     };
     let topic = &settings.topic;
-    let text = format!("topic '{topic}' has no partition {unknown}: it has {count}, from 0");
+    let text =
+        format!("topic '{topic}' has no partition {unknown}: it has {count}, numbered from 0");
     Err(Refusal::local(reason::UNKNOWN_PARTITION, Code::NotFound, text))
 }

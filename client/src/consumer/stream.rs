@@ -93,7 +93,9 @@ async fn listen(
         Ok(Ok(answers)) => answers,
         Ok(Err(refusal)) => return refusal,
         Err(_late) => {
-            return Refusal::connection(format!("{address} opened no stream within {patience:?}"));
+            return Refusal::connection(format!(
+                "{address} did not open the stream within {patience:?}"
+            ));
         }
     };
     if heard.send((id, Heard::Opened)).is_err() {
@@ -102,7 +104,7 @@ async fn listen(
     loop {
         let message = match answers.message().await {
             Ok(Some(response)) => response.message,
-            Ok(None) => return Refusal::connection(format!("{address} ended the stream")),
+            Ok(None) => return Refusal::connection(format!("{address} closed the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
         // `None` is a message type from a later version.

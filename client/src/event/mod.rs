@@ -133,7 +133,7 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// A serialization format for events of type `E`.
 #[diagnostic::on_unimplemented(
-    message = "`{E}` cannot be written as `{Self}`",
+    message = "`{E}` cannot be serialized as `{Self}`",
     note = "JSON needs `#[derive(serde::Serialize, serde::Deserialize)]`",
     note = "Protocol Buffers need `#[derive(prost::Message)]`"
 )]
@@ -192,7 +192,7 @@ pub struct EncodeError {
 
 /// The error of decoding a record as an event of a given type. Retrying does not help.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{topic}:{partition}@{offset} is no {expected}: {why}")]
+#[error("{topic}:{partition}@{offset} is not a valid {expected}: {why}")]
 pub struct DecodeError {
     /// The topic.
     pub topic: Arc<str>,
@@ -247,10 +247,10 @@ impl crate::Event {
     pub(crate) fn is_sealed(&self) -> Option<String> {
         match structured::mode(self) {
             Mode::Other(format) => Some(format!(
-                "it is a CloudEvent written as {format}, which is not understood; application/cloudevents+json and binary mode are"
+                "it is a CloudEvent in the unsupported format {format}; use application/cloudevents+json or binary mode"
             )),
             Mode::Json if self.attribute(TYPE).is_none() => {
-                Some("its CloudEvents envelope names no type".to_owned())
+                Some("its CloudEvents envelope has no type".to_owned())
             }
             Mode::Binary | Mode::Json => None,
         }
@@ -305,8 +305,8 @@ impl crate::Event {
         };
         if let Some(found) = found.as_ref().filter(|found| ***found != *E::event_type()) {
             return Err(error(match structured::mode(self) {
-                Mode::Binary => format!("its headers say {TYPE}: {found}"),
-                _ => format!("its envelope says type: {found}"),
+                Mode::Binary => format!("its {TYPE} header is {found}"),
+                _ => format!("its envelope has type {found}"),
             }));
         }
         if let Some(why) = self.is_sealed() {
@@ -413,14 +413,14 @@ mod tests {
             assert_eq!(event.attribute(ID).as_deref(), Some("e-1"));
         }
         let error = structured.decode::<Reserved>().unwrap_err().to_string();
-        assert!(error.ends_with("its envelope says type: order.placed.v2"), "{error}");
+        assert!(error.ends_with("its envelope has type order.placed.v2"), "{error}");
         structured.headers[0] = Header::new("content-type", "application/cloudevents+avro");
         let error = structured.decode::<Placed>().unwrap_err().to_string();
-        assert!(error.contains("application/cloudevents+avro, which is not understood"), "{error}");
+        assert!(error.contains("unsupported format application/cloudevents+avro"), "{error}");
         structured.headers[0] = Header::new("content-type", content_type);
         structured.value = Some("{}".into());
         let error = structured.decode::<Placed>().unwrap_err().to_string();
-        assert!(error.ends_with("names no type"), "{error}");
+        assert!(error.ends_with("has no type"), "{error}");
     }
 
     #[test]
@@ -430,12 +430,12 @@ mod tests {
         let error = event.decode::<Reserved>().unwrap_err();
         assert_eq!(
             error.to_string(),
-            "orders:3@42 is no stock.reserved.v1: its headers say ce_type: order.placed.v2"
+            "orders:3@42 is not a valid stock.reserved.v1: its ce_type header is order.placed.v2"
         );
         assert_eq!(error.found.as_deref(), Some("order.placed.v2"));
         event.value = Some("{".into());
         let error = event.decode::<Placed>().unwrap_err().to_string();
-        assert!(error.starts_with("orders:3@42 is no order.placed.v2: EOF"), "{error}");
+        assert!(error.starts_with("orders:3@42 is not a valid order.placed.v2: EOF"), "{error}");
         event.value = None;
         let error = event.decode::<Placed>().unwrap_err().to_string();
         assert!(error.ends_with("it has no value"), "{error}");

@@ -40,7 +40,7 @@ pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
 
 /// Splits a JSON object into its keys and raw values, so that the data is preserved byte for byte.
 fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
-    let wrong = |error: serde_json::Error| format!("its envelope is no JSON: {error}");
+    let wrong = |error: serde_json::Error| format!("its envelope is not valid JSON: {error}");
     serde_json::from_slice::<IgnoredAny>(object).map_err(wrong)?;
     let skip = |mut rest: &'_ [u8], what: u8| -> Option<usize> {
         let before = rest.len();
@@ -49,7 +49,7 @@ fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
         }
         (rest.first() == Some(&what)).then(|| before - rest.len() + 1)
     };
-    let mut at = skip(object, b'{').ok_or("its envelope is no JSON object")?;
+    let mut at = skip(object, b'{').ok_or("its envelope is not a JSON object")?;
     let mut found = Vec::new();
     // The JSON is known to be valid, so each member is followed by a comma or the closing brace.
     while skip(&object[at..], b'}').is_none() {

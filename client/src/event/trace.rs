@@ -82,7 +82,7 @@ pub struct TraceContext {
 /// The error of parsing an invalid `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no traceparent: it is written VERSION-TRACE-PARENT-FLAGS, 2, 32, 16 and 2 hexadecimal digits, ids not zero"
+    "invalid traceparent: expected VERSION-TRACE-PARENT-FLAGS with 2, 32, 16 and 2 hexadecimal digits and non-zero ids"
 )]
 pub struct InvalidTrace;
 

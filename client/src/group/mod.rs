@@ -145,7 +145,7 @@ impl GroupConsumerBuilder {
     }
 
     /// The former name of [`unacked_events_max`](Self::unacked_events_max).
-    #[deprecated(note = "it is called unacked_events_max")]
+    #[deprecated(note = "renamed to unacked_events_max")]
     pub fn undone_max(self, events: usize) -> Self {
         self.unacked_events_max(events)
     }
@@ -202,7 +202,7 @@ impl GroupConsumerBuilder {
         };
         let outcome = match tokio::time::timeout_at(deadline, joined).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(Refusal::stopped("the member of the group")),
+            Ok(Err(_)) => Err(Refusal::stopped("the group member")),
             Err(_) => Err(late()),
         };
         match outcome {
@@ -340,7 +340,7 @@ impl GroupEvents {
                         tracing::warn!(
                             partition,
                             %refusal,
-                            "what the group was to read next has been deleted; it goes on at the first event that is left"
+                            "the group's next offset has been deleted; resuming at the earliest retained event"
                         );
                         self.membership.begin_anew(*partition);
                         continue;

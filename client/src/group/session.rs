@@ -117,7 +117,7 @@ impl Drop for Session {
         if !self.has_ended {
             self.membership.lost();
             let (topic, refusal) =
-                (self.settings.topic.clone(), Refusal::stopped("the member of the group"));
+                (self.settings.topic.clone(), Refusal::stopped("the group member"));
             self.membership.tell(ConsumeError::Stopped { topic, refusal });
             self.membership.end();
         }
@@ -282,9 +282,9 @@ impl Session {
             let refusal = match tokio::time::timeout(patience, self.open(&address)).await {
                 Ok(Ok(line)) => return Ok(line),
                 Ok(Err(refusal)) => refusal,
-                Err(_late) => {
-                    Refusal::connection(format!("{address} let nobody join within {patience:?}"))
-                }
+                Err(_late) => Refusal::connection(format!(
+                    "{address} did not respond to the join within {patience:?}"
+                )),
             };
             self.client.shared.metadata.note(&address, refusal.is_an_answer());
             if refusal.reason() == reason::MEMBER_FENCED {
@@ -305,7 +305,7 @@ impl Session {
                 return Err(Over::Done);
             }
         }
-        Err(Over::Lost(last.unwrap_or_else(|| Refusal::connection("no address to ask"))))
+        Err(Over::Lost(last.unwrap_or_else(|| Refusal::connection("no broker address is known"))))
     }
 
     async fn open(&mut self, address: &Arc<str>) -> Result<Line, Refusal> {
@@ -330,7 +330,9 @@ impl Session {
         let mut answers = answers.map_err(|status| Refusal::from_status(&status))?.into_inner();
         let first = answers.message().await.map_err(|status| Refusal::from_status(&status))?;
         let Some(v1::JoinResponse { message: Some(Response::Joined(joined)) }) = first else {
-            return Err(Refusal::connection(format!("{address} did not answer as a coordinator")));
+            return Err(Refusal::connection(format!(
+                "{address} sent an unexpected response to the join"
+            )));
         };
         self.session_timeout = Duration::from_millis(joined.session_timeout_ms.into());
         self.lease_ends = sent_at + self.session_timeout;
@@ -354,10 +356,7 @@ impl Session {
         let known = self.cluster.replace(cluster);
         if known.is_some() && known != self.cluster {
             let group = &self.settings.group;
-            tracing::warn!(
-                group,
-                "the brokers form another cluster now; the group begins anew there"
-            );
+            tracing::warn!(group, "the cluster id has changed; discarding the group's positions");
             self.membership.begin_elsewhere();
         }
     }
@@ -390,7 +389,7 @@ impl Session {
                 answer = line.answers.message() => match answer {
                     Ok(Some(response)) => self.heard(response),
                     Ok(None) => {
-                        let text = format!("{} ended the stream", line.address);
+                        let text = format!("{} closed the stream", line.address);
                         return Over::Lost(self.broken(Refusal::connection(text)));
                     }
                     Err(status) => return Over::Lost(self.broken(Refusal::from_status(&status))),
@@ -403,7 +402,7 @@ impl Session {
                     }
                 }
                 () = tokio::time::sleep_until(self.lease_ends) => {
-                    let text = format!("{} answers no heartbeat", line.address);
+                    let text = format!("{} does not respond to heartbeats", line.address);
                     let last = self.broken(Refusal::connection(text));
                     self.lapse(&last);
                     return Over::Lost(last);
@@ -478,7 +477,7 @@ impl Session {
             Some(Response::Committed(committed)) => {
                 let error = committed.error.as_ref().map(Refusal::from_detail);
                 if let Some(refusal) = &error {
-                    tracing::warn!(%refusal, "progress was not stored; it will be sent again");
+                    tracing::warn!(%refusal, "offsets were not committed; retrying");
                     self.membership.forget_sent();
                 }
                 let stored = |it: &(u64, _)| it.0 <= committed.request_id;

@@ -120,7 +120,7 @@ mod tests {
         tracker.done(11);
         assert_eq!(tracker.committable(), Some(10));
         tracker.done(10);
-        assert_eq!(tracker.committable(), Some(14), "a gap that compaction left is no obstacle");
+        assert_eq!(tracker.committable(), Some(14), "compaction gaps are skipped");
         tracker.done(14);
         tracker.done(14);
         assert_eq!((tracker.committable(), tracker.out()), (Some(15), 0));
@@ -134,7 +134,7 @@ mod tests {
         tracker.dropped(0);
         tracker.done(1);
         assert_eq!((tracker.committable(), tracker.out()), (Some(0), 0));
-        assert_eq!(tracker.undone(), 2, "the one behind it must be remembered too");
+        assert_eq!(tracker.undone(), 2, "the later event is still tracked");
         tracker.dropped(1);
         tracker.done(0);
         assert_eq!(tracker.committable(), Some(2));

@@ -88,7 +88,7 @@ impl Completion {
 /// A future that resolves when an event is acknowledged or has failed, within the delivery timeout.
 /// Dropping it does not cancel the send.
 #[derive(Debug)]
-#[must_use = "an event is durable only when its ticket says so (or `flush` does)"]
+#[must_use = "await the ticket, or call `flush`, to learn whether the event was written"]
 pub struct Ticket {
     completion: Arc<Completion>,
     /// Position of the event in its batch.

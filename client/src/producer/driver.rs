@@ -174,7 +174,7 @@ impl Driver {
             self.hand_out(number);
         }
         for stream in stalled {
-            let text = format!("no answer within {:?}", self.try_max());
+            let text = format!("no response within {:?}", self.try_max());
             self.lose(stream, &Refusal::connection(text));
             // Run another iteration now, to schedule the retries after the backoff that
             // `drop_stream` set.
@@ -514,7 +514,7 @@ impl Driver {
             tracing::warn!(
                 topic,
                 pause_ms,
-                "publishing is slowed down: this user's quota is used up"
+                "publishing is throttled: the user's quota is exceeded"
             );
         }
     }
@@ -522,7 +522,7 @@ impl Driver {
     fn on_ack(&mut self, stream: u64, ack: &v1::ProduceAck) {
         let Some((number, _)) = self.requests.get(&ack.request_id).copied() else { return };
         if ack.partition != number || ack.base_offset < 0 {
-            let text = format!("an answer that makes no sense: {ack:?}");
+            let text = format!("invalid acknowledgement: {ack:?}");
             self.lose(stream, &Refusal::connection(text));
             return;
         }
@@ -690,7 +690,7 @@ impl Driver {
     fn abandon_tries(&mut self, number: u32, address: &Arc<str>) {
         let Some(line) = self.by_address.get(address).copied() else { return };
         self.requests.retain(|_, (of, on)| !(*of == number && *on == line));
-        let text = format!("{address} does not lead the partition any more");
+        let text = format!("{address} no longer leads the partition");
         let refusal = Refusal::local(reason::NOT_LEADER, Code::Unavailable, text);
         if let Some(partition) = self.partitions.get_mut(number as usize) {
             partition.on_stream_lost(line, &refusal);
@@ -706,7 +706,7 @@ impl Driver {
     fn another_topic(&self) -> Refusal {
         let topic = &self.shared.settings.topic;
         let text = format!(
-            "topic '{topic}' was deleted and created again; what is sent from now on goes to the new one"
+            "topic '{topic}' was deleted and created again; later events go to the new one"
         );
         Refusal::local(reason::TOPIC_ID_MISMATCH, Code::FailedPrecondition, text)
     }

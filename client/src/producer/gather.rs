@@ -213,7 +213,7 @@ mod tests {
         let second = push(&mut lane, now, &"b".repeat(200)).unwrap();
         assert!(second.wake && second.opened.is_some(), "sealing wakes the sender");
         let third = push(&mut lane, now, "c").unwrap();
-        assert!(!third.wake && third.opened.is_none(), "joining needs nobody");
+        assert!(!third.wake && third.opened.is_none(), "appending to an open batch does not");
         let Take::Batch(batch) = lane.take(now, Duration::ZERO, false) else { panic!() };
         assert_eq!(batch.builder.record_count(), 1);
         assert!(matches!(lane.take(now, Duration::ZERO, false), Take::WhenIdle));

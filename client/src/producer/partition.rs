@@ -336,7 +336,7 @@ impl Partition {
     /// If the producer epochs are exhausted, or a batch cannot be restamped because memory was
     /// corrupted.
     pub(crate) fn end_recovery(&mut self) -> Result<(), BatchError> {
-        debug_assert!(!self.is_waiting(), "recovering waits for the answers that are out");
+        debug_assert!(!self.is_waiting(), "recovery must wait for outstanding responses");
         let mut broken = false;
         if self.pending.front().is_some_and(|front| front.sequence_refused) {
             let in_doubt = self.pending.iter().any(|pending| pending.doubt);
@@ -363,7 +363,7 @@ impl Partition {
             if pending.doubt || acked.is_some_and(|acked| at < acked) {
                 let last = pending.last.take();
                 let refusal =
-                    last.unwrap_or_else(|| Refusal::connection("a batch before this one failed"));
+                    last.unwrap_or_else(|| Refusal::connection("an earlier batch failed"));
                 pending.outcome.get_or_insert(Err(SendError::SequenceBroken { refusal }));
             }
         }
@@ -375,7 +375,7 @@ impl Partition {
         identity.epoch = identity.epoch.checked_add(1).ok_or(BatchError::InvalidField {
             field: "producer epoch",
             value: i64::from(identity.epoch),
-            problem: "the epochs of this producer are used up; build another one",
+            problem: "this producer's epochs are exhausted; create a new producer",
         })?;
         self.stamp_anew()
     }

@@ -293,7 +293,9 @@ impl Shared {
 
     fn no_such_partition(&self, partition: u32, count: u32) -> SendError {
         let topic = &self.settings.topic;
-        let text = format!("topic '{topic}' has no partition {partition}: it has {count}, from 0");
+        let text = format!(
+            "topic '{topic}' has no partition {partition}: it has {count}, numbered from 0"
+        );
         let refusal = Refusal::local(reason::UNKNOWN_PARTITION, Code::NotFound, text);
         SendError::Unroutable(refusal)
     }

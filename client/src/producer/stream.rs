@@ -94,14 +94,16 @@ async fn listen(
             Some(v1::ProduceStreamResponse { message: Some(Response::Initialized(opened)) }) => {
                 Ok((answers, opened))
             }
-            other => Err(Refusal::connection(format!("unexpected first answer: {other:?}"))),
+            other => Err(Refusal::connection(format!("unexpected first response: {other:?}"))),
         }
     };
     let (mut answers, opened) = match tokio::time::timeout(patience, open).await {
         Ok(Ok(opened)) => opened,
         Ok(Err(refusal)) => return refusal,
         Err(_late) => {
-            return Refusal::connection(format!("{address} opened no stream within {patience:?}"));
+            return Refusal::connection(format!(
+                "{address} did not open the stream within {patience:?}"
+            ));
         }
     };
     if heard.send((id, Heard::Opened(opened))).is_err() {
@@ -110,7 +112,7 @@ async fn listen(
     loop {
         let message = match answers.message().await {
             Ok(Some(response)) => response.message,
-            Ok(None) => return Refusal::connection(format!("{address} ended the stream")),
+            Ok(None) => return Refusal::connection(format!("{address} closed the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
         let what = match message {

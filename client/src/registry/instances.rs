@@ -95,7 +95,7 @@ impl Instances {
                 Some(())
             }
             Err(error) => {
-                tracing::warn!(service = self.service, %error, "nobody tells any more who is there");
+                tracing::warn!(service = self.service, %error, "cannot restart the watch of service instances");
                 None
             }
         }
@@ -103,7 +103,7 @@ impl Instances {
 }
 
 /// The action named in errors: "ADDRESS did not ...".
-const TELL: &str = "tell who is there";
+const TELL: &str = "list the service's instances";
 
 /// An open watch stream with its first message, the full list.
 struct Told {
@@ -149,17 +149,17 @@ impl Watcher {
                         self.take_in(message);
                         self.show(tell);
                     }
-                    Ok(None) => break Refusal::connection("the node ended the stream"),
+                    Ok(None) => break Refusal::connection("the node closed the stream"),
                     Err(status) => break Refusal::from_status(&status),
                 }
             };
-            tracing::debug!(service = self.service, %lost, "asking another node who is there");
+            tracing::debug!(service = self.service, %lost, "instance watch lost; reconnecting");
             let mut backoff = Backoff::default();
             let told = loop {
                 match self.open().await {
                     Ok(told) => break told,
                     Err(refusal) => {
-                        tracing::debug!(service = self.service, %refusal, "nobody tells who is there");
+                        tracing::debug!(service = self.service, %refusal, "cannot watch instances on any node; retrying");
                         tokio::time::sleep_until(backoff.failed(&shared.config.retry, &shared.env))
                             .await;
                     }

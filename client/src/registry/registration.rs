@@ -85,7 +85,7 @@ impl Registration {
         _ = self.closing.send(farewell);
         // This fails only if the task has already died, usually with its runtime.
         gone.await.unwrap_or_else(|_| {
-            let stopped = Refusal::stopped("the task that kept the instance announced");
+            let stopped = Refusal::stopped("the lease renewal task");
             Err(AdminError::Refused(stopped))
         })
     }
@@ -112,7 +112,7 @@ impl Keeper {
             None => {
                 if let Err(error) = gone {
                     let (service, id) = (&self.instance.service, &self.instance.id);
-                    tracing::debug!(%error, service, id, "not taken out; its lease will end");
+                    tracing::debug!(%error, service, id, "cannot deregister the instance; its lease will expire");
                 }
             }
         }
@@ -129,7 +129,7 @@ impl Keeper {
             tokio::time::sleep_until(next).await;
             let renewed = match self.renew(patience).await {
                 Err(error) if error.reason() == reason::UNKNOWN_INSTANCE => {
-                    self.warn("the lease of a service's instance was lost", &error);
+                    self.warn("the service instance's lease expired", &error);
                     *self.held_until.lock() = shared.env.now();
                     self.register(patience).await
                 }
@@ -142,7 +142,7 @@ impl Keeper {
                 }
                 Err(error) => {
                     if backoff.failures() == 0 {
-                        self.warn("a service's instance cannot be kept announced", &error);
+                        self.warn("cannot renew the service instance's lease", &error);
                     }
                     backoff.failed(&shared.config.retry, &shared.env)
                 }
@@ -156,7 +156,7 @@ impl Keeper {
 
     fn warn(&self, what: &str, error: &AdminError) {
         let (service, id) = (&self.instance.service, &self.instance.id);
-        tracing::warn!(%error, service, id, "{what}; trying again");
+        tracing::warn!(%error, service, id, "{what}; retrying");
     }
 
     async fn register(&self, patience: Duration) -> Result<(), AdminError> {

@@ -111,7 +111,7 @@ impl Case {
         let mut events = self.client.consumer(TOPIC).subscribe().await.unwrap();
         soon("an event", events.next()).await.unwrap().unwrap();
         self.kill(Task::Consumer).await;
-        let error = soon("a word", events.next()).await.unwrap().unwrap_err();
+        let error = soon("the error", events.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), reason::STOPPED);
         assert!(soon("the end", events.next()).await.is_none());
     }
@@ -121,7 +121,7 @@ impl Case {
         let mut events = soon("joining", member.subscribe()).await.unwrap();
         soon("an event", events.next()).await.unwrap().unwrap();
         self.kill(Task::Member).await;
-        let error = soon("a word", events.next()).await.unwrap().unwrap_err();
+        let error = soon("the error", events.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), reason::STOPPED);
         assert!(soon("the end", events.next()).await.is_none());
         assert!(soon("committing", events.commit()).await.is_err());
@@ -133,7 +133,7 @@ impl Case {
         self.kill(Task::Instances).await;
         let instance = NewInstance::at("here:1");
         let _announced = self.client.registry().announce("pricing", instance).await.unwrap();
-        assert_eq!(soon("somebody", pricing.wait_for_any()).await.unwrap().address, "here:1");
+        assert_eq!(soon("an instance", pricing.wait_for_any()).await.unwrap().address, "here:1");
     }
 
     async fn kill_registration(&self) {
@@ -157,10 +157,10 @@ impl Case {
         let answering = soon("answering", pricing.answer(hangs)).await.unwrap();
         let asking = pricing.ask::<String>("tea");
         let killed = async {
-            soon("the question", has_begun.notified()).await;
+            soon("the request", has_begun.notified()).await;
             self.kill(task).await;
         };
-        let (answer, ()) = tokio::join!(soon("an answer", asking), killed);
+        let (answer, ()) = tokio::join!(soon("a response", asking), killed);
         let expected = if task == Task::Answer { "FAILED" } else { reason::RESPONDER_LOST };
         assert_eq!(answer.unwrap_err().reason(), expected);
         let closed = soon("closing", answering.close()).await;
@@ -174,7 +174,7 @@ impl Case {
         let worker: Worker = soon("starting", worker).await.unwrap();
         until("the event", async || worker.stats().at_hand > 0).await;
         self.kill(task).await;
-        soon("a word", worker.failed()).await;
+        soon("the error", worker.failed()).await;
         let error = soon("the end", worker.shutdown(Duration::ZERO)).await.unwrap_err();
         assert!(matches!(error, WorkerError::Ended), "{error}");
     }

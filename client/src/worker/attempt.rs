@@ -124,7 +124,9 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             Ok(Err(panic)) => Outcome::Retry(format!("the handler panicked: {}", text_of(&panic))),
             Err(_late) => {
                 let limit = self.handling_max;
-                Outcome::Retry(format!("the handler was not done within {limit:?} (handling_max)"))
+                Outcome::Retry(format!(
+                    "the handler did not finish within {limit:?} (handling_max)"
+                ))
             }
         };
         processing.end(match &outcome {

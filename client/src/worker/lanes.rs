@@ -335,7 +335,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let mut failures = 0;
         while let Err(error) = unless_it_panics(|| inbox.remember(id)).await {
             failures += 1;
-            self.pause_after(failures, "remembering an event", &error).await;
+            self.pause_after(failures, "recording an event in the inbox", &error).await;
         }
     }
 
@@ -346,7 +346,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     }
 
     async fn pause_after(&self, failures: u32, what: &str, error: &str) {
-        tracing::warn!(error, "{what} failed; it will be tried again");
+        tracing::warn!(error, "{what} failed; retrying");
         let pause = self.retry.backoff(failures, &self.client.shared.env);
         self.wait(tokio::time::sleep(pause)).await;
     }

@@ -172,7 +172,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         Fut: Future<Output: Into<Outcome>> + Send + 'static,
     {
         if !self.routes.add(handler) {
-            self.mistake = Some(format!("{} has two handlers; leave one", E::event_type()));
+            self.mistake = Some(format!("{} has two handlers; remove one", E::event_type()));
         }
         self
     }
@@ -293,20 +293,20 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             return told(mistake);
         }
         if self.topics.is_empty() {
-            return told("there is no topic to read: say .topic(\"...\")");
+            return told("there is no topic to read: call .topic(\"...\")");
         }
         if self.routes.is_empty() {
-            return told("there is no handler: say .on(...)");
+            return told("there is no handler: call .on(...)");
         }
         if self.concurrency == 0 || self.failures_max == 0 {
-            return told("concurrency and failures_max are numbers from 1 on");
+            return told("concurrency and failures_max must be at least 1");
         }
         let calls_min = self.breaker.map_or(0, |policy| policy.calls_min);
         if self.failures_max <= calls_min {
             let failures_max = self.failures_max;
             return told(&format!(
-                "with failures_max {failures_max} an event is given up before the breaker can open after {calls_min} calls: \
-                 let failures_max be more than the breaker's calls_min"
+                "with failures_max {failures_max} an event is dead-lettered before the breaker can open after {calls_min} calls: \
+                 set failures_max above the breaker's calls_min"
             ));
         }
         Ok(())
@@ -408,7 +408,7 @@ async fn read<S: Send + Sync + 'static>(lanes: Arc<KeyedExecutor<S>>, mut events
             Some(Err(error @ (ConsumeError::Fenced { .. } | ConsumeError::Stopped { .. }))) => {
                 break Some(WorkerError::Consume(Box::new(error)));
             }
-            Some(Err(error)) => tracing::warn!(%error, "reading is disturbed"),
+            Some(Err(error)) => tracing::warn!(%error, "consumer error; continuing"),
             None => break Some(WorkerError::Ended),
         }
     };
@@ -590,7 +590,7 @@ pub struct WorkerStats {
 #[non_exhaustive]
 pub enum WorkerError {
     /// The configuration is invalid.
-    #[error("a worker cannot be set up like this: {why}")]
+    #[error("invalid worker configuration: {why}")]
     Misconfigured {
         /// What is wrong, and how to fix it.
         why: String,
@@ -608,7 +608,7 @@ pub enum WorkerError {
     Consume(Box<ConsumeError>),
     /// A task of the worker died with its runtime or panicked. Unfinished events are redelivered.
     #[error(
-        "the worker has stopped: the runtime that it ran on has ended, or a task of it panicked; start another one"
+        "the worker has stopped because its runtime shut down or one of its tasks panicked; start a new worker"
     )]
     Ended,
     /// A failed event cannot be published to the dead-letter topic, even without the added headers,
@@ -616,7 +616,7 @@ pub enum WorkerError {
     ///
     /// Raise that topic's `max.message.bytes` to the source topic's, or make the handler skip the
     /// event.
-    #[error("{at} was given up and cannot be put into '{topic}': {error}")]
+    #[error("cannot publish the failed event {at} to the dead-letter topic '{topic}': {error}")]
     NotBuried {
         /// The dead-letter topic.
         topic: String,
@@ -626,7 +626,7 @@ pub enum WorkerError {
         error: Box<SendError>,
     },
     /// A handler returned [`Outcome::Fatal`].
-    #[error("the handler of {at} ended the worker: {why}")]
+    #[error("the handler of {at} stopped the worker: {why}")]
     Fatal {
         /// The event: topic, partition and offset.
         at: String,

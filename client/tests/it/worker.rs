@@ -213,7 +213,10 @@ async fn what_cannot_be_handled_goes_to_the_dead_letter_topic_with_the_reason() 
     assert_eq!(find("failing").header_str(DEAD_LETTER_REASON), Some("try 3"));
     assert_eq!(find("failing").header_str(DEAD_LETTER_ATTEMPTS), Some("3"));
     let reason = find("x").header_str(DEAD_LETTER_REASON).unwrap().to_owned();
-    assert!(reason.starts_with("orders:") && reason.contains("is no order.placed.v1"), "{reason}");
+    assert!(
+        reason.starts_with("orders:") && reason.contains("is not a valid order.placed.v1"),
+        "{reason}"
+    );
 }
 
 #[tokio::test]

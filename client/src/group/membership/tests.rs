@@ -32,7 +32,7 @@ fn a_release_that_the_coordinator_did_not_hear_is_said_again() {
     assert!(!membership.can_release());
     membership.assigned(&[assigned(8, false)]);
     assert!(!membership.can_release());
-    assert_eq!(membership.partitions(), [0], "given anew");
+    assert_eq!(membership.partitions(), [0], "assigned again");
 }
 
 fn hand_out(membership: &Membership, offset: i64) -> Option<HandedOut> {
@@ -70,7 +70,7 @@ fn no_more_is_handed_out_than_may_be_undone() {
     }
     assert!(!has_room(&membership, &waker));
     membership.lost();
-    assert_eq!(woken.0.load(Ordering::Relaxed), 2, "what is lost need not be remembered");
+    assert_eq!(woken.0.load(Ordering::Relaxed), 2, "lost partitions free their room");
     assert!(has_room(&membership, &waker));
 }
 
@@ -92,11 +92,11 @@ fn the_session_is_told_of_the_first_news_and_of_what_is_free() {
     assert!(is_told(&membership), "there is something to commit");
     let second = hand_out(&membership, 1);
     next(second);
-    assert!(!is_told(&membership), "it will look anyway");
+    assert!(!is_told(&membership), "a commit is already scheduled");
     assert_eq!(membership.take_commit().first().map(|it| it.offset), Some(2));
     let third = hand_out(&membership, 2);
     next(third);
-    assert!(is_told(&membership), "it has looked since");
+    assert!(is_told(&membership), "the session has committed since");
     let last = hand_out(&membership, 3);
     membership.assigned(&[assigned(1, true)]);
     assert!(is_told(&membership));
@@ -136,7 +136,7 @@ fn of_a_run_all_but_the_last_given_is_done() {
     let membership = membership();
     let (waker, _) = counting_waker();
     membership.assigned(&[assigned(1, false)]);
-    assert!(!membership.goes_on(), "nothing was given yet");
+    assert!(!membership.goes_on(), "nothing was delivered yet");
     let run = begin_run(&membership, 10);
     assert!(membership.goes_on());
     assert_eq!(committed(&membership), Some(10));
@@ -146,7 +146,7 @@ fn of_a_run_all_but_the_last_given_is_done() {
     assert_eq!(committed(&membership), Some(15), "it is still being handled");
     assert!(is_told(&membership));
     membership.gave(16);
-    assert!(is_told(&membership), "it has looked since");
+    assert!(is_told(&membership), "the session has committed since");
     membership.next(run, &waker);
     assert!(!membership.goes_on());
     assert!(membership.progress().0 > progress);
@@ -186,7 +186,11 @@ fn a_partition_of_another_topic_is_another_one_even_at_the_same_epoch() {
     let arrived = Arrived { partition: 0, generation: 2, first: 0, last: 0, events: 1 };
     assert!(membership.hand_out(arrived, false).is_some());
     membership.next(of_old, &waker);
-    assert_eq!(committed(&membership), Some(0), "the new event is not done by the old one");
+    assert_eq!(
+        committed(&membership),
+        Some(0),
+        "finishing the old event does not finish the new one"
+    );
     // The same topic and epoch in another cluster.
     membership.assigned(&[v1::AssignedPartition { is_wanted_back: true, ..new.clone() }]);
     membership.dropped(HandedOut { partition: 0, held: 2, first: 0 });
@@ -215,13 +219,13 @@ fn a_run_ends_when_its_partition_is_asked_back_and_goes_on_behind_it() {
             begun = Some(seek.to);
         }
     }
-    assert_eq!(begun, Some(Start::Offset(2)), "what was given does not come again");
+    assert_eq!(begun, Some(Start::Offset(2)), "delivered events are not repeated");
     membership.next(run, &waker);
     assert_eq!(committed(&membership), Some(2));
     membership.assigned(&[assigned(1, true)]);
     assert!(membership.can_release());
     let run = begin_run(&membership, 2);
-    assert!(run.is_none() && !membership.goes_on(), "it is asked back");
+    assert!(run.is_none() && !membership.goes_on(), "it is being revoked");
 }
 
 #[test]

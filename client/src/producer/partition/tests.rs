@@ -115,7 +115,7 @@ fn sequences_follow_one_another_and_five_batches_are_in_flight_at_most() {
     assert_eq!(bench.partition.next_sequence, 8);
     assert!(bench.ack(0));
     assert!(bench.partition.has_room());
-    assert!(!bench.ack(0), "an answer counts once");
+    assert!(!bench.ack(0), "a repeated acknowledgement is ignored");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn batches_before_a_gap_go_on_under_the_old_epoch_and_those_behind_it_wait() {
     bench.fail(1, reason::INVALID_BATCH);
     bench.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
     bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(3, 0, 0)], "only what stands before the gap");
+    assert_eq!(bench.send_unsent(), [(3, 0, 0)], "only the batch before the gap");
     assert!(!bench.partition.has_room());
     bench.ack(3);
     assert_eq!(bench.resolved(), [(0, Ok(())), (1, failed(reason::INVALID_BATCH, false))]);
@@ -227,7 +227,7 @@ fn a_broken_sequence_in_doubt_is_tried_again_and_then_fails_rather_than_duplicat
         bench.partition.end_recovery().unwrap();
         let sent = bench.send_unsent();
         let Some((request, epoch, sequence)) = sent.first().copied() else { break };
-        assert_eq!((epoch, sequence), (0, 1), "never under another name");
+        assert_eq!((epoch, sequence), (0, 1), "the epoch and sequence never change");
         bench.fail(request, reason::OUT_OF_ORDER_SEQUENCE);
         tries += 1;
     }
@@ -267,7 +267,7 @@ fn without_idempotence_one_batch_is_in_flight_and_an_unknown_outcome_ends_it() {
     assert!(!bench.partition.has_room());
     bench.fail(0, reason::OVERLOADED);
     bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(1, -1, -1)], "certainly not written: again");
+    assert_eq!(bench.send_unsent(), [(1, -1, -1)], "retried, since it was not written");
     bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
     assert_eq!(bench.resolved(), [(0, failed(reason::CONNECTION, true))]);
     bench.partition.end_recovery().unwrap();

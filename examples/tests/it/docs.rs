@@ -143,17 +143,12 @@ fn tests_that_are_gone(page: &File, sources: &[File]) -> Vec<String> {
     missing.map(|name| format!("{}: there is no test {name}", page.path)).collect()
 }
 
-/// A page that was moved keeps its old address for links from elsewhere: a heading, and one line that says where it went.
-fn is_signpost(page: &File) -> bool {
-    page.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count() <= 1
-}
-
 /// Pages below `docs/` that no other page and no source file mentions. Decisions are found by their number, so a link to their
 /// folder is enough for them.
 fn unlinked(pages: &[File], mentions: &[File]) -> Vec<String> {
     pages
         .iter()
-        .filter(|page| page.path.starts_with("docs/") && !is_signpost(page))
+        .filter(|page| page.path.starts_with("docs/"))
         .filter(|page| {
             let file_name = page.path.rsplit('/').next().unwrap_or_default();
             let is_decision = page.path.starts_with("docs/adr/");
@@ -263,7 +258,6 @@ mod each_rule_finds_its_offender {
     fn a_page_that_nothing_links_to() {
         let pages = [file("docs/a.md", "see b.md\nand more\n"), file("docs/b.md", "one\ntwo\n")];
         assert_eq!(unlinked(&pages, &pages), ["docs/a.md: nothing links to it"]);
-        assert!(unlinked(&[file("docs/old.md", "# Old\n\nSee [a](a.md).\n")], &pages).is_empty());
         let decision = [file("docs/adr/0001-why.md", "one\ntwo\n")];
         assert_eq!(unlinked(&decision, &pages).len(), 1);
         assert!(unlinked(&decision, &[file("README.md", "see docs/adr")]).is_empty());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_proto::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::connections::access_service;
 use crate::error::AdminError;
 
@@ -166,17 +166,17 @@ impl Admin {
     /// Returns the authorization mode and the principal that this client is authenticated as.
     pub async fn auth(&self) -> Result<(Auth, String), AdminError> {
         let request = v1::GetAuthRequest {};
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 access_service(channel).get_auth(request).await
             })
             .await?;
-        let auth = match answer.state() {
+        let auth = match response.state() {
             v1::AuthState::On => Auth::On,
             v1::AuthState::Observe => Auth::Observe,
             v1::AuthState::Open | v1::AuthState::Unspecified => Auth::Open,
         };
-        Ok((auth, answer.principal))
+        Ok((auth, response.principal))
     }
 
     /// Sets the cluster's authorization mode.
@@ -188,7 +188,7 @@ impl Admin {
         };
         let request = v1::SetAuthRequest { state: state.into() };
         let call = async |channel, request| access_service(channel).set_auth(request).await;
-        self.call(Repeat::Freely, request, call).await.map(drop)
+        self.call(RetryMode::Always, request, call).await.map(drop)
     }
 
     /// Adds a user. Fails if the user already exists.
@@ -220,21 +220,21 @@ impl Admin {
             is_new,
         };
         let call = async |channel, request| access_service(channel).put_user(request).await;
-        self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
     /// Removes a user, including their keys and permissions.
     pub async fn remove_user(&self, name: &str) -> Result<(), AdminError> {
         let request = v1::RemoveUserRequest { name: name.to_owned() };
         let call = async |channel, request| access_service(channel).remove_user(request).await;
-        self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
     /// Lists every user with their keys and permissions. Secrets are not included.
     pub async fn users(&self) -> Result<Vec<User>, AdminError> {
         let request = v1::ListUsersRequest {};
         let call = async |channel, request| access_service(channel).list_users(request).await;
-        let answer = self.call(Repeat::Freely, request, call).await?;
+        let response = self.call(RetryMode::Always, request, call).await?;
         let key = |key: v1::ApiKey| ApiKey {
             id: key.id,
             created_at_ms: key.created_at_ms,
@@ -247,7 +247,7 @@ impl Admin {
             rights: user.rights.into_iter().map(Right).collect(),
             other_rights: user.other_rights,
         };
-        Ok(answer.users.into_iter().map(user).collect())
+        Ok(response.users.into_iter().map(user).collect())
     }
 
     /// Grants a permission to a user.
@@ -271,7 +271,7 @@ impl Admin {
         let request = v1::ChangeRightRequest { user: user.to_owned(), right, is_withdrawn };
         let call = async |channel, request| access_service(channel).change_right(request).await;
         // A repeated grant could undo a withdrawal, and a repeated withdrawal finds no rule.
-        self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
     /// Creates an API key for a user. It expires after `lifetime`, if one is given.
@@ -285,7 +285,7 @@ impl Admin {
         let request = v1::CreateKeyRequest { user: user.to_owned(), lifetime_ms };
         let call = async |channel, request| access_service(channel).create_key(request).await;
         let v1::CreateKeyResponse { id, key } =
-            self.call(Repeat::UnlessItMayHaveHappened, request, call).await?;
+            self.call(RetryMode::IfNotApplied, request, call).await?;
         Ok(NewApiKey { id, key })
     }
 
@@ -293,7 +293,7 @@ impl Admin {
     pub async fn revoke_key(&self, user: &str, id: &str) -> Result<(), AdminError> {
         let request = v1::RevokeKeyRequest { user: user.to_owned(), id: id.to_owned() };
         let call = async |channel, request| access_service(channel).revoke_key(request).await;
-        self.call(Repeat::UnlessItMayHaveHappened, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
     /// Replaces a user's quota.
@@ -328,14 +328,14 @@ impl Admin {
             }
             access_service(channel).set_quota(request).await
         };
-        self.call(Repeat::Freely, request, call).await.map(drop)
+        self.call(RetryMode::Always, request, call).await.map(drop)
     }
 
     /// Lists every quota, sorted by user.
     pub async fn quotas(&self) -> Result<Vec<Quota>, AdminError> {
         let request = v1::ListQuotasRequest {};
         let call = async |channel, request| access_service(channel).list_quotas(request).await;
-        let answer = self.call(Repeat::Freely, request, call).await?;
+        let response = self.call(RetryMode::Always, request, call).await?;
         let limit = |it: u64| Some(it).filter(|it| *it > 0);
         let quota = |it: v1::Quota| Quota {
             user: it.user,
@@ -344,7 +344,7 @@ impl Admin {
             requests_per_s: limit(it.requests_per_s),
             connections: limit(it.connections),
         };
-        Ok(answer.quotas.into_iter().map(quota).collect())
+        Ok(response.quotas.into_iter().map(quota).collect())
     }
 
     /// Checks whether a user has a permission, and explains why. `None` checks this client's
@@ -358,7 +358,7 @@ impl Admin {
         let request = v1::ExplainRequest { user, right };
         let call = async |channel, request| access_service(channel).explain(request).await;
         let v1::ExplainResponse { is_allowed, why } =
-            self.call(Repeat::Freely, request, call).await?;
+            self.call(RetryMode::Always, request, call).await?;
         Ok(Explanation { is_allowed, why })
     }
 }
@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_are_written_as_they_are_read() {
+    fn permissions_round_trip_through_text() {
         for text in
             ["publish topic orders.*", "consume group billing", "admin cluster", "see topic *"]
         {

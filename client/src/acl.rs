@@ -10,7 +10,7 @@ use highwater_proto::v1;
 use tonic::Code;
 
 use crate::access::Right;
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::connections::acl_service;
 use crate::error::{AdminError, Refusal};
 
@@ -338,7 +338,7 @@ impl Admin {
     /// Lists every rule, sorted by principal and resource.
     pub async fn acls(&self) -> Result<Vec<Acl>, AdminError> {
         let call = async |channel, request| acl_service(channel).list_acls(request).await;
-        let response = self.call(Repeat::Freely, v1::ListAclsRequest {}, call).await?;
+        let response = self.call(RetryMode::Always, v1::ListAclsRequest {}, call).await?;
         let acls = response.acls.into_iter().map(Acl::from_wire);
         let mut acls = acls.collect::<Result<Vec<_>, _>>()?;
         acls.sort();
@@ -349,14 +349,14 @@ impl Admin {
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::CreateAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
         let call = async |channel, request| acl_service(channel).create_acls(request).await;
-        self.call(Repeat::Freely, request, call).await.map(drop)
+        self.call(RetryMode::Always, request, call).await.map(drop)
     }
 
     /// Removes all of these rules, or none. A rule that does not exist is not an error.
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::DeleteAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
         let call = async |channel, request| acl_service(channel).delete_acls(request).await;
-        self.call(Repeat::Freely, request, call).await.map(drop)
+        self.call(RetryMode::Always, request, call).await.map(drop)
     }
 
     /// Evaluates the rules as if authorization were on. Returns one decision for each check.
@@ -365,7 +365,8 @@ impl Admin {
         for chunk in checks.chunks(CHECKS_MAX) {
             let checks = chunk.iter().map(AclCheck::to_wire).collect();
             let call = async |channel, request| acl_service(channel).check_acls(request).await;
-            let response = self.call(Repeat::Freely, v1::CheckAclsRequest { checks }, call).await?;
+            let response =
+                self.call(RetryMode::Always, v1::CheckAclsRequest { checks }, call).await?;
             let (expected, received) = (chunk.len(), response.decisions.len());
             if received != expected {
                 return Err(invalid_response(format!("{received} results for {expected} checks")));

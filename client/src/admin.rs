@@ -14,9 +14,11 @@ use tonic::{Code, Request};
 
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{Guarded, Waits, cluster_service, consumer_service, topic_service};
+use crate::connections::{
+    BrokerWait, GuardedChannel, cluster_service, consumer_service, topic_service,
+};
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::{Order, within};
+use crate::metadata::{NodeOrder, within};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
@@ -30,11 +32,11 @@ const FETCH_GRACE: Duration = Duration::from_secs(5);
 
 /// Whether a call may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum RetryMode {
     /// The call is read-only or idempotent.
-    Freely,
+    Always,
     /// The call is retried only if it certainly had no effect.
-    UnlessItMayHaveHappened,
+    IfNotApplied,
 }
 
 /// A handle for administering a cluster, created by [`Client::admin`]. Cheap to clone.
@@ -70,12 +72,12 @@ impl Admin {
     /// Creates a topic and waits until its partitions have leaders.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceCreateRequest::from(topic);
-        let answer = self
-            .call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::IfNotApplied, request, async |channel, request| {
                 topic_service(channel).create(request).await
             })
             .await?;
-        Ok(required(answer.topic, "topic")?.into())
+        Ok(required(response.topic, "topic")?.into())
     }
 
     /// Sets a topic's configuration keys, and resets those in `unset` to their defaults.
@@ -92,12 +94,12 @@ impl Admin {
             partitions: 0,
         };
         // Setting the same values again is idempotent.
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 topic_service(channel).update(request).await
             })
             .await?;
-        Ok(required(answer.topic, "topic")?.into())
+        Ok(required(response.topic, "topic")?.into())
     }
 
     /// Grows a topic to a total of `partitions` and waits until they have leaders. This changes
@@ -113,23 +115,23 @@ impl Admin {
             ..v1::TopicServiceUpdateRequest::default()
         };
         // Idempotent: the request carries the total, not the number to add.
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 topic_service(channel).update(request).await
             })
             .await?;
-        Ok(required(answer.topic, "topic")?.into())
+        Ok(required(response.topic, "topic")?.into())
     }
 
     /// Deletes a topic and its data, and returns its id.
     pub async fn delete_topic(&self, name: &str) -> Result<String, AdminError> {
         let request = v1::TopicServiceDeleteRequest { name: name.to_owned() };
-        let answer = self
-            .call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::IfNotApplied, request, async |channel, request| {
                 topic_service(channel).delete(request).await
             })
             .await?;
-        Ok(answer.id)
+        Ok(response.id)
     }
 
     /// Describes a topic with the state of every partition.
@@ -139,12 +141,12 @@ impl Admin {
     /// of them are needed.
     pub async fn get_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceGetRequest { name: name.to_owned() };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 topic_service(channel).get(request).await
             })
             .await?;
-        Ok(required(answer.topic, "topic")?.into())
+        Ok(required(response.topic, "topic")?.into())
     }
 
     /// Describes a topic with the offsets of every partition.
@@ -168,12 +170,12 @@ impl Admin {
         include_internal: bool,
     ) -> Result<Vec<TopicListing>, AdminError> {
         let request = v1::TopicServiceListRequest { include_internal };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 topic_service(channel).list(request).await
             })
             .await?;
-        Ok(answer.topics.into_iter().map(Into::into).collect())
+        Ok(response.topics.into_iter().map(Into::into).collect())
     }
 
     /// Deletes a partition's records before `to`, and returns the new log start offset.
@@ -182,16 +184,16 @@ impl Admin {
         let request = v1::TopicServiceTrimRequest { name, partition, to: Some(to.into()) };
         // An offset or a timestamp means the same in a retry, but the end of the log may have
         // moved.
-        let repeat = match to {
-            Start::Latest => Repeat::UnlessItMayHaveHappened,
-            Start::Earliest | Start::Offset(_) | Start::Timestamp(_) => Repeat::Freely,
+        let retry_mode = match to {
+            Start::Latest => RetryMode::IfNotApplied,
+            Start::Earliest | Start::Offset(_) | Start::Timestamp(_) => RetryMode::Always,
         };
-        let answer = self
-            .call(repeat, request, async |channel, request| {
+        let response = self
+            .call(retry_mode, request, async |channel, request| {
                 topic_service(channel).trim(request).await
             })
             .await?;
-        Ok(answer.log_start_offset)
+        Ok(response.log_start_offset)
     }
 
     /// Validates a new topic and returns it as it would be created. Creates nothing.
@@ -233,7 +235,7 @@ impl Admin {
     async fn plan(&self, change: Change) -> Result<TopicPlan, AdminError> {
         let request = v1::TopicServicePlanRequest { change: Some(change) };
         let (topic, deletion) = self
-            .call(Repeat::Freely, request, async |channel, request| {
+            .call(RetryMode::Always, request, async |channel, request| {
                 let response = topic_service(channel).plan(request).await?;
                 let deletion = response.metadata().get(DELETION_KEY);
                 let deletion = deletion.and_then(|value| Deletion::parse(value.to_str().ok()?));
@@ -246,35 +248,35 @@ impl Admin {
     /// Lists every topic configuration key with its default and bounds.
     pub async fn topic_options(&self) -> Result<Vec<TopicOption>, AdminError> {
         let request = v1::TopicServiceListOptionsRequest {};
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 topic_service(channel).list_options(request).await
             })
             .await?;
-        Ok(answer.options.into_iter().map(Into::into).collect())
+        Ok(response.options.into_iter().map(Into::into).collect())
     }
 
     /// Describes the cluster and its nodes.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
         let client = Some(self.client.shared.connections.client_info());
         let request = v1::GetClusterRequest { client };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 cluster_service(channel).get_cluster(request).await
             })
             .await?;
-        Ok(answer.into())
+        Ok(response.into())
     }
 
     /// Returns whether the cluster is healthy, and any problems.
     pub async fn health(&self) -> Result<ClusterHealth, AdminError> {
         let request = v1::GetHealthRequest {};
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 cluster_service(channel).get_health(request).await
             })
             .await?;
-        Ok(answer.into())
+        Ok(response.into())
     }
 
     /// Returns node addresses and the partition leaders of `topics`, or of all topics if it is
@@ -283,12 +285,12 @@ impl Admin {
         let client = Some(self.client.shared.connections.client_info());
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
         let request = v1::GetMetadataRequest { client, topics };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 cluster_service(channel).get_metadata(request).await
             })
             .await?;
-        Ok(answer.into())
+        Ok(response.into())
     }
 
     /// Transfers a partition's leadership to the replica on `to_node_id`, or else to the most
@@ -302,12 +304,12 @@ impl Admin {
         let to_node_id = to_node_id.unwrap_or(0);
         let request =
             v1::TransferLeadershipRequest { topic: topic.to_owned(), partition, to_node_id };
-        let answer = self
-            .call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::IfNotApplied, request, async |channel, request| {
                 cluster_service(channel).transfer_leadership(request).await
             })
             .await?;
-        Ok(answer.leader)
+        Ok(response.leader)
     }
 
     /// Assigns a partition's replicas to `node_ids`, the preferred leader first. An empty list
@@ -328,7 +330,7 @@ impl Admin {
             node_ids: node_ids.to_vec(),
             replace_node_ids: replace_node_ids.to_vec(),
         };
-        self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
             cluster_service(channel).reassign_partition(request).await
         })
         .await
@@ -343,7 +345,7 @@ impl Admin {
         let request = v1::AddNodeRequest { node_id };
         // Not idempotent: a second call after a cancelled removal would admit an empty data
         // directory.
-        self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
             cluster_service(channel).add_node(request).await
         })
         .await
@@ -354,7 +356,7 @@ impl Admin {
     /// removal has started.
     pub async fn remove_node(&self, node_id: u64) -> Result<(), AdminError> {
         let request = v1::RemoveNodeRequest { node_id };
-        self.call(Repeat::Freely, request, async |channel, request| {
+        self.call(RetryMode::Always, request, async |channel, request| {
             cluster_service(channel).remove_node(request).await
         })
         .await
@@ -366,12 +368,12 @@ impl Admin {
     pub async fn rebalance(&self, execute: bool) -> Result<RebalancePlan, AdminError> {
         let request = v1::RebalanceRequest { execute };
         // Safe to retry: partitions that are already moving are skipped.
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 cluster_service(channel).rebalance(request).await
             })
             .await?;
-        Ok(answer.into())
+        Ok(response.into())
     }
 
     /// Reads once from a partition, through any node. To read continuously, use
@@ -397,11 +399,11 @@ impl Admin {
             format: v1::FetchFormat::Records.into(),
             from_replica: false,
         };
-        let patience = self.client.shared.config.request_timeout;
-        let patience = patience.max(wait_max + FETCH_GRACE);
-        let answer = self
-            .call_within(patience, Repeat::Freely, request, async move |channel, mut request| {
-                request.extensions_mut().insert(Waits(wait_max));
+        let timeout = self.client.shared.config.request_timeout;
+        let timeout = timeout.max(wait_max + FETCH_GRACE);
+        let response = self
+            .call_within(timeout, RetryMode::Always, request, async move |channel, mut request| {
+                request.extensions_mut().insert(BrokerWait(wait_max));
                 consumer_service(channel).fetch(request).await
             })
             .await?;
@@ -416,11 +418,11 @@ impl Admin {
             headers: record.headers.into_iter().map(Into::into).collect(),
         };
         Ok(Fetched {
-            events: answer.records.into_iter().map(event).collect(),
-            next_offset: answer.next_offset,
-            high_watermark: answer.high_watermark,
-            log_start_offset: answer.log_start_offset,
-            leader_epoch: answer.leader_epoch,
+            events: response.records.into_iter().map(event).collect(),
+            next_offset: response.next_offset,
+            high_watermark: response.high_watermark,
+            log_start_offset: response.log_start_offset,
+            leader_epoch: response.leader_epoch,
         })
     }
 
@@ -456,54 +458,54 @@ impl Admin {
     /// Makes a call within the client's request timeout.
     pub(crate) async fn call<Q, A>(
         &self,
-        repeat: Repeat,
+        retry_mode: RetryMode,
         request: Q,
-        call: impl AsyncFn(Guarded, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
+        call: impl AsyncFn(GuardedChannel, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
     ) -> Result<A, AdminError>
     where
         Q: Clone,
     {
-        self.call_within(self.client.shared.config.request_timeout, repeat, request, call).await
+        self.call_within(self.client.shared.config.request_timeout, retry_mode, request, call).await
     }
 
     /// Tries a call on each node in turn, with backoff between rounds, until it succeeds, cannot be
     /// retried or exceeds `timeout`.
     pub(crate) async fn call_within<Q, A>(
         &self,
-        patience: Duration,
-        repeat: Repeat,
+        timeout: Duration,
+        retry_mode: RetryMode,
         request: Q,
-        call: impl AsyncFn(Guarded, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
+        call: impl AsyncFn(GuardedChannel, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
     ) -> Result<A, AdminError>
     where
         Q: Clone,
     {
         let shared = &self.client.shared;
-        let deadline = shared.env.now() + patience;
+        let deadline = shared.env.now() + timeout;
         let mut backoff = Backoff::default();
         loop {
             let mut last = None;
-            let candidates = shared.metadata.candidates(Order::Steady);
+            let candidates = shared.metadata.candidates(NodeOrder::Sticky);
             let others = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
             for address in candidates {
                 let left = deadline.saturating_duration_since(shared.env.now());
                 // If a retry is safe, an unresponsive node must leave time for the others.
-                let share = match repeat {
-                    Repeat::Freely => left / others.min(2),
-                    Repeat::UnlessItMayHaveHappened => left,
+                let share = match retry_mode {
+                    RetryMode::Always => left / others.min(2),
+                    RetryMode::IfNotApplied => left,
                 };
                 let mut request = Request::new(request.clone());
                 request.set_timeout(share);
                 let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
                 let refusal = match within(share, call(channel, request)).await {
-                    Ok(answer) => {
-                        shared.metadata.note(&address, true);
-                        return Ok(answer);
+                    Ok(response) => {
+                        shared.metadata.record_reachability(&address, true);
+                        return Ok(response);
                     }
                     Err(refusal) => refusal,
                 };
-                shared.metadata.note(&address, refusal.is_an_answer());
-                if !worth_repeating(&refusal, repeat) || shared.env.now() >= deadline {
+                shared.metadata.record_reachability(&address, refusal.is_broker_response());
+                if !should_retry(&refusal, retry_mode) || shared.env.now() >= deadline {
                     return Err(AdminError::Refused(refusal));
                 }
                 last = Some(refusal);
@@ -519,8 +521,8 @@ impl Admin {
     }
 }
 
-fn worth_repeating(refusal: &Refusal, repeat: Repeat) -> bool {
-    refusal.is_retriable() && (repeat == Repeat::Freely || !refusal.may_have_been_written())
+fn should_retry(refusal: &Refusal, retry_mode: RetryMode) -> bool {
+    refusal.is_retriable() && (retry_mode == RetryMode::Always || !refusal.may_have_been_written())
 }
 
 #[cfg(test)]
@@ -528,14 +530,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_not_made_again_when_it_may_have_happened() {
+    fn change_with_an_unknown_outcome_is_not_retried() {
         let unknown = Refusal::connection("broken");
         let certain = Refusal::local(reason::NOT_READY, Code::Unavailable, "starting");
         let never = Refusal::local(reason::TOPIC_EXISTS, Code::AlreadyExists, "there");
-        assert!(worth_repeating(&unknown, Repeat::Freely));
-        assert!(!worth_repeating(&unknown, Repeat::UnlessItMayHaveHappened));
-        assert!(worth_repeating(&certain, Repeat::UnlessItMayHaveHappened));
-        assert!(!worth_repeating(&never, Repeat::Freely));
+        assert!(should_retry(&unknown, RetryMode::Always));
+        assert!(!should_retry(&unknown, RetryMode::IfNotApplied));
+        assert!(should_retry(&certain, RetryMode::IfNotApplied));
+        assert!(!should_retry(&never, RetryMode::Always));
     }
 
     #[test]

@@ -38,7 +38,7 @@ mod tests {
     use crate::env::Env;
 
     #[tokio::test]
-    async fn it_goes_off_no_later_than_asked_for_whatever_it_was_set_to() {
+    async fn fires_no_later_than_the_requested_deadline() {
         let start = Env::new(tokio::runtime::Handle::current(), Some(1)).now();
         let (hour, soon) = (start + Duration::from_secs(3_600), start + Duration::from_millis(5));
         let mut alarm = Alarm::default();
@@ -51,12 +51,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deadline_that_moves_on_leaves_it_as_it_is() {
+    async fn later_deadline_does_not_reset_the_timer() {
         let start = Env::new(tokio::runtime::Handle::current(), Some(1)).now();
         let hours = |count: u64| start + Duration::from_secs(3_600 * count);
         let mut alarm = Alarm::default();
-        for (asked, set) in [(2, 2), (3, 2), (1, 1), (2, 1)] {
-            assert!(alarm.until(Some(hours(asked))).now_or_never().is_none());
+        for (requested, set) in [(2, 2), (3, 2), (1, 1), (2, 1)] {
+            assert!(alarm.until(Some(hours(requested))).now_or_never().is_none());
             assert_eq!(alarm.0.as_ref().map(|timer| timer.deadline()), Some(hours(set)));
         }
     }

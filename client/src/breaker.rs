@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::env::bounded;
 
 /// The number of buckets in the sliding window. Calls expire one bucket at a time.
-const PARTS: u32 = 10;
+const BUCKETS: u32 = 10;
 
 /// The thresholds at which a circuit breaker opens and closes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -85,7 +85,7 @@ impl std::fmt::Display for BreakerState {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Part {
+struct Bucket {
     number: u64,
     calls: u32,
     failed: u32,
@@ -96,7 +96,7 @@ struct Part {
 enum Phase {
     Closed,
     Open { until: Instant },
-    HalfOpen { under_way: u32, succeeded: u32 },
+    HalfOpen { in_flight: u32, succeeded: u32 },
 }
 
 #[derive(Debug)]
@@ -104,14 +104,14 @@ struct Core {
     phase: Phase,
     /// Incremented on every state change. Calls from an earlier generation are ignored.
     generation: u64,
-    parts: [Part; PARTS as usize],
+    buckets: [Bucket; BUCKETS as usize],
 }
 
 /// A circuit breaker that concurrent callers share.
 #[derive(Debug)]
 pub(crate) struct CircuitBreaker {
     policy: BreakerPolicy,
-    began: Instant,
+    started: Instant,
     core: Mutex<Core>,
     states: watch::Sender<BreakerState>,
     /// Notified when a call that was denied may now be allowed.
@@ -120,10 +120,10 @@ pub(crate) struct CircuitBreaker {
 
 /// Permission to make one call. If it is dropped without an outcome, the call is not counted.
 #[derive(Debug)]
-pub(crate) struct Pass {
+pub(crate) struct Permit {
     breaker: Arc<CircuitBreaker>,
     generation: u64,
-    is_over: bool,
+    is_finished: bool,
 }
 
 impl CircuitBreaker {
@@ -134,9 +134,9 @@ impl CircuitBreaker {
             open_for: bounded(policy.open_for),
             ..policy
         };
-        let core = Core { phase: Phase::Closed, generation: 0, parts: Default::default() };
+        let core = Core { phase: Phase::Closed, generation: 0, buckets: Default::default() };
         let (states, _) = watch::channel(BreakerState::Closed);
-        Self { policy, began: now, core: Mutex::new(core), states, changed: Notify::new() }
+        Self { policy, started: now, core: Mutex::new(core), states, changed: Notify::new() }
     }
 
     pub(crate) fn state(&self) -> BreakerState {
@@ -156,37 +156,37 @@ impl CircuitBreaker {
         };
         core.phase = phase;
         core.generation += 1;
-        core.parts = Default::default();
+        core.buckets = Default::default();
         self.states.send_replace(state);
         self.changed.notify_waiters();
     }
 
     /// Returns a permit if a call is allowed now. Otherwise returns when to try again, or `None` to
     /// wait for [`CircuitBreaker::changed`].
-    pub(crate) fn try_pass(self: &Arc<Self>, now: Instant) -> Result<Pass, Option<Instant>> {
+    pub(crate) fn try_permit(self: &Arc<Self>, now: Instant) -> Result<Permit, Option<Instant>> {
         let mut core = self.core.lock();
         if let Phase::Open { until } = core.phase {
             if now < until {
                 return Err(Some(until));
             }
-            self.enter(&mut core, Phase::HalfOpen { under_way: 0, succeeded: 0 });
+            self.enter(&mut core, Phase::HalfOpen { in_flight: 0, succeeded: 0 });
         }
-        if let Phase::HalfOpen { under_way, succeeded } = &mut core.phase {
-            if *under_way + *succeeded >= self.policy.probes.max(1) {
+        if let Phase::HalfOpen { in_flight, succeeded } = &mut core.phase {
+            if *in_flight + *succeeded >= self.policy.probes.max(1) {
                 return Err(None);
             }
-            *under_way += 1;
+            *in_flight += 1;
         }
         let generation = core.generation;
-        Ok(Pass { breaker: Arc::clone(self), generation, is_over: false })
+        Ok(Permit { breaker: Arc::clone(self), generation, is_finished: false })
     }
 
     /// Waits for a permit. `now` reads the clock.
-    pub(crate) async fn pass(self: &Arc<Self>, now: impl Fn() -> Instant) -> Pass {
+    pub(crate) async fn permit(self: &Arc<Self>, now: impl Fn() -> Instant) -> Permit {
         loop {
             let changed = self.changed.notified();
-            match self.try_pass(now()) {
-                Ok(pass) => return pass,
+            match self.try_permit(now()) {
+                Ok(permit) => return permit,
                 Err(None) => changed.await,
                 Err(Some(until)) => tokio::select! {
                     () = tokio::time::sleep_until(until) => {}
@@ -204,32 +204,38 @@ impl CircuitBreaker {
     /// Records a call's outcome. Returns true if a failure is attributable to the call rather than
     /// to an outage: the breaker has stayed closed since the call started, or the failure is a
     /// repeated one.
-    fn record(&self, generation: u64, went: Went, took: Duration, now: Instant) -> bool {
+    fn record(
+        &self,
+        generation: u64,
+        call_outcome: CallOutcome,
+        elapsed: Duration,
+        now: Instant,
+    ) -> bool {
         let mut core = self.core.lock();
         if core.generation != generation {
             return false;
         }
-        let (slow, failed) = (self.is_slow(took), went != Went::Well);
+        let (slow, failed) = (self.is_slow(elapsed), call_outcome != CallOutcome::Success);
         match &mut core.phase {
             // Already counted.
-            Phase::Closed if went == Went::WrongAgain => true,
+            Phase::Closed if call_outcome == CallOutcome::RepeatedFailure => true,
             Phase::Closed => {
-                self.count(&mut core.parts, failed, slow, now);
-                if self.has_tripped(&core.parts, now) {
+                self.count(&mut core.buckets, failed, slow, now);
+                if self.has_tripped(&core.buckets, now) {
                     self.enter(&mut core, Phase::Open { until: now + self.policy.open_for });
                     return false;
                 }
                 true
             }
-            Phase::HalfOpen { under_way, .. } if went == Went::WrongAgain => {
+            Phase::HalfOpen { in_flight, .. } if call_outcome == CallOutcome::RepeatedFailure => {
                 // Free the probe for another call, or this item would keep the breaker open
                 // forever.
-                *under_way = under_way.saturating_sub(1);
+                *in_flight = in_flight.saturating_sub(1);
                 self.changed.notify_waiters();
                 true
             }
-            Phase::HalfOpen { under_way, succeeded } => {
-                *under_way = under_way.saturating_sub(1);
+            Phase::HalfOpen { in_flight, succeeded } => {
+                *in_flight = in_flight.saturating_sub(1);
                 if failed || slow {
                     self.enter(&mut core, Phase::Open { until: now + self.policy.open_for });
                     return false;
@@ -245,36 +251,36 @@ impl CircuitBreaker {
         }
     }
 
-    pub(crate) fn is_slow(&self, took: Duration) -> bool {
-        took >= self.policy.slow_call
+    pub(crate) fn is_slow(&self, elapsed: Duration) -> bool {
+        elapsed >= self.policy.slow_call
     }
 
-    fn part_number(&self, now: Instant) -> u64 {
-        let part = (self.policy.window / PARTS).max(Duration::from_millis(1));
-        let number = now.saturating_duration_since(self.began).as_nanos() / part.as_nanos();
+    fn bucket_number(&self, now: Instant) -> u64 {
+        let bucket = (self.policy.window / BUCKETS).max(Duration::from_millis(1));
+        let number = now.saturating_duration_since(self.started).as_nanos() / bucket.as_nanos();
         u64::try_from(number).unwrap_or(u64::MAX)
     }
 
-    fn count(&self, parts: &mut [Part], failed: bool, slow: bool, now: Instant) {
-        let number = self.part_number(now);
-        let index = usize::try_from(number % u64::from(PARTS)).unwrap_or(0);
-        let part = &mut parts[index];
-        if part.number != number {
-            *part = Part { number, ..Part::default() };
+    fn count(&self, buckets: &mut [Bucket], failed: bool, slow: bool, now: Instant) {
+        let number = self.bucket_number(now);
+        let index = usize::try_from(number % u64::from(BUCKETS)).unwrap_or(0);
+        let bucket = &mut buckets[index];
+        if bucket.number != number {
+            *bucket = Bucket { number, ..Bucket::default() };
         }
-        part.calls = part.calls.saturating_add(1);
-        part.failed = part.failed.saturating_add(failed.into());
-        part.slow = part.slow.saturating_add(slow.into());
+        bucket.calls = bucket.calls.saturating_add(1);
+        bucket.failed = bucket.failed.saturating_add(failed.into());
+        bucket.slow = bucket.slow.saturating_add(slow.into());
     }
 
-    fn has_tripped(&self, parts: &[Part], now: Instant) -> bool {
-        let newest = self.part_number(now);
-        let counted = parts.iter().filter(|part| part.number + u64::from(PARTS) > newest);
+    fn has_tripped(&self, buckets: &[Bucket], now: Instant) -> bool {
+        let newest = self.bucket_number(now);
+        let counted = buckets.iter().filter(|bucket| bucket.number + u64::from(BUCKETS) > newest);
         let (mut calls, mut failed, mut slow) = (0.0, 0.0, 0.0);
-        for part in counted {
-            calls += f64::from(part.calls);
-            failed += f64::from(part.failed);
-            slow += f64::from(part.slow);
+        for bucket in counted {
+            calls += f64::from(bucket.calls);
+            failed += f64::from(bucket.failed);
+            slow += f64::from(bucket.slow);
         }
         calls >= f64::from(self.policy.calls_min.max(1))
             && (failed >= calls * self.policy.failure_rate || slow >= calls * self.policy.slow_rate)
@@ -283,33 +289,38 @@ impl CircuitBreaker {
 
 /// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Went {
-    Well,
-    Wrong,
+pub(crate) enum CallOutcome {
+    Success,
+    Failure,
     /// Another failure of an item that is already counted, while nothing else fails. One item's
     /// retries are not an outage.
-    WrongAgain,
+    RepeatedFailure,
 }
 
-impl Pass {
+impl Permit {
     /// Records the call's outcome. Returns true if a failure is attributable to the call rather
     /// than to an outage.
-    pub(crate) fn over(mut self, went: Went, took: Duration, now: Instant) -> bool {
-        self.is_over = true;
-        self.breaker.record(self.generation, went, took, now)
+    pub(crate) fn finish(
+        mut self,
+        call_outcome: CallOutcome,
+        elapsed: Duration,
+        now: Instant,
+    ) -> bool {
+        self.is_finished = true;
+        self.breaker.record(self.generation, call_outcome, elapsed, now)
     }
 }
 
-impl Drop for Pass {
+impl Drop for Permit {
     fn drop(&mut self) {
-        if self.is_over {
+        if self.is_finished {
             return;
         }
         let mut core = self.breaker.core.lock();
         if core.generation == self.generation
-            && let Phase::HalfOpen { under_way, .. } = &mut core.phase
+            && let Phase::HalfOpen { in_flight, .. } = &mut core.phase
         {
-            *under_way = under_way.saturating_sub(1);
+            *in_flight = in_flight.saturating_sub(1);
             drop(core);
             self.breaker.changed.notify_waiters();
         }
@@ -344,13 +355,13 @@ mod tests {
             Self { breaker: Arc::new(CircuitBreaker::new(policy, now)), now }
         }
 
-        fn pass(&self) -> Pass {
-            self.breaker.try_pass(self.now).expect("the breaker allows calls")
+        fn permit(&self) -> Permit {
+            self.breaker.try_permit(self.now).expect("the breaker allows calls")
         }
 
         fn call(&self, failed: bool) -> bool {
-            let went = if failed { Went::Wrong } else { Went::Well };
-            self.pass().over(went, QUICK, self.now)
+            let call_outcome = if failed { CallOutcome::Failure } else { CallOutcome::Success };
+            self.permit().finish(call_outcome, QUICK, self.now)
         }
 
         fn state(&self) -> BreakerState {
@@ -369,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_when_enough_calls_failed_and_not_before() {
+    fn opens_only_after_enough_failures() {
         let case = Case::new();
         assert!(case.call(true), "three failures could be three bad events");
         assert!(case.call(true));
@@ -377,23 +388,29 @@ mod tests {
         assert!(!case.call(true), "the fourth is not the event's fault");
         assert_eq!(case.state(), BreakerState::Open);
         assert_eq!(
-            case.breaker.try_pass(case.now).err(),
+            case.breaker.try_permit(case.now).err(),
             Some(Some(case.now + Duration::from_secs(5)))
         );
     }
 
     #[test]
-    fn one_thing_that_fails_again_and_again_neither_opens_it_nor_keeps_it_open() {
+    fn repeated_failures_of_one_item_neither_open_it_nor_keep_it_open() {
         let mut case = Case::new();
         assert!(case.call(true));
         for _ in 0..50 {
-            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "the item is at fault");
+            assert!(
+                case.permit().finish(CallOutcome::RepeatedFailure, QUICK, case.now),
+                "the item is at fault"
+            );
         }
         assert_eq!(case.state(), BreakerState::Closed);
         case.open();
         case.later(5);
         for _ in 0..5 {
-            assert!(case.pass().over(Went::WrongAgain, QUICK, case.now), "the item is at fault");
+            assert!(
+                case.permit().finish(CallOutcome::RepeatedFailure, QUICK, case.now),
+                "the item is at fault"
+            );
         }
         case.call(false);
         case.call(false);
@@ -401,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_mean_never_are_taken_as_that() {
+    fn maximum_durations_do_not_overflow() {
         let policy = BreakerPolicy {
             window: Duration::MAX,
             slow_call: Duration::MAX,
@@ -412,7 +429,7 @@ mod tests {
         case.breaker = Arc::new(CircuitBreaker::new(policy, case.now));
         case.open();
         case.later(1 << 29);
-        assert!(case.breaker.try_pass(case.now).is_err());
+        assert!(case.breaker.try_permit(case.now).is_err());
     }
 
     #[test]
@@ -425,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_long_ago_are_forgotten() {
+    fn failures_outside_the_window_expire() {
         let mut case = Case::new();
         for _ in 0..20 {
             case.call(true);
@@ -438,7 +455,7 @@ mod tests {
     fn slow_calls_open_it_too() {
         let case = Case::new();
         for _ in 0..4 {
-            case.pass().over(Went::Well, Duration::from_secs(2), case.now);
+            case.permit().finish(CallOutcome::Success, Duration::from_secs(2), case.now);
         }
         assert_eq!(case.state(), BreakerState::Open);
     }
@@ -448,16 +465,16 @@ mod tests {
         let mut case = Case::new();
         case.open();
         case.later(5);
-        let (one, two) = (case.pass(), case.pass());
+        let (one, two) = (case.permit(), case.permit());
         assert_eq!(case.state(), BreakerState::HalfOpen);
-        assert_eq!(case.breaker.try_pass(case.now).err(), Some(None));
-        one.over(Went::Well, QUICK, case.now);
+        assert_eq!(case.breaker.try_permit(case.now).err(), Some(None));
+        one.finish(CallOutcome::Success, QUICK, case.now);
         assert_eq!(
-            case.breaker.try_pass(case.now).err(),
+            case.breaker.try_permit(case.now).err(),
             Some(None),
             "one probe is still in flight"
         );
-        two.over(Went::Well, QUICK, case.now);
+        two.finish(CallOutcome::Success, QUICK, case.now);
         assert_eq!(case.state(), BreakerState::Closed);
         assert!(case.call(true), "the window was reset");
     }
@@ -470,34 +487,34 @@ mod tests {
         assert!(!case.call(true), "a probe's failure is attributed to the outage");
         assert_eq!(case.state(), BreakerState::Open);
         case.later(4);
-        assert!(case.breaker.try_pass(case.now).is_err());
+        assert!(case.breaker.try_permit(case.now).is_err());
         case.later(1);
-        assert!(case.breaker.try_pass(case.now).is_ok());
+        assert!(case.breaker.try_permit(case.now).is_ok());
     }
 
     #[test]
-    fn a_probe_that_is_given_up_leaves_its_place_to_another() {
+    fn dropped_probe_frees_its_permit() {
         let mut case = Case::new();
         case.open();
         case.later(5);
-        let (one, two) = (case.pass(), case.pass());
+        let (one, two) = (case.permit(), case.permit());
         drop(one);
-        let three = case.pass();
-        two.over(Went::Well, QUICK, case.now);
-        three.over(Went::Well, QUICK, case.now);
+        let three = case.permit();
+        two.finish(CallOutcome::Success, QUICK, case.now);
+        three.finish(CallOutcome::Success, QUICK, case.now);
         assert_eq!(case.state(), BreakerState::Closed);
     }
 
     #[test]
-    fn a_call_that_began_before_the_breaker_opened_does_not_count_after() {
+    fn call_started_before_opening_is_ignored() {
         let mut case = Case::new();
-        let early = case.pass();
+        let early = case.permit();
         case.open();
         case.later(5);
-        let (one, two) = (case.pass(), case.pass());
-        assert!(!early.over(Went::Wrong, QUICK, case.now));
-        one.over(Went::Well, QUICK, case.now);
-        two.over(Went::Well, QUICK, case.now);
+        let (one, two) = (case.permit(), case.permit());
+        assert!(!early.finish(CallOutcome::Failure, QUICK, case.now));
+        one.finish(CallOutcome::Success, QUICK, case.now);
+        two.finish(CallOutcome::Success, QUICK, case.now);
         assert_eq!(case.state(), BreakerState::Closed);
     }
 }

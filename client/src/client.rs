@@ -7,7 +7,7 @@ use crate::config::{Backoff, ClientBuilder, ClientConfig};
 use crate::connections::{ConnectionState, Connections};
 use crate::env::{Env, bounded};
 use crate::error::{ConnectError, Refusal, reason};
-use crate::metadata::{Metadata, Order};
+use crate::metadata::{Metadata, NodeOrder};
 
 /// A connection to a cluster. It is cheap to clone, `Send + Sync`, and can be shared by any number
 /// of producers and consumers.
@@ -26,7 +26,7 @@ pub struct Client {
 
 /// The number of rounds (about a third of a second) after which rejected credentials fail
 /// `connect`.
-const REFUSALS_MAX: u32 = 4;
+const AUTH_FAILURES_MAX: u32 = 4;
 
 /// The state that the clones of a client share.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Client {
         let Shared { config, env, connections, metadata } = &*self.shared;
         let mut backoff = Backoff::default();
         loop {
-            for address in metadata.candidates(Order::Turns) {
+            for address in metadata.candidates(NodeOrder::RoundRobin) {
                 match metadata.probe(connections, &address).await {
                     Ok(()) => return Ok(()),
                     Err(refusal) if refusal.reason() == reason::INVALID_ARGUMENT => {
@@ -110,7 +110,7 @@ impl Client {
                     // Retried a few times first: a new key may not have reached the node yet.
                     Err(refusal)
                         if refusal.reason() == reason::NOT_AUTHENTICATED
-                            && backoff.failures() >= REFUSALS_MAX =>
+                            && backoff.failures() >= AUTH_FAILURES_MAX =>
                     {
                         return Err(ConnectError::NotLetIn(refusal));
                     }

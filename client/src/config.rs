@@ -10,7 +10,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use crate::breaker::BreakerPolicy;
 use crate::env::Env;
 use crate::error::ConnectError;
-use crate::proof::{Proof, Shown};
+use crate::proof::{AuthHeader, Credentials};
 
 /// The default port of a broker's gRPC listener.
 pub const DEFAULT_PORT: u16 = 7420;
@@ -66,7 +66,7 @@ pub(crate) struct ClientConfig {
     /// `None` for plaintext connections.
     pub(crate) tls: Option<ClientTlsConfig>,
     /// The credentials sent with every call.
-    pub(crate) authorization: Option<Shown>,
+    pub(crate) authorization: Option<AuthHeader>,
 }
 
 /// Builds a [`Client`](crate::Client).
@@ -87,7 +87,7 @@ pub(crate) struct ClientConfig {
 pub struct ClientBuilder {
     servers: String,
     tls: TlsFiles,
-    proof: Option<Proof>,
+    credentials: Option<Credentials>,
     config: ClientConfig,
 }
 
@@ -106,7 +106,7 @@ impl Default for ClientBuilder {
             authorization: None,
         };
         let servers = format!("127.0.0.1:{DEFAULT_PORT}");
-        Self { servers, tls: TlsFiles::default(), proof: None, config }
+        Self { servers, tls: TlsFiles::default(), credentials: None, config }
     }
 }
 
@@ -139,20 +139,20 @@ impl ClientBuilder {
 
     /// Authenticates with an API key, as printed by `broker-cli user key add`.
     pub fn api_key(mut self, key: impl Into<String>) -> Self {
-        self.proof = Some(Proof::Key(key.into()));
+        self.credentials = Some(Credentials::Key(key.into()));
         self
     }
 
     /// Authenticates with the API key or identity provider token in this file. The file is reread
     /// periodically, so renewed tokens take effect.
     pub fn api_key_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.proof = Some(Proof::KeyFile(path.into()));
+        self.credentials = Some(Credentials::KeyFile(path.into()));
         self
     }
 
     /// Authenticates with a user name and password.
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
-        self.proof = Some(Proof::User(name.into(), password.into()));
+        self.credentials = Some(Credentials::User(name.into(), password.into()));
         self
     }
 
@@ -235,11 +235,11 @@ impl ClientBuilder {
 
     /// Validates the settings and loads the files that they refer to.
     pub(crate) fn read(self) -> Result<ClientConfig, ConnectError> {
-        let Self { servers, tls, proof, mut config } = self;
+        let Self { servers, tls, credentials, mut config } = self;
         let (scheme, bootstrap) = parse_servers(&servers)?;
         config.bootstrap = bootstrap;
         config.tls = tls.read(scheme, &servers)?;
-        config.authorization = proof.map(Shown::new).transpose()?;
+        config.authorization = credentials.map(AuthHeader::new).transpose()?;
         Ok(config)
     }
 }
@@ -255,9 +255,9 @@ struct TlsFiles {
 impl TlsFiles {
     /// Loads the TLS configuration, or returns `None` if neither the scheme nor a file enables TLS.
     fn read(self, scheme: Scheme, servers: &str) -> Result<Option<ClientTlsConfig>, ConnectError> {
-        let is_asked = self.ca.is_some() || self.identity.is_some();
+        let has_files = self.ca.is_some() || self.identity.is_some();
         match scheme {
-            Scheme::Plain if is_asked => {
+            Scheme::Plain if has_files => {
                 return Err(ConnectError::InvalidOption {
                     what: "servers",
                     value: servers.to_owned(),
@@ -265,12 +265,12 @@ impl TlsFiles {
                         .to_owned(),
                 });
             }
-            Scheme::None if !is_asked => return Ok(None),
+            Scheme::None if !has_files => return Ok(None),
             Scheme::Plain => return Ok(None),
             Scheme::None | Scheme::Tls => {}
         }
         let mut tls = match &self.ca {
-            Some(path) => ClientTlsConfig::new().ca_certificate(authorities(path)?),
+            Some(path) => ClientTlsConfig::new().ca_certificate(load_ca_certificates(path)?),
             None => system_roots()?,
         };
         if let Some((certificate, key)) = &self.identity {
@@ -313,9 +313,9 @@ fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
 }
 
 /// Loads every certificate in a file as a trusted CA.
-fn authorities(path: &Path) -> Result<Certificate, ConnectError> {
+fn load_ca_certificates(path: &Path) -> Result<Certificate, ConnectError> {
     let blocks = pem::certificates(&read_file(path)?).map_err(|why| unusable_file(path, why))?;
-    Ok(Certificate::from_pem(together(&blocks)))
+    Ok(Certificate::from_pem(concatenate(&blocks)))
 }
 
 /// Loads a certificate chain and its key.
@@ -323,10 +323,10 @@ fn identity(certificate: &Path, key: &Path) -> Result<Identity, ConnectError> {
     let chain = pem::certificates(&read_file(certificate)?);
     let chain = chain.map_err(|why| unusable_file(certificate, why))?;
     let key_block = pem::private_key(&read_file(key)?).map_err(|why| unusable_file(key, why))?;
-    Ok(Identity::from_pem(together(&chain), key_block.to_pem()))
+    Ok(Identity::from_pem(concatenate(&chain), key_block.to_pem()))
 }
 
-fn together(blocks: &[pem::Block]) -> String {
+fn concatenate(blocks: &[pem::Block]) -> String {
     blocks.iter().map(pem::Block::to_pem).collect()
 }
 
@@ -336,9 +336,10 @@ fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
         |path: &Path| std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
     read(path).or_else(|error| {
         let home = std::env::var_os("HOME");
-        let meant = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());
-        let meant = meant.filter(|meant| meant != path).and_then(|meant| read(&meant).ok());
-        meant.ok_or_else(|| unusable_file(path, format!("{error}; specify a readable PEM file")))
+        let expanded = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());
+        let expanded =
+            expanded.filter(|expanded| expanded != path).and_then(|expanded| read(&expanded).ok());
+        expanded.ok_or_else(|| unusable_file(path, format!("{error}; specify a readable PEM file")))
     })
 }
 
@@ -423,20 +424,20 @@ fn split_scheme(address: &str) -> Result<(Option<Scheme>, &str), String> {
 
 /// Redacts everything before an `@` in each address, for use in errors.
 fn without_passwords(servers: &str) -> String {
-    let shown = servers.split(',').map(|part| match part.rsplit_once('@') {
+    let redacted = servers.split(',').map(|part| match part.rsplit_once('@') {
         Some((_, host)) => format!("...@{host}"),
         None => part.to_owned(),
     });
-    shown.collect::<Vec<_>>().join(",")
+    redacted.collect::<Vec<_>>().join(",")
 }
 
 /// Normalizes `host` or `host:port` to `host:port`. Returns `None` for anything else.
 fn with_port(part: &str) -> Option<String> {
     let (host, port) = match part.strip_prefix('[') {
         Some(v6) => {
-            let (inside, behind) = v6.split_once(']')?;
+            let (inside, rest) = v6.split_once(']')?;
             inside.parse::<std::net::Ipv6Addr>().ok()?;
-            (&part[..inside.len() + 2], behind.strip_prefix(':'))
+            (&part[..inside.len() + 2], rest.strip_prefix(':'))
         }
         None => match part.split_once(':') {
             Some((host, port)) => (host, Some(port)),
@@ -498,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn address_lists_are_read_as_people_and_files_write_them() {
+    fn address_lists_tolerate_whitespace_quotes_and_case() {
         for text in [
             " h1 , h2 ",
             "h1,h2,",
@@ -513,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_in_an_address_is_not_repeated() {
+    fn password_in_an_address_is_redacted() {
         for text in ["https://ann:secret@h1:7420", "h1,ann:secret@h2", "x y,ann:se@cret@h2"] {
             let error = parse_servers(text).unwrap_err().to_string();
             assert!(!error.contains("ecret") && !error.contains("ann"), "{error}");
@@ -521,16 +522,16 @@ mod tests {
     }
 
     #[test]
-    fn files_for_tls_that_are_missing_wrong_or_not_used_are_named() {
+    fn missing_invalid_or_unused_tls_files_are_reported() {
         let read = |tls: TlsFiles, scheme| tls.read(scheme, "h:1").map(|tls| tls.is_some());
         let with_ca = |path: &std::path::Path| TlsFiles { ca: Some(path.into()), identity: None };
         assert!(!read(TlsFiles::default(), Scheme::None).unwrap());
         assert!(!read(TlsFiles::default(), Scheme::Plain).unwrap());
-        let folder = tempfile::tempdir().unwrap();
-        let missing = folder.path().join("nowhere.pem");
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("nowhere.pem");
         let error = read(with_ca(&missing), Scheme::None).unwrap_err().to_string();
         assert!(error.contains("nowhere.pem"), "{error}");
-        let nonsense = folder.path().join("nonsense.pem");
+        let nonsense = dir.path().join("nonsense.pem");
         std::fs::write(&nonsense, "not PEM").unwrap();
         let identity = Some((nonsense.clone(), nonsense.clone()));
         let error = read(TlsFiles { ca: None, identity }, Scheme::Tls).unwrap_err().to_string();
@@ -550,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_address_lists_say_what_is_wrong() {
+    fn invalid_address_lists_are_rejected() {
         for bad in
             ["", "h1:", "h1:x", "h1:0", "h1:70000", "kafka://h1", "a,,b", "[::1", "h 1:3", "::1"]
         {

@@ -37,9 +37,9 @@ use crate::breaker::{BreakerPolicy, BreakerState, CircuitBreaker};
 use crate::config::{ClientConfig, SOCKET};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
-use crate::proof::Shown;
+use crate::proof::AuthHeader;
 use admin_socket::AdminSocket;
-pub(crate) use guarded::{Guarded, Waits};
+pub(crate) use guarded::{BrokerWait, GuardedChannel};
 
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -87,37 +87,37 @@ pub(crate) enum Traffic {
 
 /// One connection, and the long-lived streams on it.
 #[derive(Debug)]
-struct Line {
-    channel: Guarded,
+struct Connection {
+    channel: GuardedChannel,
     /// Cloned by each [`StreamSlot`], so the reference count gives the number of streams.
-    places: Arc<()>,
+    slots: Arc<()>,
 }
 
-impl Line {
+impl Connection {
     fn streams(&self) -> usize {
-        Arc::strong_count(&self.places) - 1
+        Arc::strong_count(&self.slots) - 1
     }
 }
 
 /// A long-lived stream's slot on a connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
-    pub(crate) channel: Guarded,
+pub(crate) struct StreamSlot {
+    pub(crate) channel: GuardedChannel,
     _taken: Arc<()>,
 }
 
 /// The connections to one address.
 #[derive(Debug)]
-struct Lines {
+struct Pool {
     breaker: Arc<CircuitBreaker>,
-    publishing: Vec<Line>,
-    rest: Vec<Line>,
+    publishing: Vec<Connection>,
+    rest: Vec<Connection>,
 }
 
 /// The connections by address, and the generation of the runtime that drives them.
 #[derive(Debug, Default)]
 struct Table {
-    lines: BTreeMap<Arc<str>, Lines>,
+    pools: BTreeMap<Arc<str>, Pool>,
     home: u64,
 }
 
@@ -127,7 +127,7 @@ pub(crate) struct Connections {
     client_id: String,
     connect_timeout: Duration,
     tls: Option<ClientTlsConfig>,
-    authorization: Option<Shown>,
+    authorization: Option<AuthHeader>,
     /// If set, every connection goes through it.
     socket: Option<AdminSocket>,
     env: Env,
@@ -168,40 +168,40 @@ impl Connections {
     /// Returns the breaker state of each address.
     pub(crate) fn states(&self) -> Vec<ConnectionState> {
         let table = self.table.lock();
-        let state = |(address, lines): (&Arc<str>, &Lines)| ConnectionState {
+        let state = |(address, pool): (&Arc<str>, &Pool)| ConnectionState {
             address: address.to_string(),
-            state: lines.breaker.state(),
+            state: pool.breaker.state(),
         };
-        table.lines.iter().map(state).collect()
+        table.pools.iter().map(state).collect()
     }
 
     /// Returns the channel for short calls to an address. It connects on first use.
-    pub(crate) fn channel(&self, address: &Arc<str>) -> Result<Guarded, Refusal> {
-        self.with_lines(address, |lines| {
-            lines.rest.retain(|line| !line.channel.has_ended());
-            if lines.rest.is_empty() {
-                lines.rest.push(self.connect(address, &lines.breaker)?);
+    pub(crate) fn channel(&self, address: &Arc<str>) -> Result<GuardedChannel, Refusal> {
+        self.with_pool(address, |pool| {
+            pool.rest.retain(|connection| !connection.channel.has_ended());
+            if pool.rest.is_empty() {
+                pool.rest.push(self.connect(address, &pool.breaker)?);
             }
-            Ok(lines.rest[0].channel.clone())
+            Ok(pool.rest[0].channel.clone())
         })
     }
 
     /// Reserves a slot for a long-lived stream, adding a connection if all are full.
-    pub(crate) fn place(&self, address: &Arc<str>, traffic: Traffic) -> Result<Place, Refusal> {
-        self.with_lines(address, |lines| {
-            let breaker = Arc::clone(&lines.breaker);
+    pub(crate) fn slot(&self, address: &Arc<str>, traffic: Traffic) -> Result<StreamSlot, Refusal> {
+        self.with_pool(address, |pool| {
+            let breaker = Arc::clone(&pool.breaker);
             let all = match traffic {
-                Traffic::Publishing => &mut lines.publishing,
-                Traffic::Rest => &mut lines.rest,
+                Traffic::Publishing => &mut pool.publishing,
+                Traffic::Rest => &mut pool.rest,
             };
-            all.retain(|line| !line.channel.has_ended());
+            all.retain(|connection| !connection.channel.has_ended());
             // Keep the first connection, and drop the others once they have no streams.
             let mut index = 0;
-            all.retain(|line| {
+            all.retain(|connection| {
                 index += 1;
-                index == 1 || line.streams() > 0
+                index == 1 || connection.streams() > 0
             });
-            let free = all.iter().position(|line| line.streams() < STREAMS_MAX);
+            let free = all.iter().position(|connection| connection.streams() < STREAMS_MAX);
             let free = match free {
                 Some(free) => free,
                 None => {
@@ -209,15 +209,18 @@ impl Connections {
                     all.len() - 1
                 }
             };
-            let line = &all[free];
-            Ok(Place { channel: line.channel.clone(), _taken: Arc::clone(&line.places) })
+            let connection = &all[free];
+            Ok(StreamSlot {
+                channel: connection.channel.clone(),
+                _taken: Arc::clone(&connection.slots),
+            })
         })
     }
 
-    fn with_lines<T>(
+    fn with_pool<T>(
         &self,
         address: &Arc<str>,
-        act: impl FnOnce(&mut Lines) -> Result<T, Refusal>,
+        act: impl FnOnce(&mut Pool) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let (_, home) = self.env.home();
         let mut table = self.table.lock();
@@ -225,20 +228,24 @@ impl Connections {
             // The connections' tasks ended with the previous runtime.
             *table = Table { home, ..Table::default() };
         }
-        let lines = table.lines.entry(address.clone()).or_insert_with(|| Lines {
+        let pool = table.pools.entry(address.clone()).or_insert_with(|| Pool {
             breaker: Arc::new(CircuitBreaker::new(self.policy, self.env.now())),
             publishing: Vec::new(),
             rest: Vec::new(),
         });
-        let outcome = act(lines);
-        if lines.rest.is_empty() && lines.publishing.is_empty() {
+        let outcome = act(pool);
+        if pool.rest.is_empty() && pool.publishing.is_empty() {
             // The address is invalid.
-            table.lines.remove(address);
+            table.pools.remove(address);
         }
         outcome
     }
 
-    fn connect(&self, address: &Arc<str>, breaker: &Arc<CircuitBreaker>) -> Result<Line, Refusal> {
+    fn connect(
+        &self,
+        address: &Arc<str>,
+        breaker: &Arc<CircuitBreaker>,
+    ) -> Result<Connection, Refusal> {
         let socket = self.socket.as_ref().map(AdminSocket::address).transpose()?;
         let endpoint = self.endpoint(socket.as_deref().unwrap_or(address)).map_err(|error| {
             let text = format!("'{address}' is not a valid address: {error}");
@@ -248,16 +255,17 @@ impl Connections {
         let (runtime, _) = self.env.home();
         let _here = runtime.enter();
         let channel = endpoint.connect_lazy();
-        let channel = Guarded::new(address, channel, Arc::clone(breaker), self.env.clone());
+        let channel = GuardedChannel::new(address, channel, Arc::clone(breaker), self.env.clone());
         let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
-        let channel = channel.showing(self.authorization.clone()).targeting(target);
-        Ok(Line { channel, places: Arc::default() })
+        let channel =
+            channel.with_authorization(self.authorization.clone()).with_target_node(target);
+        Ok(Connection { channel, slots: Arc::default() })
     }
 
     /// Opens a zero-copy stream of batches at `path`. The slot must outlive the stream.
     pub(crate) async fn open<Q, A>(
         &self,
-        place: &Place,
+        slot: &StreamSlot,
         path: &'static str,
         requests: mpsc::UnboundedReceiver<Q>,
     ) -> Result<Streaming<A>, Refusal>
@@ -266,8 +274,8 @@ impl Connections {
         A: Message + Default + 'static,
     {
         let requests = UnboundedReceiverStream::new(requests);
-        let answers = grpc::open(place.channel.clone(), path, requests, MESSAGE_BYTES_MAX).await;
-        answers.map_err(|status| Refusal::from_status(&status))
+        let responses = grpc::open(slot.channel.clone(), path, requests, MESSAGE_BYTES_MAX).await;
+        responses.map_err(|status| Refusal::from_status(&status))
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
@@ -298,39 +306,39 @@ impl Connections {
     }
 }
 
-pub(crate) fn consumer_service(channel: Guarded) -> ConsumerServiceClient<Guarded> {
+pub(crate) fn consumer_service(channel: GuardedChannel) -> ConsumerServiceClient<GuardedChannel> {
     ConsumerServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn topic_service(channel: Guarded) -> TopicServiceClient<Guarded> {
+pub(crate) fn topic_service(channel: GuardedChannel) -> TopicServiceClient<GuardedChannel> {
     TopicServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn group_service(channel: Guarded) -> GroupServiceClient<Guarded> {
+pub(crate) fn group_service(channel: GuardedChannel) -> GroupServiceClient<GuardedChannel> {
     GroupServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn registry_service(channel: Guarded) -> RegistryServiceClient<Guarded> {
+pub(crate) fn registry_service(channel: GuardedChannel) -> RegistryServiceClient<GuardedChannel> {
     RegistryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn ask_service(channel: Guarded) -> AskServiceClient<Guarded> {
+pub(crate) fn ask_service(channel: GuardedChannel) -> AskServiceClient<GuardedChannel> {
     AskServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn access_service(channel: Guarded) -> AccessServiceClient<Guarded> {
+pub(crate) fn access_service(channel: GuardedChannel) -> AccessServiceClient<GuardedChannel> {
     AccessServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn acl_service(channel: Guarded) -> AclServiceClient<Guarded> {
+pub(crate) fn acl_service(channel: GuardedChannel) -> AclServiceClient<GuardedChannel> {
     AclServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn cluster_service(channel: Guarded) -> ClusterServiceClient<Guarded> {
+pub(crate) fn cluster_service(channel: GuardedChannel) -> ClusterServiceClient<GuardedChannel> {
     ClusterServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
@@ -361,16 +369,16 @@ mod tests {
 
     /// A hung peer must not block the channel from reconnecting.
     #[tokio::test]
-    async fn a_peer_that_never_answers_in_the_tls_handshake_is_given_up() {
+    async fn stalled_tls_handshake_times_out() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Arc::from(listener.local_addr().unwrap().to_string());
         let connections = connections(Some(ClientTlsConfig::new()));
         for _ in 0..2 {
             let mut service = cluster_service(connections.channel(&address).unwrap());
             let call = service.get_cluster(v1::GetClusterRequest::default());
-            let answer = tokio::time::timeout(Duration::from_secs(60), call).await;
+            let response = tokio::time::timeout(Duration::from_secs(60), call).await;
             let refusal =
-                Refusal::from_status(&answer.expect("the call must time out").unwrap_err());
+                Refusal::from_status(&response.expect("the call must time out").unwrap_err());
             assert!(refusal.is_retriable() && !refusal.may_have_been_written(), "{refusal}");
             // The client did connect.
             listener.accept().await.unwrap();
@@ -378,15 +386,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn streams_share_a_connection_up_to_a_number_and_batches_have_their_own() {
+    async fn streams_share_a_connection_up_to_the_limit_and_produce_streams_are_separate() {
         let connections = connections(None);
         let address = Arc::from("127.0.0.1:9");
         let count = || {
             let table = connections.table.lock();
-            let lines = &table.lines[&address];
-            (lines.publishing.len(), lines.rest.len())
+            let pool = &table.pools[&address];
+            (pool.publishing.len(), pool.rest.len())
         };
-        let take = |traffic| connections.place(&address, traffic).unwrap();
+        let take = |traffic| connections.slot(&address, traffic).unwrap();
         let reading: Vec<_> = (0..=STREAMS_MAX).map(|_| take(Traffic::Rest)).collect();
         let publishing = take(Traffic::Publishing);
         connections.channel(&address).unwrap();

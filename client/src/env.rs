@@ -41,29 +41,29 @@ pub(crate) struct Env {
 struct Home {
     runtime: Handle,
     /// Incremented by each move.
-    number: u64,
+    generation: u64,
     has_ended: Arc<AtomicBool>,
     /// Dropping this ends the task that watches the runtime.
     _watch: oneshot::Sender<()>,
 }
 
 impl Home {
-    fn new(runtime: Handle, number: u64) -> Self {
-        struct Last(Arc<AtomicBool>);
-        impl Drop for Last {
+    fn new(runtime: Handle, generation: u64) -> Self {
+        struct SetOnDrop(Arc<AtomicBool>);
+        impl Drop for SetOnDrop {
             fn drop(&mut self) {
                 self.0.store(true, Ordering::Release);
             }
         }
         let has_ended = Arc::new(AtomicBool::new(false));
-        let last = Last(Arc::clone(&has_ended));
+        let flag = SetOnDrop(Arc::clone(&has_ended));
         let (watch, over) = oneshot::channel::<()>();
         // The only sign of a runtime's shutdown is that it drops its tasks.
         runtime.spawn(async move {
-            let _last = last;
+            let _flag = flag;
             _ = over.await;
         });
-        Self { runtime, number, has_ended, _watch: watch }
+        Self { runtime, generation, has_ended, _watch: watch }
     }
 
     fn has_ended(&self) -> bool {
@@ -113,16 +113,16 @@ impl Env {
     pub(crate) fn home(&self) -> (Handle, u64) {
         let home = self.home.read();
         if !home.has_ended() {
-            return (home.runtime.clone(), home.number);
+            return (home.runtime.clone(), home.generation);
         }
         drop(home);
         let here = Handle::try_current();
         let mut home = self.home.write();
         if let (true, Ok(here)) = (home.has_ended(), here) {
             tracing::info!("the client's runtime has shut down; continuing on the current runtime");
-            *home = Home::new(here, home.number + 1);
+            *home = Home::new(here, home.generation + 1);
         }
-        (home.runtime.clone(), home.number)
+        (home.runtime.clone(), home.generation)
     }
 
     #[cfg(not(test))]
@@ -176,24 +176,24 @@ mod tests {
     }
 
     #[test]
-    fn tasks_run_where_the_client_is_used_once_its_own_runtime_has_ended() {
+    fn tasks_move_to_the_current_runtime_after_the_original_shuts_down() {
         let (one, two) = (runtime(), runtime());
         let env = Env::new(one.handle().clone(), Some(1));
         let run = |env: &Env| {
-            let task = env.spawn(Task::Question, async { 7 });
+            let task = env.spawn(Task::MetadataRefresh, async { 7 });
             two.block_on(task).ok()
         };
         assert_eq!((run(&env), env.home().1), (Some(7), 0));
         drop(one);
         assert_eq!(run(&env), None, "there is no current runtime");
         let _used_in = two.enter();
-        let task = env.spawn(Task::Question, async { 8 });
+        let task = env.spawn(Task::MetadataRefresh, async { 8 });
         assert_eq!(two.block_on(task).ok(), Some(8));
         assert_eq!(env.home().1, 1);
     }
 
     #[test]
-    fn what_means_never_can_be_added_to_a_moment() {
+    fn bounded_duration_can_be_added_to_an_instant() {
         let (one, _) = (runtime(), ());
         let now = Env::new(one.handle().clone(), Some(1)).now();
         assert!(now.checked_add(bounded(Duration::MAX) * 3).is_some());

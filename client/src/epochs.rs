@@ -5,7 +5,7 @@ use highwater_proto::v1;
 use highwater_proto::v1::epoch_service_client::EpochServiceClient;
 use highwater_proto::v1::find_epoch_request::Target;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::error::AdminError;
 
 /// Where a leader epoch ends in a partition; from [`Admin::epoch_end`].
@@ -48,7 +48,7 @@ impl Admin {
             partition,
             target: Some(Target::LeaderEpoch(leader_epoch)),
         };
-        let found = self.call(Repeat::Freely, request, async |channel, request| {
+        let found = self.call(RetryMode::Always, request, async |channel, request| {
             EpochServiceClient::new(channel).find_epoch(request).await
         });
         let v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch } =

@@ -121,12 +121,12 @@ impl Refusal {
         let info = status.get_details_error_info();
         let code = status.code();
         let Some(info) = info.filter(|info| !info.reason.is_empty()) else {
-            return Self::of_transport(status);
+            return Self::from_transport(status);
         };
-        let (retriable, may_have_been_written) = judge(&info.reason);
+        let (retriable, may_have_been_written) = classify_reason(&info.reason);
         // The broker can override the default, for example for a limit that will not clear with
         // time.
-        let retriable = info.metadata.get("retriable").map_or(retriable, |said| said == "true");
+        let retriable = info.metadata.get("retriable").map_or(retriable, |value| value == "true");
         Self {
             code,
             reason: info.reason,
@@ -139,11 +139,11 @@ impl Refusal {
 
     /// Converts a status without a reason, which comes from the transport or a proxy rather than a
     /// broker.
-    fn of_transport(status: &tonic::Status) -> Self {
+    fn from_transport(status: &tonic::Status) -> Self {
         let code = status.code();
-        let (fault, may_have_been_written) = match was_not_taken(status) {
+        let (fault, may_have_been_written) = match was_not_accepted(status) {
             true => (Fault::Connection, false),
-            false => transport_says(code),
+            false => classify_code(code),
         };
         let is_connection = fault == Fault::Connection;
         Self {
@@ -181,12 +181,12 @@ impl Refusal {
     }
 
     /// Creates the error for a background task that died with its runtime or panicked.
-    pub(crate) fn stopped(who: &str) -> Self {
+    pub(crate) fn stopped(task: &str) -> Self {
         Self {
             code: Code::Unavailable,
             reason: reason::STOPPED.to_owned(),
             message: format!(
-                "{who} has stopped because its runtime shut down or it panicked; retry the operation"
+                "{task} has stopped because its runtime shut down or it panicked; retry the operation"
             ),
             metadata: BTreeMap::new(),
             retriable: true,
@@ -195,19 +195,19 @@ impl Refusal {
     }
 
     /// Marks the error as retriable.
-    pub(crate) fn worth_another_try(mut self) -> Self {
+    pub(crate) fn into_retriable(mut self) -> Self {
         self.retriable = true;
         self
     }
 
     /// Returns whether the topic was deleted or re-created.
-    pub(crate) fn is_about_another_topic(&self) -> bool {
+    pub(crate) fn is_topic_gone(&self) -> bool {
         matches!(self.reason(), reason::TOPIC_ID_MISMATCH | reason::UNKNOWN_TOPIC)
     }
 
     /// Creates an error that the client raises before sending anything.
     pub(crate) fn local(reason: &str, code: Code, message: impl Into<String>) -> Self {
-        let (retriable, _) = judge(reason);
+        let (retriable, _) = classify_reason(reason);
         Self {
             code,
             reason: reason.to_owned(),
@@ -235,12 +235,12 @@ impl Refusal {
     }
 
     /// Returns whether this is an authentication or authorization error.
-    pub(crate) fn is_about_the_caller(&self) -> bool {
+    pub(crate) fn is_auth_error(&self) -> bool {
         matches!(self.reason(), reason::NOT_AUTHENTICATED | reason::NOT_ALLOWED)
     }
 
     /// Returns false if the broker could not be reached.
-    pub(crate) fn is_an_answer(&self) -> bool {
+    pub(crate) fn is_broker_response(&self) -> bool {
         !matches!(self.reason(), reason::CONNECTION | reason::CIRCUIT_OPEN)
     }
 
@@ -259,7 +259,7 @@ impl Refusal {
 
 /// Returns `(retriable, may_have_been_written)` for a reason, since a call's status does not carry
 /// these flags.
-fn judge(word: &str) -> (bool, bool) {
+fn classify_reason(word: &str) -> (bool, bool) {
     match word {
         reason::NOT_LEADER
         | reason::NOT_COORDINATOR
@@ -287,7 +287,7 @@ enum Fault {
     /// The connection or an intermediary failed. A retry may succeed, also on another broker.
     Connection,
     /// A temporary condition.
-    Moment,
+    Transient,
     /// The call itself is at fault, and a retry would fail the same way.
     Call,
 }
@@ -297,10 +297,12 @@ enum Fault {
 ///
 /// It may have whenever the code could describe the *response*. For example, gRPC libraries report
 /// an oversized response as RESOURCE_EXHAUSTED or OUT_OF_RANGE.
-fn transport_says(code: Code) -> (Fault, bool) {
+fn classify_code(code: Code) -> (Fault, bool) {
     match code {
         Code::Unavailable | Code::Unknown | Code::Cancelled => (Fault::Connection, true),
-        Code::DeadlineExceeded | Code::ResourceExhausted | Code::Aborted => (Fault::Moment, true),
+        Code::DeadlineExceeded | Code::ResourceExhausted | Code::Aborted => {
+            (Fault::Transient, true)
+        }
         Code::Internal | Code::OutOfRange | Code::DataLoss | Code::Ok => (Fault::Call, true),
         Code::InvalidArgument
         | Code::NotFound
@@ -315,13 +317,13 @@ fn transport_says(code: Code) -> (Fault, bool) {
 /// The HTTP/2 error for a call that the peer did not accept because it was shutting down gracefully
 /// (GOAWAY with NO_ERROR, RFC 9113, 6.8). It is matched by text because this crate does not depend
 /// on the library that defines the error type.
-const NOT_TAKEN: &str = "connection error received: not a result of an error";
+const GRACEFUL_GOAWAY: &str = "connection error received: not a result of an error";
 
 /// Returns whether the call certainly had no effect: connecting failed, or the peer did not accept
 /// it.
-fn was_not_taken(status: &tonic::Status) -> bool {
+fn was_not_accepted(status: &tonic::Status) -> bool {
     let mut sources = std::iter::successors(std::error::Error::source(status), |it| it.source());
-    sources.any(|it| it.is::<tonic::ConnectError>() || it.to_string().starts_with(NOT_TAKEN))
+    sources.any(|it| it.is::<tonic::ConnectError>() || it.to_string().starts_with(GRACEFUL_GOAWAY))
 }
 
 /// Returns gRPC's name for a status code, such as `NOT_FOUND`.
@@ -751,7 +753,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_without_a_reason_is_read_by_one_table() {
+    fn every_status_code_without_a_reason_is_classified() {
         // Code, retriable, may have been written, reason.
         let table = [
             (Code::Cancelled, true, true, "CONNECTION"),
@@ -789,7 +791,7 @@ mod tests {
     }
 
     #[test]
-    fn reasons_are_told_apart_by_outcome() {
+    fn timeout_reason_depends_on_whether_the_event_may_have_been_written() {
         let certain = SendError::TimedOut {
             after: Duration::from_secs(1),
             may_have_been_written: false,

@@ -5,33 +5,33 @@ use tokio::sync::mpsc;
 use crate::error::Refusal;
 
 /// Sends the stream's final `Lost` event when dropped.
-pub(crate) struct LastWord<H> {
+pub(crate) struct StreamEndGuard<H> {
     id: u64,
-    pub(crate) heard: mpsc::UnboundedSender<(u64, H)>,
+    pub(crate) inbound: mpsc::UnboundedSender<(u64, H)>,
     lost: fn(Refusal) -> H,
     why: Refusal,
 }
 
-impl<H> LastWord<H> {
+impl<H> StreamEndGuard<H> {
     /// `what` names the stream in the error that is sent if the task dies.
     pub(crate) fn new(
         id: u64,
-        heard: mpsc::UnboundedSender<(u64, H)>,
+        inbound: mpsc::UnboundedSender<(u64, H)>,
         lost: fn(Refusal) -> H,
         what: &str,
     ) -> Self {
-        Self { id, heard, lost, why: Refusal::stopped(what) }
+        Self { id, inbound, lost, why: Refusal::stopped(what) }
     }
 
     /// Reports that the stream ended with this error.
-    pub(crate) fn say(mut self, why: Refusal) {
+    pub(crate) fn finish(mut self, why: Refusal) {
         self.why = why;
     }
 }
 
-impl<H> Drop for LastWord<H> {
+impl<H> Drop for StreamEndGuard<H> {
     fn drop(&mut self) {
         // The driver may already be gone.
-        _ = self.heard.send((self.id, (self.lost)(self.why.clone())));
+        _ = self.inbound.send((self.id, (self.lost)(self.why.clone())));
     }
 }

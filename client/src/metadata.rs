@@ -23,13 +23,13 @@ use crate::error::{Refusal, reason};
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 /// The delay after which the request is also sent to the next node, so that a dead leader does not
 /// delay the discovery of its successor.
-const HEDGE: Duration = Duration::from_millis(200);
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// How long a newly created topic may take to reach the nodes.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_millis(500);
 /// How long a minority of nodes must report a new topic id, uncontradicted, before it is accepted.
-const ANOTHER_TOPIC_PATIENCE: Duration = Duration::from_secs(2);
+const NEW_TOPIC_ID_GRACE: Duration = Duration::from_secs(2);
 /// The age up to which a cached topic is used without a refresh.
-const FRESH: Duration = Duration::from_secs(1);
+const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a new producer or consumer waits for the refresh of a cached topic.
 const RENEWAL_MAX: Duration = Duration::from_millis(500);
 /// How long a node that did not respond is tried last.
@@ -63,9 +63,9 @@ impl TopicView {
 
 /// The order in which [`Metadata::candidates`] returns addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    Steady,
-    Turns,
+pub(crate) enum NodeOrder {
+    Sticky,
+    RoundRobin,
 }
 
 /// The metadata cache.
@@ -74,48 +74,48 @@ pub(crate) struct Metadata {
     env: Env,
     state: Mutex<State>,
     /// Held during a refresh, so that concurrent callers share one request.
-    asking: tokio::sync::Mutex<()>,
+    refresh_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     bootstrap: Vec<Arc<str>>,
     nodes: BTreeMap<u64, Arc<str>>,
-    topics: HashMap<String, Known>,
+    topics: HashMap<String, CachedTopic>,
     generation: u64,
     /// The index of the first node in round-robin order.
-    turn: usize,
+    rotation: usize,
     /// The index of the first node in sticky order. It is random, to spread clients over the nodes.
-    steady: usize,
+    sticky: usize,
     failed: HashMap<Arc<str>, Instant>,
 }
 
 /// The cache entry for a topic name.
 #[derive(Debug)]
-struct Known {
+struct CachedTopic {
     view: Arc<TopicView>,
-    told_at: Instant,
+    updated_at: Instant,
     /// The ids of deleted topics that had this name. Ids are never reused.
     former: HashSet<String>,
     /// A different id that a node reported, and since when no node has contradicted it.
-    doubt: Option<(String, Instant)>,
+    unconfirmed_id: Option<(String, Instant)>,
 }
 
 impl Metadata {
     pub(crate) fn new(config: &ClientConfig, env: Env) -> Self {
         let bootstrap: Vec<Arc<str>> =
             config.bootstrap.iter().map(|address| Arc::from(address.as_str())).collect();
-        let turn = env.below(u32::MAX) as usize;
+        let rotation = env.below(u32::MAX) as usize;
         let state = State {
             bootstrap,
             nodes: BTreeMap::new(),
             topics: HashMap::new(),
             generation: 0,
-            turn,
-            steady: turn,
+            rotation,
+            sticky: rotation,
             failed: HashMap::new(),
         };
-        Self { env, state: Mutex::new(state), asking: tokio::sync::Mutex::default() }
+        Self { env, state: Mutex::new(state), refresh_lock: tokio::sync::Mutex::default() }
     }
 
     /// Returns a topic's cached metadata.
@@ -133,7 +133,7 @@ impl Metadata {
     /// `RoundRobin` starts at a different node each time, so that a node that is cut off and knows
     /// only old leaders is not the only one queried. `Sticky` always starts at the same node, so
     /// that a call sees the previous call's changes.
-    pub(crate) fn candidates(&self, order: Order) -> Vec<Arc<str>> {
+    pub(crate) fn candidates(&self, order: NodeOrder) -> Vec<Arc<str>> {
         let now = self.env.now();
         let mut state = self.state.lock();
         let mut addresses: Vec<Arc<str>> = state.nodes.values().cloned().collect();
@@ -143,17 +143,17 @@ impl Metadata {
                 addresses.push(address.clone());
             }
         }
-        let turn = match order {
-            Order::Steady => state.steady,
-            Order::Turns => {
-                state.turn = state.turn.wrapping_add(1);
-                state.turn
+        let rotation = match order {
+            NodeOrder::Sticky => state.sticky,
+            NodeOrder::RoundRobin => {
+                state.rotation = state.rotation.wrapping_add(1);
+                state.rotation
             }
         };
         let known = state.nodes.len().max(1).min(addresses.len());
-        addresses[..known].rotate_left(turn % known.max(1));
+        addresses[..known].rotate_left(rotation % known.max(1));
         // The admin socket's own node is the one that the operator chose, and needs no forwarding.
-        if order == Order::Steady && state.bootstrap.iter().any(|it| it.starts_with(SOCKET)) {
+        if order == NodeOrder::Sticky && state.bootstrap.iter().any(|it| it.starts_with(SOCKET)) {
             addresses.sort_by_key(|address| !state.bootstrap.contains(address));
         }
         state.failed.retain(|_, at| now.duration_since(*at) < PENALTY);
@@ -162,10 +162,10 @@ impl Metadata {
     }
 
     /// Records whether a node responded, which affects the order of [`Metadata::candidates`].
-    pub(crate) fn note(&self, address: &Arc<str>, answered: bool) {
+    pub(crate) fn record_reachability(&self, address: &Arc<str>, responded: bool) {
         let now = self.env.now();
         let mut state = self.state.lock();
-        if answered {
+        if responded {
             state.failed.remove(address);
         } else {
             state.failed.insert(address.clone(), now);
@@ -210,12 +210,12 @@ impl Metadata {
         topic: &str,
         view: Arc<TopicView>,
     ) -> Arc<TopicView> {
-        let told_at = self.state.lock().topics.get(topic).map(|known| known.told_at);
-        if told_at.is_some_and(|at| self.env.now().duration_since(at) < FRESH) {
+        let updated_at = self.state.lock().topics.get(topic).map(|known| known.updated_at);
+        if updated_at.is_some_and(|at| self.env.now().duration_since(at) < FRESH_AGE_MAX) {
             return view;
         }
-        let asked = self.refresh(connections, topic, view.generation);
-        match tokio::time::timeout(RENEWAL_MAX, asked).await {
+        let query = self.refresh(connections, topic, view.generation);
+        match tokio::time::timeout(RENEWAL_MAX, query).await {
             Ok(Ok(view)) => view,
             Ok(Err(_)) | Err(_) => view,
         }
@@ -231,41 +231,43 @@ impl Metadata {
         topic: &str,
         seen: u64,
     ) -> Result<Arc<TopicView>, Refusal> {
-        let _one_at_a_time = self.asking.lock().await;
+        let _one_at_a_time = self.refresh_lock.lock().await;
         if let Some(view) = self.cached(topic).filter(|view| view.generation > seen) {
             return Ok(view);
         }
-        let mut poll = Poll::default();
-        let candidates = self.candidates(Order::Turns);
+        let mut tally = Tally::default();
+        let candidates = self.candidates(NodeOrder::RoundRobin);
         let mut next = candidates.iter();
-        let mut asked = FuturesUnordered::new();
+        let mut query = FuturesUnordered::new();
         loop {
             let address = next.next();
-            asked.extend(address.map(|address| self.ask(connections, address, topic)));
-            let answer = match tokio::time::timeout(HEDGE, asked.next()).await {
-                Ok(Some((address, answer))) => (address, answer),
+            query.extend(address.map(|address| self.fetch_topic(connections, address, topic)));
+            let response = match tokio::time::timeout(HEDGE_DELAY, query.next()).await {
+                Ok(Some((address, response))) => (address, response),
                 Ok(None) => break,
                 Err(_late) => {
                     if let Some(address) = address {
-                        self.note(address, false);
+                        self.record_reachability(address, false);
                     }
                     continue;
                 }
             };
-            match answer {
-                (address, Ok(answer)) => {
-                    self.take_nodes(answer.nodes);
-                    let said = answer.topics.into_iter().find(|said| said.name == topic);
+            match response {
+                (address, Ok(response)) => {
+                    self.update_nodes(response.nodes);
+                    let reported =
+                        response.topics.into_iter().find(|reported| reported.name == topic);
                     let mut state = self.state.lock();
-                    if let Some(view) = state.hear(&mut poll, topic, address, said, self.env.now())
+                    if let Some(view) =
+                        state.apply_response(&mut tally, topic, address, reported, self.env.now())
                     {
                         return Ok(view);
                     }
                 }
-                (_, Err(refusal)) => poll.obstacle = Some(refusal),
+                (_, Err(refusal)) => tally.last_error = Some(refusal),
             }
         }
-        self.state.lock().conclude(poll, topic, self.env.now())
+        self.state.lock().conclude(tally, topic, self.env.now())
     }
 
     /// Fetches the list of nodes from one address.
@@ -274,27 +276,27 @@ impl Metadata {
         connections: &Connections,
         address: &Arc<str>,
     ) -> Result<(), Refusal> {
-        let answer = async {
+        let response = async {
             let mut service = cluster_service(connections.channel(address)?);
             let client = Some(connections.client_info());
             let mut request = tonic::Request::new(v1::GetClusterRequest { client });
             request.set_timeout(ATTEMPT_MAX);
             within(ATTEMPT_MAX, service.get_cluster(request)).await
         };
-        let answer = answer.await;
-        self.note(address, answer.is_ok());
-        self.take_nodes(answer?.nodes);
+        let response = response.await;
+        self.record_reachability(address, response.is_ok());
+        self.update_nodes(response?.nodes);
         Ok(())
     }
 
     /// Fetches a topic's metadata from one node.
-    async fn ask<'a>(
+    async fn fetch_topic<'a>(
         &self,
         connections: &Connections,
         address: &'a Arc<str>,
         topic: &str,
     ) -> (&'a Arc<str>, Result<v1::GetMetadataResponse, Refusal>) {
-        let answer = async {
+        let response = async {
             let mut service = cluster_service(connections.channel(address)?);
             let client = Some(connections.client_info());
             let topics = vec![topic.to_owned()];
@@ -302,12 +304,12 @@ impl Metadata {
             request.set_timeout(ATTEMPT_MAX);
             within(ATTEMPT_MAX, service.get_metadata(request)).await
         };
-        let answer = answer.await;
-        self.note(address, answer.is_ok());
-        (address, answer)
+        let response = response.await;
+        self.record_reachability(address, response.is_ok());
+        (address, response)
     }
 
-    fn take_nodes(&self, nodes: Vec<v1::Node>) {
+    fn update_nodes(&self, nodes: Vec<v1::Node>) {
         if !nodes.is_empty() {
             let known = nodes.into_iter().filter(|node| !node.address.is_empty());
             let known = known.map(|node| (node.id, Arc::from(node.address))).collect();
@@ -318,18 +320,18 @@ impl Metadata {
 
 /// The responses collected during one refresh.
 #[derive(Debug, Default)]
-struct Poll {
-    says_unknown: bool,
+struct Tally {
+    has_unknown: bool,
     /// The number of nodes that do not know the topic.
     unknown: usize,
     /// For each id that differs from the cached one, the number of nodes that report it.
     others: HashMap<String, usize>,
     another: Option<v1::TopicMetadata>,
-    obstacle: Option<Refusal>,
+    last_error: Option<Refusal>,
 }
 
 /// Builds the error for nodes that disagree on a topic's id.
-fn behind(topic: &str) -> Refusal {
+fn topic_id_conflict(topic: &str) -> Refusal {
     let text =
         format!("nodes disagree on the id of topic '{topic}'; one of them has stale metadata");
     Refusal::local(reason::NOT_READY, Code::Unavailable, text)
@@ -337,88 +339,91 @@ fn behind(topic: &str) -> Refusal {
 
 impl State {
     /// Applies one node's response. Returns the topic if that completes the refresh.
-    fn hear(
+    fn apply_response(
         &mut self,
-        poll: &mut Poll,
+        tally: &mut Tally,
         topic: &str,
         address: &Arc<str>,
-        said: Option<v1::TopicMetadata>,
+        reported: Option<v1::TopicMetadata>,
         now: Instant,
     ) -> Option<Arc<TopicView>> {
         // Only advertised addresses vote, because an alias could count a node twice.
         let vote = usize::from(self.nodes.values().any(|node| node == address));
-        let Some(said) = said else {
-            poll.says_unknown = true;
-            poll.unknown += vote;
+        let Some(reported) = reported else {
+            tally.has_unknown = true;
+            tally.unknown += vote;
             return None;
         };
         match self.topics.get(topic) {
-            Some(known) if known.former.contains(&said.id) => {
-                poll.obstacle = Some(behind(topic));
+            Some(known) if known.former.contains(&reported.id) => {
+                tally.last_error = Some(topic_id_conflict(topic));
                 None
             }
-            Some(known) if known.view.id != said.id => {
-                let votes = poll.others.entry(said.id.clone()).or_default();
+            Some(known) if known.view.id != reported.id => {
+                let votes = tally.others.entry(reported.id.clone()).or_default();
                 *votes += vote;
                 if *votes * 2 > self.nodes.len() {
-                    return Some(self.replace(said, now));
+                    return Some(self.replace(reported, now));
                 }
-                poll.another = Some(said);
+                tally.another = Some(reported);
                 None
             }
-            _ => Some(self.update(said, now)),
+            _ => Some(self.update(reported, now)),
         }
     }
 
     /// Decides the outcome of a refresh that no single response completed.
     fn conclude(
         &mut self,
-        poll: Poll,
+        tally: Tally,
         topic: &str,
         now: Instant,
     ) -> Result<Arc<TopicView>, Refusal> {
-        if let Some(other) = poll.another {
+        if let Some(other) = tally.another {
             let since = match self.topics.get_mut(topic) {
-                Some(Known { doubt: Some((id, since)), .. }) if *id == other.id => *since,
-                Some(known) => known.doubt.insert((other.id.clone(), now)).1,
+                Some(CachedTopic { unconfirmed_id: Some((id, since)), .. }) if *id == other.id => {
+                    *since
+                }
+                Some(known) => known.unconfirmed_id.insert((other.id.clone(), now)).1,
                 None => now,
             };
-            return match now.duration_since(since) >= ANOTHER_TOPIC_PATIENCE {
+            return match now.duration_since(since) >= NEW_TOPIC_ID_GRACE {
                 true => Ok(self.replace(other, now)),
-                false => Err(behind(topic)),
+                false => Err(topic_id_conflict(topic)),
             };
         }
         let text = format!(
             "topic '{topic}' does not exist; create it with 'broker-cli topic create {topic}'"
         );
         let unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
-        let unknown = poll.says_unknown.then_some(unknown);
+        let unknown = tally.has_unknown.then_some(unknown);
         // A name that was never seen is usually a typo. A cached topic counts as deleted only if a
         // majority of the nodes agrees.
-        let is_believed = !self.topics.contains_key(topic) || poll.unknown * 2 > self.nodes.len();
+        let is_confirmed = !self.topics.contains_key(topic) || tally.unknown * 2 > self.nodes.len();
         let refusal =
-            if is_believed { unknown.or(poll.obstacle) } else { poll.obstacle.or(unknown) };
+            if is_confirmed { unknown.or(tally.last_error) } else { tally.last_error.or(unknown) };
         Err(refusal.unwrap_or_else(|| Refusal::connection("no broker address is known")))
     }
 
     /// Inserts or updates a topic.
-    fn update(&mut self, said: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
+    fn update(&mut self, reported: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
         self.generation += 1;
-        let name = said.name.clone();
+        let name = reported.name.clone();
         let before = self.topics.remove(&name);
         let known = before.as_ref().map(|before| &*before.view);
-        let view = Arc::new(view_of(said, known, &self.nodes, self.generation));
+        let view = Arc::new(view_of(reported, known, &self.nodes, self.generation));
         let former = before.map(|before| before.former).unwrap_or_default();
-        let known = Known { view: view.clone(), told_at: now, former, doubt: None };
+        let known =
+            CachedTopic { view: view.clone(), updated_at: now, former, unconfirmed_id: None };
         self.topics.insert(name, known);
         view
     }
 
     /// Replaces a deleted topic with the new one of the same name.
-    fn replace(&mut self, said: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
-        let name = said.name.clone();
+    fn replace(&mut self, reported: v1::TopicMetadata, now: Instant) -> Arc<TopicView> {
+        let name = reported.name.clone();
         let before = self.topics.remove(&name);
-        let view = self.update(said, now);
+        let view = self.update(reported, now);
         if let (Some(known), Some(before)) = (self.topics.get_mut(&name), before) {
             known.former = before.former;
             known.former.insert(before.view.id.clone());
@@ -429,13 +434,13 @@ impl State {
 
 /// Awaits a unary call with a timeout.
 pub(crate) async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, Refusal> {
-    match tokio::time::timeout(patience, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Refusal::from_status(&status)),
-        Err(_late) => Err(Refusal::connection(format!("no response within {patience:?}"))),
+        Err(_late) => Err(Refusal::connection(format!("no response within {timeout:?}"))),
     }
 }
 
@@ -488,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_behind_does_not_bring_an_old_leader_back() {
+    fn stale_node_does_not_restore_an_old_leader() {
         let nodes = BTreeMap::from([(1, Arc::from("h1:1")), (2, Arc::from("h2:1"))]);
         let new = view_of(topic(&[(2, 7), (1, 7)]), None, &nodes, 1);
         let mixed = view_of(topic(&[(1, 6), (2, 8)]), Some(&new), &nodes, 2);
@@ -497,10 +502,10 @@ mod tests {
     }
 
     /// Returns a cache with three nodes and the topic as the first node reported it.
-    fn three(now: Instant) -> State {
+    fn three_nodes(now: Instant) -> State {
         let nodes = (1..=3).map(|node| (node, Arc::from(format!("h{node}:1")))).collect();
         let mut state = State { nodes, ..State::default() };
-        let (first, _) = asked(&mut state, &[(1, Some(topic(&[(1, 1), (2, 1)])))], now);
+        let (first, _) = query(&mut state, &[(1, Some(topic(&[(1, 1), (2, 1)])))], now);
         assert_eq!(first.unwrap().id, "a");
         state
     }
@@ -510,19 +515,21 @@ mod tests {
     }
 
     /// Runs a refresh with these responses. Returns its result and the number of responses used.
-    fn asked(
+    fn query(
         state: &mut State,
-        answers: &[(u64, Option<v1::TopicMetadata>)],
+        responses: &[(u64, Option<v1::TopicMetadata>)],
         now: Instant,
     ) -> (Result<Arc<TopicView>, Refusal>, usize) {
-        let mut poll = Poll::default();
-        for ((node, said), count) in answers.iter().zip(1..) {
+        let mut tally = Tally::default();
+        for ((node, reported), count) in responses.iter().zip(1..) {
             let address = Arc::from(format!("h{node}:1"));
-            if let Some(view) = state.hear(&mut poll, "t", &address, said.clone(), now) {
+            if let Some(view) =
+                state.apply_response(&mut tally, "t", &address, reported.clone(), now)
+            {
                 return (Ok(view), count);
             }
         }
-        (state.conclude(poll, "t", now), answers.len())
+        (state.conclude(tally, "t", now), responses.len())
     }
 
     fn now() -> Instant {
@@ -531,55 +538,53 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_a_node_does_not_know_yet_stay() {
+    fn partitions_unknown_to_a_stale_node_are_kept() {
         let now = now();
-        let mut state = three(now);
-        let (fewer, _) = asked(&mut state, &[(2, Some(topic(&[(3, 9)])))], now);
+        let mut state = three_nodes(now);
+        let (fewer, _) = query(&mut state, &[(2, Some(topic(&[(3, 9)])))], now);
         let leaders: Vec<u64> =
             fewer.unwrap().leaders.iter().flatten().map(|leader| leader.node_id).collect();
         assert_eq!(leaders, [3, 2]);
     }
 
     #[test]
-    fn a_node_that_tells_of_another_topic_is_not_believed_alone() {
+    fn new_topic_id_from_one_node_is_not_accepted_immediately() {
         let now = now();
-        let mut state = three(now);
+        let mut state = three_nodes(now);
         // Another node contradicts it.
-        let answers = [(2, another("old")), (1, Some(topic(&[(1, 1), (2, 1)])))];
-        assert_eq!(asked(&mut state, &answers, now).0.unwrap().id, "a");
+        let responses = [(2, another("old")), (1, Some(topic(&[(1, 1), (2, 1)])))];
+        assert_eq!(query(&mut state, &responses, now).0.unwrap().id, "a");
         // No other node responds, so the new id is accepted only after a delay.
         let alone = [(2, another("b"))];
-        let refusal = asked(&mut state, &alone, now).0.unwrap_err();
+        let refusal = query(&mut state, &alone, now).0.unwrap_err();
         assert!(refusal.is_retriable(), "{refusal}");
-        let later = now + ANOTHER_TOPIC_PATIENCE;
-        assert_eq!(asked(&mut state, &alone, later).0.unwrap().id, "b");
+        let later = now + NEW_TOPIC_ID_GRACE;
+        assert_eq!(query(&mut state, &alone, later).0.unwrap().id, "b");
         // The replaced id is never accepted again.
         let back = [(1, another("a")), (2, another("a")), (3, another("a"))];
-        assert!(
-            asked(&mut state, &back, later + ANOTHER_TOPIC_PATIENCE).0.unwrap_err().is_retriable()
-        );
+        assert!(query(&mut state, &back, later + NEW_TOPIC_ID_GRACE).0.unwrap_err().is_retriable());
     }
 
     #[test]
-    fn what_most_nodes_say_counts_at_once() {
+    fn majority_response_is_accepted_immediately() {
         let now = now();
-        let mut state = three(now);
-        let answers = [(2, another("b")), (3, another("b")), (1, another("a"))];
-        let (view, count) = asked(&mut state, &answers, now);
+        let mut state = three_nodes(now);
+        let responses = [(2, another("b")), (3, another("b")), (1, another("a"))];
+        let (view, count) = query(&mut state, &responses, now);
         assert_eq!((&*view.unwrap().id, count), ("b", 2));
-        let one = asked(&mut state, &[(1, None)], now).0.unwrap_err();
+        let one = query(&mut state, &[(1, None)], now).0.unwrap_err();
         assert_eq!(one.reason(), reason::UNKNOWN_TOPIC, "no other node was queried");
-        let mut poll = Poll { obstacle: Some(Refusal::connection("away")), ..Poll::default() };
-        assert!(state.hear(&mut poll, "t", &Arc::from("h1:1"), None, now).is_none());
+        let mut tally = Tally { last_error: Some(Refusal::connection("away")), ..Tally::default() };
+        assert!(state.apply_response(&mut tally, "t", &Arc::from("h1:1"), None, now).is_none());
         assert!(
-            state.conclude(poll, "t", now).unwrap_err().is_retriable(),
+            state.conclude(tally, "t", now).unwrap_err().is_retriable(),
             "the others are unreachable"
         );
-        let mut poll = Poll { obstacle: Some(Refusal::connection("away")), ..Poll::default() };
+        let mut tally = Tally { last_error: Some(Refusal::connection("away")), ..Tally::default() };
         for node in ["h1:1", "h2:1"] {
-            assert!(state.hear(&mut poll, "t", &Arc::from(node), None, now).is_none());
+            assert!(state.apply_response(&mut tally, "t", &Arc::from(node), None, now).is_none());
         }
-        let gone = state.conclude(poll, "t", now).unwrap_err();
+        let gone = state.conclude(tally, "t", now).unwrap_err();
         assert_eq!(gone.reason(), reason::UNKNOWN_TOPIC);
     }
 

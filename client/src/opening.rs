@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::client::Shared;
 use crate::config::Backoff;
 use crate::error::Refusal;
-use crate::metadata::{ATTEMPT_MAX, Order};
+use crate::metadata::{ATTEMPT_MAX, NodeOrder};
 
 /// Tries each node once, until one opens the stream. `what` completes the error message "ADDRESS
 /// did not ...".
@@ -19,10 +19,10 @@ where
 {
     let metadata = &shared.metadata;
     let mut last = Refusal::connection("no broker address is known");
-    for address in metadata.candidates(Order::Turns) {
+    for address in metadata.candidates(NodeOrder::RoundRobin) {
         last = match tokio::time::timeout(ATTEMPT_MAX, open_at(Arc::clone(&address))).await {
             Ok(Ok(opened)) => {
-                metadata.note(&address, true);
+                metadata.record_reachability(&address, true);
                 return Ok(opened);
             }
             Ok(Err(refusal)) => refusal,
@@ -30,7 +30,7 @@ where
                 Refusal::connection(format!("{address} did not {what} within {ATTEMPT_MAX:?}"))
             }
         };
-        metadata.note(&address, last.is_an_answer());
+        metadata.record_reachability(&address, last.is_broker_response());
         if !last.is_retriable() {
             break;
         }

@@ -3,7 +3,7 @@
 
 use highwater_proto::v1;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::connections::cluster_service;
 use crate::error::AdminError;
 use crate::types::ClusterHealth;
@@ -91,8 +91,8 @@ impl Admin {
     /// can move to the next node. With `without_node`, checks whether that node can be stopped now.
     pub async fn check_health(&self, without_node: Option<u64>) -> Result<HealthCheck, AdminError> {
         let request = v1::CheckHealthRequest { without_node_id: without_node.unwrap_or(0) };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 cluster_service(channel).check_health(request).await
             })
             .await?;
@@ -101,16 +101,16 @@ impl Admin {
             needs_operator: problem.needs_operator,
         };
         Ok(HealthCheck {
-            is_safe: answer.is_safe,
-            problems: answer.problems.into_iter().map(problem).collect(),
-            in_progress: answer.in_progress,
-            notices: answer.notices,
+            is_safe: response.is_safe,
+            problems: response.problems.into_iter().map(problem).collect(),
+            in_progress: response.in_progress,
+            notices: response.notices,
         })
     }
 
     /// Lists the surviving copies of a partition or of the metadata. Changes nothing.
     pub async fn copies(&self, of: Lost<'_>) -> Result<Copies, AdminError> {
-        self.ask_to_recover(of, 0, Repeat::Freely).await
+        self.call_recover(of, 0, RetryMode::Always).await
     }
 
     /// Makes the copy on `from_node` authoritative after a majority of the replicas was lost
@@ -118,22 +118,22 @@ impl Admin {
     ///
     /// Data that only the other replicas held is lost. Fails while a majority is alive.
     pub async fn recover(&self, of: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
-        self.ask_to_recover(of, from_node, Repeat::UnlessItMayHaveHappened).await
+        self.call_recover(of, from_node, RetryMode::IfNotApplied).await
     }
 
-    async fn ask_to_recover(
+    async fn call_recover(
         &self,
         of: Lost<'_>,
         from_node_id: u64,
-        repeat: Repeat,
+        retry_mode: RetryMode,
     ) -> Result<Copies, AdminError> {
         let (topic, partition) = match of {
             Lost::Partition(topic, partition) => (topic.to_owned(), partition),
             Lost::Metadata => (String::new(), 0),
         };
         let request = v1::RecoverRequest { topic, partition, from_node_id };
-        let answer = self
-            .call(repeat, request, async |channel, request| {
+        let response = self
+            .call(retry_mode, request, async |channel, request| {
                 cluster_service(channel).recover(request).await
             })
             .await?;
@@ -146,8 +146,8 @@ impl Admin {
             damage: copy.damage,
         };
         Ok(Copies {
-            copies: answer.copies.into_iter().map(copy).collect(),
-            silent_nodes: answer.silent_node_ids,
+            copies: response.copies.into_iter().map(copy).collect(),
+            silent_nodes: response.silent_node_ids,
         })
     }
 }

@@ -21,19 +21,19 @@ const FILE_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// An API key or token, a file that holds one, or a user name and password.
 #[derive(Clone)]
-pub(crate) enum Proof {
+pub(crate) enum Credentials {
     Key(String),
     KeyFile(PathBuf),
     User(String, String),
 }
 
-impl fmt::Debug for Proof {
+impl fmt::Debug for Credentials {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Credentials")
     }
 }
 
-impl Proof {
+impl Credentials {
     /// Builds the value of the `authorization` header.
     pub(crate) fn header(&self) -> Result<HeaderValue, ConnectError> {
         let (what, text) = match self {
@@ -74,16 +74,16 @@ impl Proof {
 
 /// The cached `authorization` header that is sent with every call.
 #[derive(Clone, Debug)]
-pub(crate) struct Shown {
-    proof: Proof,
+pub(crate) struct AuthHeader {
+    credentials: Credentials,
     /// The header, and when it was last read from a file.
     header: Arc<Mutex<(HeaderValue, Option<Instant>)>>,
 }
 
-impl Shown {
-    pub(crate) fn new(proof: Proof) -> Result<Self, ConnectError> {
-        let header = Arc::new(Mutex::new((proof.header()?, None)));
-        Ok(Self { proof, header })
+impl AuthHeader {
+    pub(crate) fn new(credentials: Credentials) -> Result<Self, ConnectError> {
+        let header = Arc::new(Mutex::new((credentials.header()?, None)));
+        Ok(Self { credentials, header })
     }
 
     /// Returns the header value, rereading the key file if that is due. If the file cannot be read,
@@ -91,9 +91,9 @@ impl Shown {
     pub(crate) fn header(&self, now: Instant) -> HeaderValue {
         let mut header = self.header.lock();
         let is_old = header.1.is_none_or(|read_at| now >= read_at + FILE_AGE_MAX);
-        if is_old && matches!(self.proof, Proof::KeyFile(_)) {
+        if is_old && matches!(self.credentials, Credentials::KeyFile(_)) {
             header.1 = Some(now);
-            if let Ok(fresh) = self.proof.header() {
+            if let Ok(fresh) = self.credentials.header() {
                 header.0 = fresh;
             }
         }
@@ -106,35 +106,37 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_token_that_is_renewed_in_its_file_counts_soon() {
+    async fn renewed_token_file_is_reread() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         std::fs::write(&path, "one\n").unwrap();
-        let shown = Shown::new(Proof::KeyFile(path.clone())).unwrap();
+        let rendered = AuthHeader::new(Credentials::KeyFile(path.clone())).unwrap();
         let now = crate::env::Env::new(tokio::runtime::Handle::current(), Some(1)).now();
-        assert_eq!(shown.header(now), "Bearer one");
+        assert_eq!(rendered.header(now), "Bearer one");
         std::fs::write(&path, "two").unwrap();
-        assert_eq!(shown.header(now), "Bearer one", "not read for each call");
-        assert_eq!(shown.header(now + FILE_AGE_MAX), "Bearer two");
+        assert_eq!(rendered.header(now), "Bearer one", "not read for each call");
+        assert_eq!(rendered.header(now + FILE_AGE_MAX), "Bearer two");
         std::fs::remove_file(&path).unwrap();
-        assert_eq!(shown.header(now + 2 * FILE_AGE_MAX), "Bearer two");
-        assert!(Shown::new(Proof::KeyFile(path)).is_err());
+        assert_eq!(rendered.header(now + 2 * FILE_AGE_MAX), "Bearer two");
+        assert!(AuthHeader::new(Credentials::KeyFile(path)).is_err());
     }
 
     #[test]
-    fn a_secret_is_sent_as_it_was_meant_and_shown_nowhere() {
-        let key = Proof::Key("\"hwk_1_secret\"\r\n".to_owned());
+    fn secrets_are_sent_intact_and_never_printed() {
+        let key = Credentials::Key("\"hwk_1_secret\"\r\n".to_owned());
         assert_eq!(key.header().unwrap().to_str().unwrap(), "Bearer hwk_1_secret");
-        let user = Proof::User("ann".to_owned(), "päss: word".to_owned());
+        let user = Credentials::User("ann".to_owned(), "päss: word".to_owned());
         let header = user.header().unwrap();
         assert_eq!(header.to_str().unwrap(), "Basic YW5uOnDDpHNzOiB3b3Jk");
-        let broken = Proof::Key("secret\u{7}x".to_owned()).header().unwrap_err().to_string();
-        for shown in [format!("{key:?} {user:?} {header:?}"), broken] {
+        let broken = Credentials::Key("secret\u{7}x".to_owned()).header().unwrap_err().to_string();
+        for rendered in [format!("{key:?} {user:?} {header:?}"), broken] {
             assert!(
-                !shown.contains("secret") && !shown.contains("word") && !shown.contains("YW5"),
-                "{shown}"
+                !rendered.contains("secret")
+                    && !rendered.contains("word")
+                    && !rendered.contains("YW5"),
+                "{rendered}"
             );
         }
-        assert!(Proof::User("a:b".to_owned(), String::new()).header().is_err());
+        assert!(Credentials::User("a:b".to_owned(), String::new()).header().is_err());
     }
 }

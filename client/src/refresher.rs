@@ -17,7 +17,7 @@ use crate::tasks::Task;
 /// unnoticed.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long refreshes must keep failing with `UNKNOWN_TOPIC` before the topic counts as deleted.
-const UNKNOWN_TOPIC_PATIENCE: Duration = Duration::from_secs(1);
+const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(1);
 
 /// The result of a refresh.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) enum MetadataUpdate {
     /// The topic's current metadata.
     View(Arc<TopicView>),
     /// The refresh failed and will be retried.
-    Obstacle(Refusal),
+    Failed(Refusal),
     /// The topic was deleted.
     Gone(Refusal),
 }
@@ -38,30 +38,30 @@ pub(crate) struct Refresher {
     topic: String,
     generation: u64,
     wanted: bool,
-    asking: bool,
+    is_in_flight: bool,
     not_before: Instant,
     /// The time of the next periodic refresh.
     due: Instant,
     backoff: Backoff,
     unknown_since: Option<Instant>,
-    answers_in: mpsc::UnboundedSender<Result<Arc<TopicView>, Refusal>>,
-    answers: mpsc::UnboundedReceiver<Result<Arc<TopicView>, Refusal>>,
+    results_tx: mpsc::UnboundedSender<Result<Arc<TopicView>, Refusal>>,
+    results: mpsc::UnboundedReceiver<Result<Arc<TopicView>, Refusal>>,
 }
 
 /// Delivers a refresh's result, or an error if the task dies first.
 struct Reply(Option<mpsc::UnboundedSender<Result<Arc<TopicView>, Refusal>>>);
 
 impl Reply {
-    fn send(mut self, answer: Result<Arc<TopicView>, Refusal>) {
+    fn send(mut self, result: Result<Arc<TopicView>, Refusal>) {
         // The receiver may be gone.
-        _ = self.0.take().map(|asker| asker.send(answer));
+        _ = self.0.take().map(|sender| sender.send(result));
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
         let why = "the metadata refresh task has stopped";
-        _ = self.0.take().map(|asker| asker.send(Err(Refusal::connection(why))));
+        _ = self.0.take().map(|sender| sender.send(Err(Refusal::connection(why))));
     }
 }
 
@@ -70,40 +70,40 @@ impl Refresher {
         let now = client.shared.env.now();
         let due = now + client.shared.config.metadata_age_max;
         // At most one refresh is in flight.
-        let (answers_in, answers) = mpsc::unbounded_channel();
+        let (results_tx, results) = mpsc::unbounded_channel();
         Self {
             client,
             topic,
             generation: 0,
             wanted: false,
-            asking: false,
+            is_in_flight: false,
             not_before: now,
             due,
             backoff: Backoff::default(),
             unknown_since: None,
-            answers_in,
-            answers,
+            results_tx,
+            results,
         }
     }
 
     /// Requests a refresh as soon as the backoff allows.
-    pub(crate) fn want(&mut self) {
+    pub(crate) fn request_refresh(&mut self) {
         self.wanted = true;
     }
 
     /// Records that the owner already has this view.
-    pub(crate) fn knows(&mut self, view: &TopicView) {
+    pub(crate) fn mark_seen(&mut self, view: &TopicView) {
         self.generation = view.generation;
     }
 
     /// Resets the backoff, because a refresh brought a change.
-    pub(crate) fn was_new(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         self.backoff.succeeded();
     }
 
     /// Starts a refresh if one is due. Otherwise returns when the next one is.
-    pub(crate) fn turn(&mut self, now: Instant) -> Option<Instant> {
-        if self.asking {
+    pub(crate) fn tick(&mut self, now: Instant) -> Option<Instant> {
+        if self.is_in_flight {
             return None;
         }
         if !self.wanted && now < self.due {
@@ -113,10 +113,10 @@ impl Refresher {
             return Some(self.not_before);
         }
         self.wanted = false;
-        self.asking = true;
+        self.is_in_flight = true;
         let (client, topic) = (self.client.clone(), self.topic.clone());
-        let (seen, reply) = (self.generation, Reply(Some(self.answers_in.clone())));
-        self.client.shared.env.spawn(Task::Question, async move {
+        let (seen, reply) = (self.generation, Reply(Some(self.results_tx.clone())));
+        self.client.shared.env.spawn(Task::MetadataRefresh, async move {
             let shared = &client.shared;
             let view = shared.metadata.refresh(&shared.connections, &topic, seen).await;
             reply.send(view);
@@ -125,23 +125,23 @@ impl Refresher {
     }
 
     /// Waits for the result of a refresh. Never completes if none is in flight.
-    pub(crate) async fn answer(&mut self) -> Result<Arc<TopicView>, Refusal> {
-        match self.answers.recv().await {
-            Some(answer) => answer,
+    pub(crate) async fn next_result(&mut self) -> Result<Arc<TopicView>, Refusal> {
+        match self.results.recv().await {
+            Some(result) => result,
             // Unreachable: `self` holds a sender.
             None => std::future::pending().await,
         }
     }
 
     /// Classifies the result of a refresh and schedules the next.
-    pub(crate) fn judge(&mut self, answer: Result<Arc<TopicView>, Refusal>) -> MetadataUpdate {
-        self.asking = false;
+    pub(crate) fn classify(&mut self, result: Result<Arc<TopicView>, Refusal>) -> MetadataUpdate {
+        self.is_in_flight = false;
         let shared = &self.client.shared;
         let now = shared.env.now();
         let next = self.backoff.failed(&shared.config.retry, &shared.env);
         self.not_before = next.min(now + WAIT_MAX);
         self.due = now + shared.config.metadata_age_max;
-        let refusal = match answer {
+        let refusal = match result {
             Ok(view) => {
                 self.unknown_since = None;
                 self.generation = view.generation;
@@ -152,13 +152,13 @@ impl Refresher {
         self.wanted = true;
         if refusal.reason() != reason::UNKNOWN_TOPIC {
             self.unknown_since = None;
-            return MetadataUpdate::Obstacle(refusal);
+            return MetadataUpdate::Failed(refusal);
         }
         let since = *self.unknown_since.get_or_insert(now);
-        if now.duration_since(since) > UNKNOWN_TOPIC_PATIENCE {
+        if now.duration_since(since) > UNKNOWN_TOPIC_GRACE {
             MetadataUpdate::Gone(refusal)
         } else {
-            MetadataUpdate::Obstacle(refusal)
+            MetadataUpdate::Failed(refusal)
         }
     }
 }

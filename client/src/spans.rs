@@ -9,9 +9,9 @@ mod absent;
 mod recorded;
 
 #[cfg(not(feature = "opentelemetry"))]
-pub(crate) use absent::{Followed, Processing, Publishing, after, received};
+pub(crate) use absent::{BatchSpans, Processing, Publishing, after, received};
 #[cfg(feature = "opentelemetry")]
-pub(crate) use recorded::{Followed, Processing, Publishing, after, received};
+pub(crate) use recorded::{BatchSpans, Processing, Publishing, after, received};
 
 use crate::event::{self, TraceContext};
 
@@ -32,7 +32,7 @@ impl TraceContext {
     /// # }
     /// ```
     pub async fn scope<F: Future>(self, future: F) -> F::Output {
-        let step = event::step_of(self);
-        event::within_trace(Some(step.clone()), after(&step, future)).await
+        let trace_context = event::trace_context_of(self);
+        event::within_trace(Some(trace_context.clone()), after(&trace_context, future)).await
     }
 }

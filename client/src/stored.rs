@@ -8,7 +8,7 @@ use highwater_proto::batch::{BatchHeader, BatchView, HEADER_BYTES};
 use highwater_proto::v1;
 use tonic::Code;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::config::Backoff;
 use crate::connections::{consumer_service, group_service, topic_service};
 use crate::error::{AdminError, Refusal, reason};
@@ -159,22 +159,22 @@ impl Admin {
             format: v1::FetchFormat::Batches.into(),
             ..v1::FetchRequest::default()
         };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 consumer_service(channel).fetch(request).await
             })
             .await?;
         let batches: Result<_, String> =
-            answer.batches.into_iter().map(StoredBatch::parse).collect();
+            response.batches.into_iter().map(StoredBatch::parse).collect();
         let batches = batches.map_err(|why| AdminError::Malformed {
             what: format!("a batch of partition {partition} of '{topic}': {why}"),
         })?;
         Ok(FetchedBatches {
             batches,
-            next_offset: answer.next_offset,
-            log_start_offset: answer.log_start_offset,
-            high_watermark: answer.high_watermark,
-            leader_epoch: answer.leader_epoch,
+            next_offset: response.next_offset,
+            log_start_offset: response.log_start_offset,
+            high_watermark: response.high_watermark,
+            leader_epoch: response.leader_epoch,
         })
     }
 
@@ -215,7 +215,7 @@ impl Admin {
     pub async fn committed_offsets(&self, group: &str) -> Result<Vec<CommittedOffset>, AdminError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
         let response = self
-            .call(Repeat::Freely, request, async |channel, request| {
+            .call(RetryMode::Always, request, async |channel, request| {
                 group_service(channel).fetch_offsets(request).await
             })
             .await?;
@@ -246,7 +246,7 @@ impl Admin {
         });
         let request =
             v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
-        self.call(Repeat::Freely, request, async |channel, request| {
+        self.call(RetryMode::Always, request, async |channel, request| {
             group_service(channel).commit_offsets(request).await
         })
         .await
@@ -273,10 +273,9 @@ impl Admin {
             batches: batches.iter().map(|batch| batch.bytes().clone()).collect(),
             to,
         };
-        let restored =
-            self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
-                topic_service(channel).restore(request).await
-            });
+        let restored = self.call(RetryMode::IfNotApplied, request, async |channel, request| {
+            topic_service(channel).restore(request).await
+        });
         restored.await.map(drop)
     }
 }

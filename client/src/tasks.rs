@@ -12,7 +12,7 @@ pub(crate) enum Task {
     Connection,
     /// Refreshes a topic's metadata once. The refresh fails; if that persists, events time out and
     /// consumers report a stall.
-    Question,
+    MetadataRefresh,
     /// Sends a producer's batches. Tickets and `flush` fail immediately, reporting whether the
     /// events may have been written. The next `send` starts a new task.
     Producer,
@@ -34,7 +34,7 @@ pub(crate) enum Task {
     /// `answer` again starts a new task.
     Responder,
     /// Handles one request. The caller gets the error `FAILED`.
-    Answer,
+    RequestHandler,
     /// Reads one topic for a worker. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
     WorkerReader,

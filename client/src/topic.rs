@@ -30,14 +30,14 @@ pub(crate) async fn find(
     let shared = &client.shared;
     let (metadata, connections, env) = (&shared.metadata, &shared.connections, &shared.env);
     let known = metadata.cached(topic);
-    let patient_until = env.now() + if known.is_some() { patience.max(GRACE) } else { patience };
+    let wait_until = env.now() + if known.is_some() { patience.max(GRACE) } else { patience };
     let mut failures = 0;
     loop {
         let found = match &known {
             Some(known) => {
-                let asked = metadata.refresh(connections, topic, known.generation);
+                let refreshed = metadata.refresh(connections, topic, known.generation);
                 let late = |_| Err(Refusal::connection("the metadata refresh timed out"));
-                tokio::time::timeout(RENEWAL_MAX, asked).await.unwrap_or_else(late)
+                tokio::time::timeout(RENEWAL_MAX, refreshed).await.unwrap_or_else(late)
             }
             None => metadata.lookup(connections, &shared.config, topic, deadline).await,
         };
@@ -49,7 +49,7 @@ pub(crate) async fn find(
             (Err(refusal), _) => refusal,
         };
         let now = env.now();
-        if now >= patient_until {
+        if now >= wait_until {
             return Err(refusal);
         }
         if failures == 0 && patience > GRACE {
@@ -57,6 +57,6 @@ pub(crate) async fn find(
         }
         failures += 1;
         let next = now + shared.config.retry.backoff(failures, env);
-        tokio::time::sleep_until(next.min(patient_until)).await;
+        tokio::time::sleep_until(next.min(wait_until)).await;
     }
 }

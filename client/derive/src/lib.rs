@@ -101,9 +101,9 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
 /// Restricts names to a simple form, because they appear in headers and in other services' code.
 fn check_name(name: &LitStr) -> Result<()> {
     let text = name.value();
-    let is_fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_' || c == '-';
-    let parts_are_fine = text.split('.').all(|part| !part.is_empty() && part.chars().all(is_fine));
-    if parts_are_fine {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_' || c == '-';
+    let is_valid = text.split('.').all(|part| !part.is_empty() && part.chars().all(is_allowed));
+    if is_valid {
         return Ok(());
     }
     let text = "invalid name: use dot-separated words of a-z, 0-9, - and _, as in \"order.placed\"";
@@ -150,13 +150,13 @@ mod tests {
 
     /// Returns the error for a struct with this attribute. Checking the compiler's own output
     /// instead would rebuild the whole workspace.
-    fn said_of(attribute: &str) -> String {
+    fn error_of(attribute: &str) -> String {
         let text = format!("{attribute} struct Placed {{ order_id: String, amount: u64 }}");
         expand(&syn::parse_str(&text).unwrap()).unwrap_err().to_string()
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_what_would_be_right() {
+    fn errors_explain_how_to_fix_the_attribute() {
         let cases = [
             ("", "an event needs a name: #[event(name = \"order.placed\", key = \"order_id\")]"),
             (
@@ -182,7 +182,7 @@ mod tests {
             ),
         ];
         for (attribute, expected) in cases {
-            assert_eq!(said_of(attribute), expected, "{attribute}");
+            assert_eq!(error_of(attribute), expected, "{attribute}");
         }
     }
 }

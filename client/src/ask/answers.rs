@@ -46,8 +46,8 @@ impl<A> Stream for Answers<A> {
             let message = std::task::ready!(stream.poll_next_unpin(context));
             let refusal = match message {
                 Some(Ok(v1::AskAllResponse { message })) => match message {
-                    Some(Message::Answer(said)) => {
-                        let answer = payload(said);
+                    Some(Message::Answer(response)) => {
+                        let answer = payload(response);
                         let answer = answer.and_then(|it| (self.read)(&self.service, it));
                         return Poll::Ready(Some(answer));
                     }

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_services_error_reads_well_whatever_of_it_is_said() {
+    fn service_error_displays_with_an_empty_reason_or_message() {
         assert_eq!(ServiceError::new("OUT_OF_STOCK", "no tea").to_string(), "OUT_OF_STOCK: no tea");
         assert_eq!(ServiceError::from("no tea").to_string(), "no tea");
         assert_eq!(ServiceError::new("OUT_OF_STOCK", "").to_string(), "OUT_OF_STOCK");

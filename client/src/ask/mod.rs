@@ -61,11 +61,11 @@ use tonic::Request;
 
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{Guarded, Waits, ask_service};
+use crate::connections::{BrokerWait, GuardedChannel, ask_service};
 use crate::env::bounded;
 use crate::error::{Refusal, reason};
 use crate::event::trace_headers;
-use crate::metadata::{Order, within};
+use crate::metadata::{NodeOrder, within};
 use crate::record::Header;
 
 pub use answers::Answers;
@@ -162,7 +162,7 @@ impl Service {
             .call(|channel, left| {
                 let mut request = Request::new(self.request(question.clone(), left));
                 request.set_timeout(left + GRACE);
-                request.extensions_mut().insert(Waits(left));
+                request.extensions_mut().insert(BrokerWait(left));
                 async move { ask_service(channel).ask(request).await }
             })
             .await?;
@@ -226,7 +226,7 @@ impl Service {
     ///
     /// `call` is not an `AsyncFn`: the compiler cannot prove that one which borrows the request is
     /// `Send`, so requests could not be made from spawned tasks.
-    async fn call<T, F>(&self, call: impl Fn(Guarded, Duration) -> F) -> Result<T, AskError>
+    async fn call<T, F>(&self, call: impl Fn(GuardedChannel, Duration) -> F) -> Result<T, AskError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -235,18 +235,18 @@ impl Service {
         let mut backoff = Backoff::default();
         loop {
             let mut last = Refusal::connection("no broker address is known").nothing_sent();
-            for address in shared.metadata.candidates(Order::Steady) {
+            for address in shared.metadata.candidates(NodeOrder::Sticky) {
                 let left = deadline.saturating_duration_since(shared.env.now());
                 let channel = shared.connections.channel(&address).map_err(AskError::Refused)?;
                 let refusal = match within(left + GRACE, call(channel, left)).await {
                     Ok(answer) => {
-                        shared.metadata.note(&address, true);
+                        shared.metadata.record_reachability(&address, true);
                         return Ok(answer);
                     }
                     Err(refusal) => refusal,
                 };
-                shared.metadata.note(&address, refusal.is_an_answer());
-                if !self.may_ask_another(&refusal) || shared.env.now() >= deadline {
+                shared.metadata.record_reachability(&address, refusal.is_broker_response());
+                if !self.may_fail_over(&refusal) || shared.env.now() >= deadline {
                     return Err(AskError::Refused(refusal));
                 }
                 last = refusal;
@@ -260,15 +260,15 @@ impl Service {
     }
 
     /// Returns whether the error is specific to the node, and retrying on another is safe.
-    fn may_ask_another(&self, refusal: &Refusal) -> bool {
-        let is_of_node = !refusal.is_an_answer() || refusal.reason() == reason::NOT_READY;
-        is_of_node && (self.is_idempotent || !refusal.may_have_been_written())
+    fn may_fail_over(&self, refusal: &Refusal) -> bool {
+        let is_node_error = !refusal.is_broker_response() || refusal.reason() == reason::NOT_READY;
+        is_node_error && (self.is_idempotent || !refusal.may_have_been_written())
     }
 }
 
 /// Converts an instance's response into its payload or error.
-fn payload(said: v1::AskResponse) -> Result<Payload, AskError> {
-    match said.answer.and_then(|answer| answer.outcome) {
+fn payload(response: v1::AskResponse) -> Result<Payload, AskError> {
+    match response.answer.and_then(|answer| answer.outcome) {
         Some(v1::answer::Outcome::Reply(v1::Reply { value, headers })) => {
             Ok(Payload { value, headers: headers.into_iter().map(Into::into).collect() })
         }

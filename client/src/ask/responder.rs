@@ -17,13 +17,13 @@ use tokio::task::AbortHandle;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 use v1::answer::Outcome;
-use v1::serve_request::Message as Say;
-use v1::serve_response::Message as Told;
+use v1::serve_request::Message as Outgoing;
+use v1::serve_response::Message as Incoming;
 
 use super::{Payload, Service, ServiceError};
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{Place, Traffic, ask_service};
+use crate::connections::{StreamSlot, Traffic, ask_service};
 use crate::error::{AdminError, Refusal};
 use crate::event::{trace_of, within_trace};
 use crate::opening::{open_in_time, open_once};
@@ -31,14 +31,14 @@ use crate::record::Header;
 use crate::tasks::Task;
 
 /// The action named in errors: "ADDRESS did not ...".
-const TAKE_IN: &str = "register the instance";
+const REGISTER: &str = "register the instance";
 
 /// A type-erased request handler.
 type Handler =
     Arc<dyn Fn(Payload) -> BoxFuture<'static, Result<Payload, ServiceError>> + Send + Sync>;
 
 /// Notifies the caller of `close` that the responder has stopped.
-type Farewell = oneshot::Sender<()>;
+type CloseReply = oneshot::Sender<()>;
 
 /// A running instance of a service, created by [`Service::answer`].
 ///
@@ -49,7 +49,7 @@ pub struct Responder {
     id: String,
     is_answering: Arc<AtomicBool>,
     /// Stops the task when it is used or dropped.
-    closing: oneshot::Sender<Farewell>,
+    closing: oneshot::Sender<CloseReply>,
 }
 
 impl Responder {
@@ -65,10 +65,10 @@ impl Responder {
 
     /// Stops accepting requests and waits until those in progress have finished.
     pub async fn close(self) -> Result<(), AdminError> {
-        let (farewell, gone) = oneshot::channel();
-        _ = self.closing.send(farewell);
+        let (reply, done) = oneshot::channel();
+        _ = self.closing.send(reply);
         // This fails only if the task has already died, usually with its runtime.
-        gone.await.map_err(|_| AdminError::Refused(Refusal::stopped("the responder")))
+        done.await.map_err(|_| AdminError::Refused(Refusal::stopped("the responder")))
     }
 }
 
@@ -87,13 +87,13 @@ impl Service {
         self.answer_raw(move |question| {
             let handler = Arc::clone(&handler);
             async move {
-                let wrong = |error: serde_json::Error| {
+                let invalid = |error: serde_json::Error| {
                     ServiceError::new(
                         "INVALID_QUESTION",
                         format!("cannot decode the request: {error}"),
                     )
                 };
-                let question = serde_json::from_slice(&question.value).map_err(wrong)?;
+                let question = serde_json::from_slice(&question.value).map_err(invalid)?;
                 let answer = handler(question).await.map_err(Into::into)?;
                 Payload::json(&answer).map_err(|error| {
                     ServiceError::new(
@@ -115,7 +115,7 @@ impl Service {
         let shared = &self.client.shared;
         let id = format!("{:032x}", shared.env.unique());
         let is_answering = Arc::new(AtomicBool::new(true));
-        let task = Answering {
+        let task = ResponderTask {
             client: self.client.clone(),
             instance: v1::ServiceInstance {
                 service: self.name.clone(),
@@ -126,16 +126,16 @@ impl Service {
             handler: Arc::new(move |question| Box::pin(handler(question))),
             is_answering: Arc::clone(&is_answering),
         };
-        let opening = open_in_time(shared, TAKE_IN, |address| task.open_at(address));
-        let line = opening.await.map_err(AdminError::Refused)?;
+        let opening = open_in_time(shared, REGISTER, |address| task.open_at(address));
+        let stream = opening.await.map_err(AdminError::Refused)?;
         let (closing, closed) = oneshot::channel();
-        shared.env.spawn(Task::Responder, task.run(line, closed));
+        shared.env.spawn(Task::Responder, task.run(stream, closed));
         Ok(Responder { id, is_answering, closing })
     }
 }
 
 /// The state of a responder's background task.
-struct Answering {
+struct ResponderTask {
     client: Client,
     instance: v1::ServiceInstance,
     questions_max: u32,
@@ -144,22 +144,22 @@ struct Answering {
 }
 
 /// A stream on which a node delivers requests.
-struct Line {
+struct ServeStream {
     /// Holds at most one response for each request in progress. This is the only sender that keeps
     /// the stream open, and it must be dropped first: a handler that is aborted because the stream
     /// ended must not respond.
-    say: mpsc::UnboundedSender<v1::ServeRequest>,
-    told: Streaming<v1::ServeResponse>,
-    at_hand: AtHand,
-    _place: Place,
+    outgoing: mpsc::UnboundedSender<v1::ServeRequest>,
+    incoming: Streaming<v1::ServeResponse>,
+    handlers: RunningHandlers,
+    _slot: StreamSlot,
 }
 
 /// The running handlers. They are aborted when the stream ends, since their responses could not be
 /// delivered.
 #[derive(Default)]
-struct AtHand(HashMap<u64, AbortHandle>);
+struct RunningHandlers(HashMap<u64, AbortHandle>);
 
-impl Drop for AtHand {
+impl Drop for RunningHandlers {
     fn drop(&mut self) {
         self.0.values().for_each(AbortHandle::abort);
     }
@@ -167,58 +167,61 @@ impl Drop for AtHand {
 
 /// Sends a response when dropped, whatever happened to the handler. Otherwise the instance would
 /// lose one unit of concurrency.
-struct Owed {
+struct ResponseGuard {
     question_id: u64,
-    say: mpsc::WeakUnboundedSender<v1::ServeRequest>,
+    outgoing: mpsc::WeakUnboundedSender<v1::ServeRequest>,
     answer: Option<Outcome>,
 }
 
-impl Owed {
-    fn give(mut self, answer: Outcome) {
+impl ResponseGuard {
+    fn respond(mut self, answer: Outcome) {
         self.answer = Some(answer);
     }
 }
 
-impl Drop for Owed {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
         // If the stream has ended, the node itself reports the instance as lost.
-        let Some(say) = self.say.upgrade() else { return };
+        let Some(outgoing) = self.outgoing.upgrade() else { return };
         let stopped = || {
             let why = "the handler panicked or was cancelled";
             Outcome::Error(ServiceError::new("FAILED", why).into())
         };
         let outcome = Some(self.answer.take().unwrap_or_else(stopped));
         let answer = Some(v1::Answer { outcome });
-        _ = say.send(said(Say::Answer(v1::ServeAnswer { question_id: self.question_id, answer })));
+        _ = outgoing.send(serve_request(Outgoing::Answer(v1::ServeAnswer {
+            question_id: self.question_id,
+            answer,
+        })));
     }
 }
 
-fn said(message: Say) -> v1::ServeRequest {
+fn serve_request(message: Outgoing) -> v1::ServeRequest {
     v1::ServeRequest { message: Some(message) }
 }
 
-impl Answering {
-    async fn run(self, mut line: Line, mut closed: oneshot::Receiver<Farewell>) {
+impl ResponderTask {
+    async fn run(self, mut stream: ServeStream, mut closed: oneshot::Receiver<CloseReply>) {
         let shared = &self.client.shared;
         loop {
             let lost = tokio::select! {
-                lost = self.follow(&mut line) => lost,
+                lost = self.serve_stream(&mut stream) => lost,
                 waiting = &mut closed => {
                     if let Ok(waiting) = waiting {
                         // Drain. If the stream breaks meanwhile, do not reconnect.
-                        _ = line.say.send(said(Say::Leave(v1::ServeLeave {})));
-                        self.follow(&mut line).await;
+                        _ = stream.outgoing.send(serve_request(Outgoing::Leave(v1::ServeLeave {})));
+                        self.serve_stream(&mut stream).await;
                         _ = waiting.send(());
                     }
                     return;
                 }
             };
             self.is_answering.store(false, Ordering::Relaxed);
-            drop(line);
+            drop(stream);
             let service = &self.instance.service;
             tracing::info!(service, %lost, "request stream lost; reconnecting");
             let mut backoff = Backoff::default();
-            line = loop {
+            stream = loop {
                 let opened = tokio::select! {
                     opened = self.open() => opened,
                     waiting = &mut closed => {
@@ -227,7 +230,7 @@ impl Answering {
                     }
                 };
                 match opened {
-                    Ok(line) => break line,
+                    Ok(stream) => break stream,
                     Err(refusal) => {
                         if backoff.failures() == 0 {
                             tracing::warn!(service, %refusal, "cannot register the responder on any node; retrying");
@@ -242,18 +245,18 @@ impl Answering {
     }
 
     /// Serves requests until the stream ends, and returns why it ended.
-    async fn follow(&self, line: &mut Line) -> Refusal {
+    async fn serve_stream(&self, stream: &mut ServeStream) -> Refusal {
         loop {
-            match line.told.message().await {
+            match stream.incoming.message().await {
                 Ok(Some(v1::ServeResponse { message })) => match message {
-                    Some(Told::Question(question)) => self.take(line, question),
-                    Some(Told::Withdrawn(v1::Withdrawn { question_id })) => {
-                        if let Some(handler) = line.at_hand.0.remove(&question_id) {
+                    Some(Incoming::Question(question)) => self.spawn_handler(stream, question),
+                    Some(Incoming::Withdrawn(v1::Withdrawn { question_id })) => {
+                        if let Some(handler) = stream.handlers.0.remove(&question_id) {
                             handler.abort();
                         }
                     }
                     // `None` is a message type from a later version.
-                    Some(Told::Serving(_)) | None => {}
+                    Some(Incoming::Serving(_)) | None => {}
                 },
                 Ok(None) => return Refusal::connection("the node closed the stream"),
                 Err(status) => return Refusal::from_status(&status),
@@ -261,16 +264,17 @@ impl Answering {
         }
     }
 
-    fn take(&self, line: &mut Line, question: v1::Question) {
+    fn spawn_handler(&self, stream: &mut ServeStream, question: v1::Question) {
         let v1::Question { id, value, headers, timeout_ms } = question;
-        let owed = Owed { question_id: id, say: line.say.downgrade(), answer: None };
+        let guard =
+            ResponseGuard { question_id: id, outgoing: stream.outgoing.downgrade(), answer: None };
         let headers: Vec<Header> = headers.into_iter().map(Into::into).collect();
         let trace = trace_of(&headers);
         let handling = (self.handler)(Payload { value, headers });
         let time = Duration::from_millis(timeout_ms.into());
         let task = async move {
             let answer = tokio::time::timeout(time, within_trace(trace, handling)).await;
-            owed.give(match answer {
+            guard.respond(match answer {
                 Ok(Ok(Payload { value, headers })) => {
                     let headers = headers.into_iter().map(Into::into).collect();
                     Outcome::Reply(v1::Reply { value, headers })
@@ -282,38 +286,40 @@ impl Answering {
                 }
             });
         };
-        let task = self.client.shared.env.spawn(Task::Answer, task);
-        let at_hand = &mut line.at_hand.0;
-        if at_hand.len() >= usize::try_from(self.questions_max).unwrap_or(usize::MAX) {
-            at_hand.retain(|_, handler| !handler.is_finished());
+        let task = self.client.shared.env.spawn(Task::RequestHandler, task);
+        let handlers = &mut stream.handlers.0;
+        if handlers.len() >= usize::try_from(self.questions_max).unwrap_or(usize::MAX) {
+            handlers.retain(|_, handler| !handler.is_finished());
         }
-        at_hand.insert(id, task.abort_handle());
+        handlers.insert(id, task.abort_handle());
     }
 
     /// Opens a stream to the first node that registers the instance.
-    async fn open(&self) -> Result<Line, Refusal> {
-        open_once(&self.client.shared, TAKE_IN, |address| self.open_at(address)).await
+    async fn open(&self) -> Result<ServeStream, Refusal> {
+        open_once(&self.client.shared, REGISTER, |address| self.open_at(address)).await
     }
 
-    async fn open_at(&self, address: Arc<str>) -> Result<Line, Refusal> {
+    async fn open_at(&self, address: Arc<str>) -> Result<ServeStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let place = connections.place(&address, Traffic::Rest)?;
-        let (say, saying) = mpsc::unbounded_channel();
+        let slot = connections.slot(&address, Traffic::Rest)?;
+        let (outgoing, receiver) = mpsc::unbounded_channel();
         let init = v1::ServeInit {
             client: Some(connections.client_info()),
             instance: Some(self.instance.clone()),
             questions_max: self.questions_max,
         };
-        _ = say.send(said(Say::Init(init)));
-        let requests = UnboundedReceiverStream::new(saying);
-        let answer = ask_service(place.channel.clone()).serve(requests).await;
-        let mut told = answer.map_err(|status| Refusal::from_status(&status))?.into_inner();
-        match told.message().await.map_err(|status| Refusal::from_status(&status))? {
-            Some(v1::ServeResponse { message: Some(Told::Serving(_)) }) => {}
+        _ = outgoing.send(serve_request(Outgoing::Init(init)));
+        let requests = UnboundedReceiverStream::new(receiver);
+        let answer = ask_service(slot.channel.clone()).serve(requests).await;
+        let mut incoming = answer.map_err(|status| Refusal::from_status(&status))?.into_inner();
+        match incoming.message().await.map_err(|status| Refusal::from_status(&status))? {
+            Some(v1::ServeResponse { message: Some(Incoming::Serving(_)) }) => {}
             _ => {
-                return Err(Refusal::connection(format!("{address} did not register the instance")));
+                return Err(Refusal::connection(format!(
+                    "{address} did not register the instance"
+                )));
             }
         }
-        Ok(Line { say, told, at_hand: AtHand::default(), _place: place })
+        Ok(ServeStream { outgoing, incoming, handlers: RunningHandlers::default(), _slot: slot })
     }
 }

@@ -17,25 +17,25 @@ use tonic::codegen::{Service, StdError, http};
 use tonic::transport::Channel;
 use tonic_types::{ErrorDetails, StatusExt};
 
-use crate::breaker::{BreakerState, CircuitBreaker, Pass, Went};
+use crate::breaker::{BreakerState, CallOutcome, CircuitBreaker, Permit};
 use crate::env::Env;
 use crate::error::reason;
-use crate::proof::Shown;
+use crate::proof::AuthHeader;
 
 /// A request extension: how long the request asks the broker to wait. This time does not count
 /// towards a slow call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Waits(pub(crate) Duration);
+pub(crate) struct BrokerWait(pub(crate) Duration);
 
 /// A channel that checks a circuit breaker before each call, and adds the credentials.
 #[derive(Clone, Debug)]
-pub(crate) struct Guarded {
+pub(crate) struct GuardedChannel {
     address: Arc<str>,
     channel: Channel,
     breaker: Arc<CircuitBreaker>,
     env: Env,
     /// The credentials sent with each call.
-    authorization: Option<Shown>,
+    authorization: Option<AuthHeader>,
     /// On the admin socket, the node that is to serve each call.
     target_node: Option<u64>,
     /// Set when the channel's background task has ended, after which every call fails.
@@ -44,13 +44,13 @@ pub(crate) struct Guarded {
 
 /// A call in flight. If it is cancelled, it counts as a failure only if it was already slow.
 struct Call {
-    pass: Option<Pass>,
-    guarded: Guarded,
-    began: tokio::time::Instant,
-    waits: Duration,
+    permit: Option<Permit>,
+    guarded: GuardedChannel,
+    started: tokio::time::Instant,
+    wait: Duration,
 }
 
-impl Guarded {
+impl GuardedChannel {
     pub(crate) fn new(
         address: &Arc<str>,
         channel: Channel,
@@ -62,12 +62,12 @@ impl Guarded {
     }
 
     /// Sets the credentials sent with each call.
-    pub(crate) fn showing(self, authorization: Option<Shown>) -> Self {
+    pub(crate) fn with_authorization(self, authorization: Option<AuthHeader>) -> Self {
         Self { authorization, ..self }
     }
 
     /// Sets the node that the admin socket forwards calls to.
-    pub(crate) fn targeting(self, target_node: Option<u64>) -> Self {
+    pub(crate) fn with_target_node(self, target_node: Option<u64>) -> Self {
         Self { target_node, ..self }
     }
 
@@ -93,16 +93,16 @@ impl Guarded {
 
 impl Call {
     /// Returns the elapsed time, excluding the wait that the request asked for.
-    fn took(&self, now: tokio::time::Instant) -> Duration {
-        now.saturating_duration_since(self.began).saturating_sub(self.waits)
+    fn elapsed(&self, now: tokio::time::Instant) -> Duration {
+        now.saturating_duration_since(self.started).saturating_sub(self.wait)
     }
 
-    fn over(&mut self, failed: bool) {
-        let Some(pass) = self.pass.take() else { return };
+    fn finish(&mut self, failed: bool) {
+        let Some(permit) = self.permit.take() else { return };
         let now = self.guarded.env.now();
         let before = self.guarded.state();
-        let went = if failed { Went::Wrong } else { Went::Well };
-        pass.over(went, self.took(now), now);
+        let call_outcome = if failed { CallOutcome::Failure } else { CallOutcome::Success };
+        permit.finish(call_outcome, self.elapsed(now), now);
         let (address, after) = (&self.guarded.address, self.guarded.state());
         if before != after {
             match after {
@@ -117,16 +117,16 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let took = self.took(self.guarded.env.now());
-        if self.guarded.breaker.is_slow(took) {
-            self.over(true);
+        let elapsed = self.elapsed(self.guarded.env.now());
+        if self.guarded.breaker.is_slow(elapsed) {
+            self.finish(true);
         }
     }
 }
 
 /// Returns whether the status reports an unreachable service, without the error details that a
 /// broker would attach.
-fn is_from_nobody(headers: &http::HeaderMap) -> bool {
+fn is_transport_failure(headers: &http::HeaderMap) -> bool {
     let code = headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
     matches!(code, Some(Code::Unavailable | Code::Unknown | Code::Cancelled))
         && !headers.contains_key("grpc-status-details-bin")
@@ -134,8 +134,8 @@ fn is_from_nobody(headers: &http::HeaderMap) -> bool {
 
 /// Maps a non-gRPC response to a status, following gRPC's `http-grpc-status-mapping.md`. Returns
 /// `None` for a gRPC response.
-fn from_proxy(address: &str, answer: &http::Response<Body>) -> Option<tonic::Status> {
-    let (status, headers) = (answer.status(), answer.headers());
+fn from_proxy(address: &str, response: &http::Response<Body>) -> Option<tonic::Status> {
+    let (status, headers) = (response.status(), response.headers());
     let content_type = headers.get(http::header::CONTENT_TYPE).map(http::HeaderValue::as_bytes);
     let is_grpc = content_type.is_some_and(|it| it.starts_with(b"application/grpc"));
     if headers.contains_key("grpc-status") || (status == http::StatusCode::OK && is_grpc) {
@@ -156,7 +156,7 @@ fn from_proxy(address: &str, answer: &http::Response<Body>) -> Option<tonic::Sta
     Some(tonic::Status::new(code, text))
 }
 
-impl Service<http::Request<Body>> for Guarded {
+impl Service<http::Request<Body>> for GuardedChannel {
     type Response = http::Response<Body>;
     type Error = StdError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
@@ -172,36 +172,39 @@ impl Service<http::Request<Body>> for Guarded {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let began = self.env.now();
-        let Ok(pass) = self.breaker.try_pass(began) else {
+        let started = self.env.now();
+        let Ok(permit) = self.breaker.try_permit(started) else {
             let refusal = self.refusal();
             return Box::pin(async move { Err(refusal.into()) });
         };
-        let waits = request.extensions().get().map_or(Duration::ZERO, |Waits(waits)| *waits);
-        let mut call = Call { pass: Some(pass), guarded: self.clone(), began, waits };
-        if let Some(shown) = &self.authorization {
-            request.headers_mut().insert(http::header::AUTHORIZATION, shown.header(began));
+        let wait = request.extensions().get().map_or(Duration::ZERO, |BrokerWait(wait)| *wait);
+        let mut call = Call { permit: Some(permit), guarded: self.clone(), started, wait };
+        if let Some(authorization) = &self.authorization {
+            request
+                .headers_mut()
+                .insert(http::header::AUTHORIZATION, authorization.header(started));
         }
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
-        let answer = self.channel.call(request);
+        let response = self.channel.call(request);
         // If the channel's task ended after `poll_ready`, the request may sit in a queue that is
         // never drained, until it times out. After this check, the response future reports the
         // task's end.
         let mut now = Context::from_waker(Waker::noop());
         if let Poll::Ready(Err(ended)) = self.poll_ready(&mut now) {
-            call.over(true);
+            call.finish(true);
             return Box::pin(async move { Err(ended) });
         }
         Box::pin(async move {
-            let answer = answer.await;
-            let proxy = answer.as_ref().ok().and_then(|it| from_proxy(&call.guarded.address, it));
-            let is_from_nobody = |it: &http::Response<Body>| is_from_nobody(it.headers());
-            call.over(proxy.is_some() || answer.as_ref().map_or(true, is_from_nobody));
+            let response = response.await;
+            let proxy = response.as_ref().ok().and_then(|it| from_proxy(&call.guarded.address, it));
+            let is_transport_failure =
+                |it: &http::Response<Body>| is_transport_failure(it.headers());
+            call.finish(proxy.is_some() || response.as_ref().map_or(true, is_transport_failure));
             match proxy {
                 Some(status) => Err(status.into()),
-                None => Ok(answer?),
+                None => Ok(response?),
             }
         })
     }
@@ -219,31 +222,31 @@ mod tests {
     use crate::tasks::Task;
 
     #[tokio::test]
-    async fn a_call_fails_at_once_if_the_task_behind_it_ended_since_it_was_ready() {
+    async fn call_fails_immediately_if_the_channel_task_ended_after_poll_ready() {
         let env = Env::new(Handle::current(), Some(1));
         let endpoint = Endpoint::from_static("http://127.0.0.1:1").executor(env.clone());
         let breaker = Arc::new(CircuitBreaker::new(BreakerPolicy::default(), env.now()));
         let channel = endpoint.connect_lazy();
-        let mut guarded = Guarded::new(&"127.0.0.1:1".into(), channel, breaker, env.clone());
+        let mut guarded = GuardedChannel::new(&"127.0.0.1:1".into(), channel, breaker, env.clone());
         poll_fn(|context| guarded.poll_ready(context)).await.unwrap();
         while env.kill(Task::Connection) > 0 {
             tokio::task::yield_now().await;
         }
-        let answer = guarded.call(http::Request::new(Body::empty()));
-        let answer = tokio::time::timeout(Duration::from_secs(10), answer).await;
-        assert!(answer.expect("the call must not hang").is_err());
+        let response = guarded.call(http::Request::new(Body::empty()));
+        let response = tokio::time::timeout(Duration::from_secs(10), response).await;
+        assert!(response.expect("the call must not hang").is_err());
         assert!(guarded.has_ended());
     }
 
     #[test]
-    fn a_brokers_own_refusal_is_no_failure_of_the_connection() {
+    fn broker_error_is_not_a_connection_failure() {
         let mut headers = http::HeaderMap::new();
-        assert!(!is_from_nobody(&headers), "no status in the headers");
+        assert!(!is_transport_failure(&headers), "no status in the headers");
         headers.insert("grpc-status", http::HeaderValue::from_static("5"));
-        assert!(!is_from_nobody(&headers));
+        assert!(!is_transport_failure(&headers));
         headers.insert("grpc-status", http::HeaderValue::from_static("14"));
-        assert!(is_from_nobody(&headers), "from a proxy, for example");
+        assert!(is_transport_failure(&headers), "from a proxy, for example");
         headers.insert("grpc-status-details-bin", http::HeaderValue::from_static("AA"));
-        assert!(!is_from_nobody(&headers), "a broker's error, such as NOT_READY");
+        assert!(!is_transport_failure(&headers), "a broker's error, such as NOT_READY");
     }
 }

@@ -35,13 +35,13 @@ pub(crate) struct Cursor {
     pub(crate) ended: bool,
     /// Since when the partition has not been served; `None` while it is.
     pub(crate) silent_since: Option<Instant>,
-    pub(crate) obstacle: Option<Refusal>,
+    pub(crate) last_error: Option<Refusal>,
     pub(crate) backoff: Backoff,
     pub(crate) retry_at: Option<Instant>,
     /// The replica in the client's rack that serves the partition instead of the leader.
-    pub(crate) near: Option<Arc<str>>,
+    pub(crate) rack_replica: Option<Arc<str>>,
     /// After falling back from such a replica, only the leader is read until this time.
-    pub(crate) near_again_at: Option<Instant>,
+    pub(crate) rack_retry_at: Option<Instant>,
 }
 
 impl Cursor {
@@ -55,22 +55,22 @@ impl Cursor {
             awaiting: 0,
             ended: false,
             silent_since: Some(now),
-            obstacle: None,
+            last_error: None,
             backoff: Backoff::default(),
             retry_at: None,
-            near: None,
-            near_again_at: None,
+            rack_replica: None,
+            rack_retry_at: None,
         }
     }
 
     /// Falls back from the rack-local replica to the leader until `until`. Returns false if no such
     /// replica was in use.
-    pub(crate) fn leave_near(&mut self, until: Instant) -> bool {
-        let was_near = self.near.take().is_some();
-        if was_near {
-            self.near_again_at = Some(until);
+    pub(crate) fn fall_back_to_leader(&mut self, until: Instant) -> bool {
+        let had_rack_replica = self.rack_replica.take().is_some();
+        if had_rack_replica {
+            self.rack_retry_at = Some(until);
         }
-        was_near
+        had_rack_replica
     }
 
     /// Returns whether the partition may be added to a stream.
@@ -85,17 +85,17 @@ impl Cursor {
     }
 
     /// Returns whether the start position is resolved, or the partition has ended.
-    pub(crate) fn is_placed(&self) -> bool {
+    pub(crate) fn is_resolved(&self) -> bool {
         matches!(self.next, Start::Offset(_)) && self.silent_since.is_none() || self.ended
     }
 
     /// Detaches the partition from its stream, and records the error if there is one.
-    pub(crate) fn detach(&mut self, now: Instant, obstacle: Option<Refusal>) {
+    pub(crate) fn detach(&mut self, now: Instant, last_error: Option<Refusal>) {
         self.stream = None;
         self.awaiting = 0;
         self.silent_since.get_or_insert(now);
-        if obstacle.is_some() {
-            self.obstacle = obstacle;
+        if last_error.is_some() {
+            self.last_error = last_error;
         }
     }
 
@@ -118,7 +118,7 @@ impl Cursor {
             }
         }
         self.silent_since = None;
-        self.obstacle = None;
+        self.last_error = None;
         self.backoff.succeeded();
         Ok(true)
     }
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_that_follow_move_the_place_on() {
+    fn contiguous_batches_advance_the_position() {
         let mut cursor = cursor_at(10);
         assert_eq!(cursor.on_batches(&message(vec![batch(10, 3), batch(13, 2)], 15)), Ok(10));
         assert_eq!(cursor.on_batches(&message(vec![], 15)), Ok(15));
@@ -202,14 +202,14 @@ mod tests {
     }
 
     #[test]
-    fn a_first_batch_may_begin_before_the_place() {
+    fn first_batch_may_start_before_the_position() {
         let mut cursor = cursor_at(11);
         assert_eq!(cursor.on_batches(&message(vec![batch(10, 3)], 13)), Ok(11));
         assert_eq!(cursor.next, Start::Offset(13));
     }
 
     #[test]
-    fn a_gap_is_noticed_before_within_and_behind_the_batches() {
+    fn gap_is_detected_before_between_and_after_batches() {
         let cases = [
             (message(vec![batch(11, 1)], 12), Gap { expected: 10, found: 11 }),
             (message(vec![batch(10, 1), batch(12, 1)], 13), Gap { expected: 11, found: 12 }),
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_that_compaction_left_are_passed_over_but_nothing_comes_twice() {
+    fn compaction_gaps_are_skipped_but_overlaps_are_rejected() {
         let gaps = |batches, next_offset| v1::FetchedBatch {
             has_gaps: true,
             ..message(batches, next_offset)
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_behind_the_place_is_a_gap_and_an_earlier_seek_does_not_count() {
+    fn assignment_past_the_position_is_a_gap_unless_it_belongs_to_an_earlier_seek() {
         let assigned = |offset| v1::Assigned { offset, ..Default::default() };
         let mut cursor = cursor_at(10);
         cursor.awaiting = 2;
@@ -249,6 +249,6 @@ mod tests {
         cursor.next = Start::Latest;
         assert_eq!(cursor.on_assigned(&assigned(12)), Ok(true));
         assert_eq!(cursor.next, Start::Offset(12));
-        assert!(cursor.is_placed());
+        assert!(cursor.is_resolved());
     }
 }

@@ -28,8 +28,8 @@ use crate::client::Client;
 use crate::config::Backoff;
 use crate::consumer::Settings;
 use crate::consumer::cursor::Cursor;
-use crate::consumer::queue::{Account, Chunk, Item, Order, Place, Places, Seek};
-use crate::consumer::stream::{Heard, Stream};
+use crate::consumer::queue::{Account, Chunk, Command, Item, ReadState, ReadStates, Seek};
+use crate::consumer::stream::{Stream, StreamEvent};
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::metadata::{Leader, TopicView};
 use crate::refresher::{Refresher, earliest};
@@ -40,26 +40,26 @@ const RECORDS_UNBOUNDED: u64 = 1 << 50;
 /// How far a broker may exceed its credit before its stream is dropped: one message.
 const OVERDRAFT_BYTES_MAX: i64 = 8 << 20;
 /// The most stream events handled in one iteration.
-const EVENTS_AT_ONCE: usize = 64;
+const EVENTS_PER_TICK_MAX: usize = 64;
 /// The silence (more than two broker heartbeats) after which metadata is refreshed to check for a
 /// new leader.
 const SUSPECT_AFTER: Duration = Duration::from_millis(2_500);
 /// The interval between further refreshes while the silence lasts.
-const SUSPECT_AGAIN: Duration = Duration::from_millis(500);
+const SUSPECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A stream to one broker, and its state.
-struct Line {
+struct BrokerStream {
     stream: Stream,
     address: Arc<str>,
     opened: bool,
-    last_heard: Instant,
+    last_received: Instant,
     /// When the silence last triggered a metadata refresh.
     suspected: Option<Instant>,
     /// The bytes that the broker may still send. Negative after a message that exceeded the credit.
     credit: i64,
 }
 
-impl Line {
+impl BrokerStream {
     /// Asks the broker to stop sending a partition.
     fn stop(&self, topic: &str, partition: u32) {
         let topic = topic.to_owned();
@@ -74,24 +74,24 @@ fn source<'a>(
     cursor: &'a Cursor,
 ) -> Option<&'a Arc<str>> {
     let leader = leaders.get(number as usize).and_then(Option::as_ref);
-    cursor.near.as_ref().or(leader.map(|leader| &leader.address))
+    cursor.rack_replica.as_ref().or(leader.map(|leader| &leader.address))
 }
 
 /// Builds the request to read a partition from its cursor's position.
-fn wanted(
+fn partition_request(
     settings: &Settings,
     topic_id: &str,
     number: u32,
     cursor: &Cursor,
 ) -> v1::SubscribePartition {
-    let asks_for_near = cursor.near.is_none() && cursor.near_again_at.is_none();
+    let wants_rack_replica = cursor.rack_replica.is_none() && cursor.rack_retry_at.is_none();
     v1::SubscribePartition {
         topic: settings.topic.clone(),
         topic_id: topic_id.to_owned(),
         partition: number,
         position: Some(cursor.next.into()),
-        from_replica: cursor.near.is_some(),
-        rack: if asks_for_near { settings.rack.clone() } else { String::new() },
+        from_replica: cursor.rack_replica.is_some(),
+        rack: if wants_rack_replica { settings.rack.clone() } else { String::new() },
     }
 }
 
@@ -112,41 +112,46 @@ pub(crate) struct Driver {
     revived: BTreeSet<u32>,
     cursors: BTreeMap<u32, Cursor>,
     leaders: Vec<Option<Leader>>,
-    lines: HashMap<u64, Line>,
+    streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
     refresher: Refresher,
     validations: Validations,
     account: Arc<Account>,
-    places: Places,
+    read_states: ReadStates,
     items: mpsc::UnboundedSender<Item>,
-    orders: mpsc::UnboundedReceiver<Order>,
+    commands: mpsc::UnboundedReceiver<Command>,
     /// Notified when every partition's start position is resolved.
-    placed: Option<oneshot::Sender<()>>,
-    heard_in: mpsc::UnboundedSender<(u64, Heard)>,
-    heard: mpsc::UnboundedReceiver<(u64, Heard)>,
+    resolved: Option<oneshot::Sender<()>>,
+    inbound_tx: mpsc::UnboundedSender<(u64, StreamEvent)>,
+    inbound: mpsc::UnboundedReceiver<(u64, StreamEvent)>,
 }
 
 /// The number of consecutive authentication or authorization errors (about a second) after which
 /// they are reported to the application.
-const REFUSALS_MAX: u32 = 6;
+const AUTH_FAILURES_MAX: u32 = 6;
 
 /// The driver's side of a subscription's channels and shared state.
-pub(crate) struct Ends {
+pub(crate) struct DriverChannels {
     pub(crate) account: Arc<Account>,
-    pub(crate) places: Places,
+    pub(crate) read_states: ReadStates,
     pub(crate) items: mpsc::UnboundedSender<Item>,
-    pub(crate) orders: mpsc::UnboundedReceiver<Order>,
-    pub(crate) placed: oneshot::Sender<()>,
+    pub(crate) commands: mpsc::UnboundedReceiver<Command>,
+    pub(crate) resolved: oneshot::Sender<()>,
 }
 
 impl Driver {
     /// Creates the driver. `settings.partitions` must have been checked against `view`.
-    pub(crate) fn new(client: Client, settings: Settings, view: &TopicView, ends: Ends) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        settings: Settings,
+        view: &TopicView,
+        ends: DriverChannels,
+    ) -> Self {
         let now = client.shared.env.now();
         let refresher = Refresher::new(client.clone(), settings.topic.clone());
-        let (heard_in, heard) = mpsc::unbounded_channel();
+        let (inbound_tx, inbound) = mpsc::unbounded_channel();
         let numbers: Vec<u32> = match &settings.partitions {
             Some(partitions) => partitions.clone(),
             None => (0..view.partitions()).collect(),
@@ -159,46 +164,46 @@ impl Driver {
             revived: BTreeSet::new(),
             cursors,
             leaders: Vec::new(),
-            lines: HashMap::new(),
+            streams: HashMap::new(),
             by_address: HashMap::new(),
             next_stream: 0,
             avoided: HashMap::new(),
             refresher,
             validations: Validations::default(),
             account: ends.account,
-            places: ends.places,
+            read_states: ends.read_states,
             items: ends.items,
-            orders: ends.orders,
-            placed: Some(ends.placed),
-            heard_in,
-            heard,
+            commands: ends.commands,
+            resolved: Some(ends.resolved),
+            inbound_tx,
+            inbound,
             client,
             settings,
         };
-        driver.learn(view);
+        driver.apply_metadata(view);
         driver
     }
 
     /// Runs until the application drops the subscription.
     pub(crate) async fn run(mut self) {
-        let mut events = Vec::with_capacity(EVENTS_AT_ONCE);
+        let mut events = Vec::with_capacity(EVENTS_PER_TICK_MAX);
         let mut alarm = Alarm::default();
         loop {
-            let wake = self.turn();
+            let wake = self.tick();
             let account = self.account.clone();
             tokio::select! {
-                _count = self.heard.recv_many(&mut events, EVENTS_AT_ONCE) => {
-                    for (stream, heard) in events.drain(..) {
-                        self.on_heard(stream, heard);
+                _count = self.inbound.recv_many(&mut events, EVENTS_PER_TICK_MAX) => {
+                    for (stream, event) in events.drain(..) {
+                        self.on_stream_event(stream, event);
                     }
                 }
-                order = self.orders.recv() => match order {
-                    Some(Order::Seek(seek)) => self.on_seek(&seek),
-                    Some(Order::Stop(partition)) => self.on_stop(partition),
+                command = self.commands.recv() => match command {
+                    Some(Command::Seek(seek)) => self.on_seek(&seek),
+                    Some(Command::Stop(partition)) => self.on_stop(partition),
                     // The application has dropped the subscription.
                     None => return,
                 },
-                answer = self.refresher.answer() => self.on_metadata(answer),
+                result = self.refresher.next_result() => self.on_metadata(result),
                 Some(validated) = self.validations.in_flight.next() => self.on_validated(validated),
                 () = account.wake.notified() => {}
                 () = alarm.until(wake) => {}
@@ -208,54 +213,54 @@ impl Driver {
 
     /// Attaches partitions to streams, grants credit and detects silent brokers. Returns the next
     /// deadline.
-    fn turn(&mut self) -> Option<Instant> {
+    fn tick(&mut self) -> Option<Instant> {
         let now = self.client.shared.env.now();
-        let mut wake = self.give_up_silent(now);
-        wake = earliest(wake, self.look_for_near(now));
+        let mut wake = self.drop_silent_streams(now);
+        wake = earliest(wake, self.retry_rack_replicas(now));
         wake = earliest(wake, self.attach(now));
         wake = earliest(wake, self.report_stalled(now));
         self.give_credit();
-        if self.placed.is_some()
-            && self.cursors.values().all(Cursor::is_placed)
-            && let Some(placed) = self.placed.take()
+        if self.resolved.is_some()
+            && self.cursors.values().all(Cursor::is_resolved)
+            && let Some(resolved) = self.resolved.take()
         {
             // The receiver may be gone.
-            _ = placed.send(());
+            _ = resolved.send(());
         }
-        earliest(wake, self.refresher.turn(now))
+        earliest(wake, self.refresher.tick(now))
     }
 
     /// Drops streams that have been silent for too long. Returns the next deadline.
-    fn give_up_silent(&mut self, now: Instant) -> Option<Instant> {
+    fn drop_silent_streams(&mut self, now: Instant) -> Option<Instant> {
         let heartbeat_timeout = self.settings.heartbeat_timeout;
         let suspect_after = SUSPECT_AFTER.min(heartbeat_timeout / 2);
         let mut wake = None;
         let (mut silent, mut suspect) = (Vec::new(), Vec::new());
         // A stream that is still opening has its own timeout.
-        for (id, line) in self.lines.iter_mut().filter(|(_, line)| line.opened) {
-            let until = line.last_heard + heartbeat_timeout;
+        for (id, broker) in self.streams.iter_mut().filter(|(_, broker)| broker.opened) {
+            let until = broker.last_received + heartbeat_timeout;
             if until <= now {
                 silent.push(*id);
                 continue;
             }
-            let mut look_at = match line.suspected {
-                Some(before) => before + SUSPECT_AGAIN,
-                None => line.last_heard + suspect_after,
+            let mut check_at = match broker.suspected {
+                Some(before) => before + SUSPECT_INTERVAL,
+                None => broker.last_received + suspect_after,
             };
-            if look_at <= now {
+            if check_at <= now {
                 // The node may be down or unreachable, with a new leader elected.
-                self.refresher.want();
+                self.refresher.request_refresh();
                 suspect.push(*id);
-                line.suspected = Some(now);
-                look_at = now + SUSPECT_AGAIN;
+                broker.suspected = Some(now);
+                check_at = now + SUSPECT_INTERVAL;
             }
-            wake = earliest(wake, Some(until.min(look_at)));
+            wake = earliest(wake, Some(until.min(check_at)));
         }
         for id in suspect {
             self.leave_replicas_of(id, now);
         }
         for id in silent {
-            self.lose(
+            self.drop_stream(
                 id,
                 &Refusal::connection(format!(
                     "no heartbeat from the broker for {heartbeat_timeout:?}"
@@ -269,32 +274,33 @@ impl Driver {
     /// replicas.
     fn leave_replicas_of(&mut self, stream: u64, now: Instant) {
         let until = now + self.client.shared.config.metadata_age_max;
-        let Some(line) = self.lines.get(&stream) else { return };
+        let Some(broker) = self.streams.get(&stream) else { return };
         for (number, cursor) in &mut self.cursors {
-            if cursor.stream == Some(stream) && cursor.leave_near(until) {
+            if cursor.stream == Some(stream) && cursor.fall_back_to_leader(until) {
                 cursor.detach(now, None);
                 // The replica may only be slow, so ask it to stop.
-                line.stop(&self.settings.topic, *number);
+                broker.stop(&self.settings.topic, *number);
             }
         }
     }
 
     /// Asks the leader for a rack-local replica again, for each partition whose fallback period has
     /// ended.
-    fn look_for_near(&mut self, now: Instant) -> Option<Instant> {
+    fn retry_rack_replicas(&mut self, now: Instant) -> Option<Instant> {
         let mut wake = None;
         for (number, cursor) in &mut self.cursors {
-            let Some(at) = cursor.near_again_at else { continue };
+            let Some(at) = cursor.rack_retry_at else { continue };
             if at > now {
                 wake = earliest(wake, Some(at));
                 continue;
             }
-            cursor.near_again_at = None;
-            if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
+            cursor.rack_retry_at = None;
+            if let Some(broker) = cursor.stream.and_then(|stream| self.streams.get(&stream)) {
                 // Seek to the same position, this time with the rack.
                 cursor.awaiting += 1;
-                let wanted = wanted(&self.settings, &self.topic_id, *number, cursor);
-                line.stream.send(Request::Seek(wanted));
+                let partition_request =
+                    partition_request(&self.settings, &self.topic_id, *number, cursor);
+                broker.stream.send(Request::Seek(partition_request));
             }
         }
         wake
@@ -304,7 +310,7 @@ impl Driver {
     /// partitions, so it is reopened when one is added.
     fn attach(&mut self, now: Instant) -> Option<Instant> {
         let mut wake = None;
-        let mut wanting: BTreeSet<Arc<str>> = BTreeSet::new();
+        let mut to_open: BTreeSet<Arc<str>> = BTreeSet::new();
         for (number, cursor) in &self.cursors {
             if !cursor.is_readable() || cursor.stream.is_some() {
                 continue;
@@ -314,21 +320,22 @@ impl Driver {
                 continue;
             }
             let Some(address) = source(&self.leaders, *number, cursor) else {
-                self.refresher.want();
+                self.refresher.request_refresh();
                 continue;
             };
             match self.avoided.get(address) {
                 Some((_, again_at)) if *again_at > now => {
-                    self.refresher.want();
+                    self.refresher.request_refresh();
                     wake = earliest(wake, Some(*again_at));
                 }
-                _ => _ = wanting.insert(address.clone()),
+                _ => _ = to_open.insert(address.clone()),
             }
         }
         // Count the streams about to open, so that the first does not take all the credit.
-        let anew = wanting.iter().filter(|address| self.by_address.contains_key(*address)).count();
-        let share = self.share(self.lines.len() + wanting.len() - anew);
-        for address in wanting {
+        let reopened =
+            to_open.iter().filter(|address| self.by_address.contains_key(*address)).count();
+        let share = self.share(self.streams.len() + to_open.len() - reopened);
+        for address in to_open {
             self.open(address, share, now);
         }
         wake
@@ -336,14 +343,14 @@ impl Driver {
 
     fn open(&mut self, address: Arc<str>, share: u64, now: Instant) {
         if let Some(old) = self.by_address.remove(&address) {
-            self.lines.remove(&old);
+            self.streams.remove(&old);
         }
         self.next_stream += 1;
         let id = self.next_stream;
         let mut partitions = Vec::new();
         for (number, cursor) in &mut self.cursors {
             let is_there = source(&self.leaders, *number, cursor) == Some(&address);
-            let free = cursor.stream.is_none_or(|stream| !self.lines.contains_key(&stream));
+            let free = cursor.stream.is_none_or(|stream| !self.streams.contains_key(&stream));
             let waits = cursor.retry_at.is_some_and(|at| at > now);
             if !cursor.is_readable() || !is_there || !free || waits {
                 continue;
@@ -351,7 +358,7 @@ impl Driver {
             cursor.stream = Some(id);
             cursor.awaiting = 1;
             cursor.retry_at = None;
-            partitions.push(wanted(&self.settings, &self.topic_id, *number, cursor));
+            partitions.push(partition_request(&self.settings, &self.topic_id, *number, cursor));
         }
         let bytes = share.min(self.free_credit(share));
         let init = v1::SubscribeInit {
@@ -361,12 +368,19 @@ impl Driver {
             format: v1::FetchFormat::Batches.into(),
             credit: Some(v1::Credit { bytes, records: RECORDS_UNBOUNDED }),
         };
-        let stream = Stream::open(&self.client, address.clone(), init, id, self.heard_in.clone());
+        let stream = Stream::open(&self.client, address.clone(), init, id, self.inbound_tx.clone());
         self.by_address.insert(address.clone(), id);
         let credit = i64::try_from(bytes).unwrap_or(i64::MAX);
-        self.lines.insert(
+        self.streams.insert(
             id,
-            Line { stream, address, opened: false, last_heard: now, suspected: None, credit },
+            BrokerStream {
+                stream,
+                address,
+                opened: false,
+                last_received: now,
+                suspected: None,
+                credit,
+            },
         );
     }
 
@@ -378,32 +392,32 @@ impl Driver {
     /// Returns the part of the budget that is neither buffered nor granted, given each stream's
     /// share.
     fn free_credit(&self, share: u64) -> u64 {
-        let held = self.account.look((share / 4).max(1));
+        let held = self.account.poll_buffered((share / 4).max(1));
         // Credit granted when there were fewer streams counts only up to the current share, so that
         // an idle stream cannot starve the others.
         let given: u64 = self
-            .lines
+            .streams
             .values()
-            .map(|line| u64::try_from(line.credit).unwrap_or(0).min(share))
+            .map(|broker| u64::try_from(broker.credit).unwrap_or(0).min(share))
             .sum();
         (self.settings.credit_bytes as u64).saturating_sub(held).saturating_sub(given)
     }
 
     /// Tops up the credit of streams that are running low.
     fn give_credit(&mut self) {
-        let share = self.share(self.lines.len());
+        let share = self.share(self.streams.len());
         let mut free = self.free_credit(share);
-        for line in self.lines.values_mut() {
-            let lacking = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(line.credit);
+        for broker in self.streams.values_mut() {
+            let lacking = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(broker.credit);
             // After an overdraft the broker's count is negative too. Cover that, as far as the
             // budget allows.
             let bytes = u64::try_from(lacking).unwrap_or(0).min(free);
-            if bytes == 0 || (line.credit > 0 && bytes < share / 4) {
+            if bytes == 0 || (broker.credit > 0 && bytes < share / 4) {
                 continue;
             }
             free -= bytes;
-            line.credit = line.credit.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
-            line.stream.send(Request::Credit(v1::Credit { bytes, records: 0 }));
+            broker.credit = broker.credit.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
+            broker.stream.send(Request::Credit(v1::Credit { bytes, records: 0 }));
         }
     }
 
@@ -420,7 +434,7 @@ impl Driver {
             }
             cursor.silent_since = Some(now);
             wake = earliest(wake, Some(now + timeout));
-            let last = cursor.obstacle.clone();
+            let last = cursor.last_error.clone();
             let error = ConsumeError::Stalled {
                 topic: self.settings.topic.clone(),
                 partition: *number,
@@ -428,26 +442,34 @@ impl Driver {
                 last: last.unwrap_or_else(|| Refusal::connection("no leader is known")),
             };
             let generation = cursor.generation;
-            let item = Item::Trouble { partition: *number, generation, ends: false, error };
+            let item = Item::Error { partition: *number, generation, ends: false, error };
             _ = self.items.send(item);
         }
         wake
     }
 
-    fn on_heard(&mut self, stream: u64, heard: Heard) {
+    fn on_stream_event(&mut self, stream: u64, event: StreamEvent) {
         let now = self.client.shared.env.now();
         // Ignore events from a dropped stream: its partitions are read elsewhere.
-        let Some(line) = self.lines.get_mut(&stream) else { return };
-        line.last_heard = now;
-        line.suspected = None;
-        match heard {
-            Heard::Opened => line.opened = true,
-            Heard::Message(Response::Assigned(assigned)) => self.on_assigned(stream, &assigned),
-            Heard::Message(Response::Batch(batch)) => self.on_batch(stream, batch),
-            Heard::Message(Response::Revoked(revoked)) => self.on_revoked(stream, revoked, now),
-            Heard::Message(Response::Heartbeat(_)) => _ = self.avoided.remove(&line.address),
-            Heard::Message(Response::Redirect(redirect)) => self.on_redirect(stream, redirect, now),
-            Heard::Lost(refusal) => self.lose(stream, &refusal),
+        let Some(broker) = self.streams.get_mut(&stream) else { return };
+        broker.last_received = now;
+        broker.suspected = None;
+        match event {
+            StreamEvent::Opened => broker.opened = true,
+            StreamEvent::Message(Response::Assigned(assigned)) => {
+                self.on_assigned(stream, &assigned)
+            }
+            StreamEvent::Message(Response::Batch(batch)) => self.on_batch(stream, batch),
+            StreamEvent::Message(Response::Revoked(revoked)) => {
+                self.on_revoked(stream, revoked, now)
+            }
+            StreamEvent::Message(Response::Heartbeat(_)) => {
+                _ = self.avoided.remove(&broker.address)
+            }
+            StreamEvent::Message(Response::Redirect(redirect)) => {
+                self.on_redirect(stream, redirect, now)
+            }
+            StreamEvent::Lost(refusal) => self.drop_stream(stream, &refusal),
         }
     }
 
@@ -467,10 +489,10 @@ impl Driver {
             Ok(true) => {
                 cursor.leader_epoch = cursor.leader_epoch.or(leader_epoch);
                 let next = cursor.next;
-                self.update_place(number, generation, |place| {
-                    place.high_watermark = Some(assigned.high_watermark);
-                    if let (None, Start::Offset(offset)) = (place.position, next) {
-                        place.position = Some(offset);
+                self.update_read_state(number, generation, |read_state| {
+                    read_state.high_watermark = Some(assigned.high_watermark);
+                    if let (None, Start::Offset(offset)) = (read_state.position, next) {
+                        read_state.position = Some(offset);
                     }
                 });
             }
@@ -490,10 +512,13 @@ impl Driver {
         let number = batch.partition;
         let bytes: u64 = batch.batches.iter().map(|batch| batch.len() as u64).sum();
         let held = self.account.hold(bytes);
-        let Some(line) = self.lines.get_mut(&stream) else { return };
-        line.credit = line.credit.saturating_sub_unsigned(bytes);
-        if line.credit < -OVERDRAFT_BYTES_MAX {
-            self.lose(stream, &Refusal::connection("the broker exceeded its flow-control credit"));
+        let Some(broker) = self.streams.get_mut(&stream) else { return };
+        broker.credit = broker.credit.saturating_sub_unsigned(bytes);
+        if broker.credit < -OVERDRAFT_BYTES_MAX {
+            self.drop_stream(
+                stream,
+                &Refusal::connection("the broker exceeded its flow-control credit"),
+            );
             return;
         }
         let Some(cursor) = self.cursor(stream, number) else { return };
@@ -507,12 +532,12 @@ impl Driver {
         let generation = cursor.generation;
         match cursor.on_batches(&batch) {
             Ok(from) => {
-                if let Some(line) = self.lines.get(&stream) {
-                    self.avoided.remove(&line.address);
+                if let Some(broker) = self.streams.get(&stream) {
+                    self.avoided.remove(&broker.address);
                 }
                 let high_watermark = batch.high_watermark;
-                self.update_place(number, generation, |place| {
-                    place.high_watermark = Some(high_watermark);
+                self.update_read_state(number, generation, |read_state| {
+                    read_state.high_watermark = Some(high_watermark);
                 });
                 if batch.batches.is_empty() {
                     return;
@@ -534,7 +559,7 @@ impl Driver {
                     "partition {number}: expected offset {}, got {}",
                     gap.expected, gap.found
                 );
-                self.lose(stream, &Refusal::connection(text));
+                self.drop_stream(stream, &Refusal::connection(text));
             }
         }
     }
@@ -543,24 +568,25 @@ impl Driver {
         let number = revoked.partition;
         let refusal = Refusal::from_detail(&revoked.error.unwrap_or_default());
         let shared = self.client.shared.clone();
-        let goes_on = refusal.is_retriable() || self.is_for_the_group(&refusal);
+        let should_retry = refusal.is_retriable() || self.is_handled_by_coordinator(&refusal);
         let Some(cursor) = self.cursor(stream, number) else { return };
         // An error from a follower is not final: retry on the leader.
-        let goes_on = cursor.leave_near(now + shared.config.metadata_age_max) || goes_on;
+        let should_retry =
+            cursor.fall_back_to_leader(now + shared.config.metadata_age_max) || should_retry;
         if cursor.awaiting > 1 {
             // The error concerns the position before a seek. The broker may have ignored that seek,
             // so resubscribe.
             cursor.detach(now, None);
             return;
         }
-        if goes_on {
+        if should_retry {
             let hint = refusal.leader_hint();
             cursor.detach(now, Some(refusal));
             cursor.retry_at = Some(cursor.backoff.failed(&shared.config.retry, &shared.env));
             if let Some(hint) = hint {
-                self.follow(number, hint.node_id, hint.address);
+                self.apply_leader_hint(number, hint.node_id, hint.address);
             }
-            self.refresher.want();
+            self.refresher.request_refresh();
         } else if is_beyond_end(cursor.next, &refusal) {
             self.validate(number, Trigger::BeyondEnd(refusal));
         } else {
@@ -573,59 +599,65 @@ impl Driver {
         let shared = self.client.shared.clone();
         let Some(cursor) = self.cursor(stream, number) else { return };
         if redirect.to_replica {
-            self.read_near(number, redirect.leader_node_id, redirect.leader_address, now);
+            self.switch_to_rack_replica(
+                number,
+                redirect.leader_node_id,
+                redirect.leader_address,
+                now,
+            );
             return;
         }
-        cursor.leave_near(now + shared.config.metadata_age_max);
+        cursor.fall_back_to_leader(now + shared.config.metadata_age_max);
         let text = "the partition has a new leader";
         cursor.detach(now, Some(Refusal::local(reason::NOT_LEADER, Code::Unavailable, text)));
         let first = cursor.backoff.failures() == 0;
         let retry_at = cursor.backoff.failed(&shared.config.retry, &shared.env);
         let known = redirect.leader_node_id != 0
-            && self.follow(number, redirect.leader_node_id, redirect.leader_address);
+            && self.apply_leader_hint(number, redirect.leader_node_id, redirect.leader_address);
         if let Some(cursor) = self.cursors.get_mut(&number) {
             // Follow the first hint immediately. Back off for later ones, which may be a redirect
             // loop.
             cursor.retry_at = (!(first && known)).then_some(retry_at);
         }
         if !(first && known) {
-            self.refresher.want();
+            self.refresher.request_refresh();
         }
     }
 
     /// Handles the leader's redirect of a partition to a replica in the client's rack.
-    fn read_near(&mut self, number: u32, node_id: u64, address: String, now: Instant) {
+    fn switch_to_rack_replica(&mut self, number: u32, node_id: u64, address: String, now: Instant) {
         let address = self.address_of(node_id, address);
         let is_avoided = |address: &Arc<str>| {
             self.avoided.get(address).is_some_and(|(_, again_at)| *again_at > now)
         };
-        let near = address.filter(|address| !is_avoided(address));
+        let rack_replica = address.filter(|address| !is_avoided(address));
         let Some(cursor) = self.cursors.get_mut(&number) else { return };
         cursor.detach(now, None);
-        let Some(near) = near else {
-            cursor.near_again_at = Some(now + self.client.shared.config.metadata_age_max);
+        let Some(rack_replica) = rack_replica else {
+            cursor.rack_retry_at = Some(now + self.client.shared.config.metadata_age_max);
             return;
         };
-        let stream = self.by_address.get(&near).copied();
-        cursor.near = Some(near);
-        if let Some((stream, line)) = stream.and_then(|id| Some((id, self.lines.get(&id)?))) {
+        let stream = self.by_address.get(&rack_replica).copied();
+        cursor.rack_replica = Some(rack_replica);
+        if let Some((stream, broker)) = stream.and_then(|id| Some((id, self.streams.get(&id)?))) {
             cursor.stream = Some(stream);
             cursor.awaiting = 1;
-            let wanted = wanted(&self.settings, &self.topic_id, number, cursor);
-            line.stream.send(Request::Seek(wanted));
+            let partition_request =
+                partition_request(&self.settings, &self.topic_id, number, cursor);
+            broker.stream.send(Request::Seek(partition_request));
         }
     }
 
     /// Returns the address from a hint, or the node's cached address if the hint has none.
-    fn address_of(&self, node_id: u64, said: String) -> Option<Arc<str>> {
-        match said.is_empty() {
+    fn address_of(&self, node_id: u64, hinted: String) -> Option<Arc<str>> {
+        match hinted.is_empty() {
             true => self.client.shared.metadata.address_of(node_id),
-            false => Some(Arc::from(said)),
+            false => Some(Arc::from(hinted)),
         }
     }
 
     /// Applies a leader hint. Returns false if the leader's address is unknown.
-    fn follow(&mut self, number: u32, node_id: u64, address: String) -> bool {
+    fn apply_leader_hint(&mut self, number: u32, node_id: u64, address: String) -> bool {
         let address = self.address_of(node_id, address);
         let (Some(address), Some(slot)) = (address, self.leaders.get_mut(number as usize)) else {
             return false;
@@ -644,41 +676,41 @@ impl Driver {
         let generation = cursor.generation;
         let topic = self.settings.topic.clone();
         let error = ConsumeError::PartitionEnded { topic, partition: number, refusal };
-        _ = self.items.send(Item::Trouble { partition: number, generation, ends: true, error });
+        _ = self.items.send(Item::Error { partition: number, generation, ends: true, error });
     }
 
     /// Drops a stream. Its partitions resume from their positions on another.
-    fn lose(&mut self, stream: u64, refusal: &Refusal) {
-        let Some(line) = self.lines.remove(&stream) else { return };
-        tracing::debug!(address = %line.address, %refusal, "subscribe stream lost");
-        if self.by_address.get(&line.address) == Some(&stream) {
-            self.by_address.remove(&line.address);
+    fn drop_stream(&mut self, stream: u64, refusal: &Refusal) {
+        let Some(broker) = self.streams.remove(&stream) else { return };
+        tracing::debug!(address = %broker.address, %refusal, "subscribe stream lost");
+        if self.by_address.get(&broker.address) == Some(&stream) {
+            self.by_address.remove(&broker.address);
         }
         let shared = self.client.shared.clone();
         let now = shared.env.now();
         let mut detached = Vec::new();
         for (number, cursor) in &mut self.cursors {
             if cursor.stream == Some(stream) {
-                cursor.leave_near(now + shared.config.metadata_age_max);
+                cursor.fall_back_to_leader(now + shared.config.metadata_age_max);
                 cursor.detach(now, Some(refusal.clone()));
                 detached.push(*number);
             }
         }
-        let entry = self.avoided.entry(line.address.clone());
+        let entry = self.avoided.entry(broker.address.clone());
         let (backoff, again_at) = entry.or_insert_with(|| (Backoff::default(), now));
         *again_at = backoff.failed(&shared.config.retry, &shared.env);
         // Retried a few times first: a new key or permission may not have reached the node yet.
-        if refusal.is_about_the_caller() && backoff.failures() >= REFUSALS_MAX {
+        if refusal.is_auth_error() && backoff.failures() >= AUTH_FAILURES_MAX {
             detached.into_iter().for_each(|number| self.end(number, refusal.clone()));
         }
-        self.refresher.want();
+        self.refresher.request_refresh();
     }
 
     /// Removes a partition from the subscription.
     fn on_stop(&mut self, partition: u32) {
         let Some(cursor) = self.cursors.remove(&partition) else { return };
-        if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
-            line.stop(&self.settings.topic, partition);
+        if let Some(broker) = cursor.stream.and_then(|stream| self.streams.get(&stream)) {
+            broker.stop(&self.settings.topic, partition);
         }
     }
 
@@ -695,12 +727,12 @@ impl Driver {
     fn change_topic(&mut self, topic_id: &str) {
         topic_id.clone_into(&mut self.topic_id);
         self.leaders.clear();
-        self.refresher.want();
+        self.refresher.request_refresh();
     }
 
     /// Returns whether this is a group member and the topic was deleted or re-created. The
     /// coordinator handles that: it revokes the partitions and assigns those of the new topic.
-    fn is_for_the_group(&self, refusal: &Refusal) -> bool {
+    fn is_handled_by_coordinator(&self, refusal: &Refusal) -> bool {
         let gone = [reason::TOPIC_ID_MISMATCH, reason::UNKNOWN_TOPIC];
         self.settings.group.is_some() && gone.contains(&refusal.reason())
     }
@@ -723,31 +755,33 @@ impl Driver {
                 // before reading.
                 self.revived.insert(seek.partition);
                 self.leaders.clear();
-                self.refresher.want();
+                self.refresher.request_refresh();
             }
         }
-        let line = cursor.stream.and_then(|stream| self.lines.get(&stream));
-        if let (Some(_), Some(line)) = (cursor.near.take(), line) {
+        let broker = cursor.stream.and_then(|stream| self.streams.get(&stream));
+        if let (Some(_), Some(broker)) = (cursor.rack_replica.take(), broker) {
             // Only the leader can resolve some positions.
-            line.stop(&self.settings.topic, seek.partition);
+            broker.stop(&self.settings.topic, seek.partition);
             cursor.detach(now, None);
         }
-        let line = cursor.stream.and_then(|stream| self.lines.get(&stream));
-        match line {
-            Some(line) => {
+        let broker = cursor.stream.and_then(|stream| self.streams.get(&stream));
+        match broker {
+            Some(broker) => {
                 cursor.awaiting += 1;
-                let wanted = wanted(&self.settings, &self.topic_id, seek.partition, cursor);
-                line.stream.send(Request::Seek(wanted));
+                let partition_request =
+                    partition_request(&self.settings, &self.topic_id, seek.partition, cursor);
+                broker.stream.send(Request::Seek(partition_request));
             }
             None => cursor.detach(now, None),
         }
     }
 
-    fn update_place(&self, number: u32, generation: u64, update: impl FnOnce(&mut Place)) {
-        let mut places = self.places.lock();
-        let place = places.get_mut(&number).filter(|place| place.generation == generation);
-        if let Some(place) = place {
-            update(place);
+    fn update_read_state(&self, number: u32, generation: u64, update: impl FnOnce(&mut ReadState)) {
+        let mut read_states = self.read_states.lock();
+        let read_state =
+            read_states.get_mut(&number).filter(|read_state| read_state.generation == generation);
+        if let Some(read_state) = read_state {
+            update(read_state);
         }
     }
 }

@@ -11,7 +11,7 @@ use futures::Stream;
 use highwater_proto::batch::{BatchError, BatchView, RecordView, Records};
 use tokio::sync::mpsc;
 
-use crate::consumer::queue::{Chunk, Held, Item, Order, Place, Places, Seek};
+use crate::consumer::queue::{BufferedBytes, Chunk, Command, Item, ReadState, ReadStates, Seek};
 use crate::error::{ConsumeError, Refusal};
 use crate::record::Event;
 use crate::spans::received;
@@ -40,11 +40,11 @@ use crate::types::Start;
 pub struct Events {
     topic: Arc<str>,
     items: mpsc::UnboundedReceiver<Item>,
-    orders: mpsc::UnboundedSender<Order>,
-    places: Places,
+    commands: mpsc::UnboundedSender<Command>,
+    read_states: ReadStates,
     current: Option<Current>,
     /// An error to return after the events that preceded it.
-    trouble: Option<ConsumeError>,
+    pending_error: Option<ConsumeError>,
     /// Whether the driver has died and that has been reported.
     has_stopped: bool,
 }
@@ -59,7 +59,7 @@ struct Current {
     next_offset: i64,
     batches: std::vec::IntoIter<Bytes>,
     records: Option<Records>,
-    held: Held,
+    held: BufferedBytes,
 }
 
 impl Current {
@@ -93,10 +93,18 @@ impl Events {
     pub(crate) fn new(
         topic: Arc<str>,
         items: mpsc::UnboundedReceiver<Item>,
-        orders: mpsc::UnboundedSender<Order>,
-        places: Places,
+        commands: mpsc::UnboundedSender<Command>,
+        read_states: ReadStates,
     ) -> Self {
-        Self { topic, items, orders, places, current: None, trouble: None, has_stopped: false }
+        Self {
+            topic,
+            items,
+            commands,
+            read_states,
+            current: None,
+            pending_error: None,
+            has_stopped: false,
+        }
     }
 
     /// Returns the remaining events that arrived together for one partition, or `None` when every
@@ -110,8 +118,8 @@ impl Events {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<EventBatch, ConsumeError>>> {
         loop {
-            if let Some(trouble) = self.trouble.take() {
-                return Poll::Ready(Some(Err(trouble)));
+            if let Some(pending_error) = self.pending_error.take() {
+                return Poll::Ready(Some(Err(pending_error)));
             }
             let Some(current) = &self.current else {
                 match self.poll_item(context) {
@@ -127,7 +135,7 @@ impl Events {
             while let Some(next) = self.next_of_current() {
                 match next {
                     Ok(event) => events.push(event),
-                    Err(error) => self.trouble = Some(error),
+                    Err(error) => self.pending_error = Some(error),
                 }
             }
             if !events.is_empty() {
@@ -151,15 +159,15 @@ impl Events {
             Ok(Some(record)) => Some(Ok(Event::stored(&self.topic, partition, record))),
             Ok(None) => {
                 let next_offset = current.next_offset;
-                self.put_down(|place| place.position = Some(next_offset));
+                self.release_chunk(|read_state| read_state.position = Some(next_offset));
                 None
             }
             Err(source) => {
                 let offset = current.position;
-                self.put_down(|place| {
-                    place.position = Some(offset);
+                self.release_chunk(|read_state| {
+                    read_state.position = Some(offset);
                     // Yielding anything after the corrupt batch would leave a gap.
-                    place.ended = true;
+                    read_state.ended = true;
                 });
                 let (topic, source) = (self.topic.to_string(), Arc::new(source));
                 Some(Err(ConsumeError::Damaged { topic, partition, offset, source }))
@@ -168,12 +176,14 @@ impl Events {
     }
 
     /// Releases the current chunk and updates its partition's state.
-    fn put_down(&mut self, update: impl FnOnce(&mut Place)) {
+    fn release_chunk(&mut self, update: impl FnOnce(&mut ReadState)) {
         let Some(current) = self.current.take() else { return };
-        let mut places = self.places.lock();
-        let place = places.get_mut(&current.partition);
-        if let Some(place) = place.filter(|place| place.generation == current.generation) {
-            update(place);
+        let mut read_states = self.read_states.lock();
+        let read_state = read_states.get_mut(&current.partition);
+        if let Some(read_state) =
+            read_state.filter(|read_state| read_state.generation == current.generation)
+        {
+            update(read_state);
         }
     }
 
@@ -191,28 +201,30 @@ impl Events {
                 }
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => {
-                    let all_ended = self.places.lock().values().all(|place| place.ended);
+                    let all_ended =
+                        self.read_states.lock().values().all(|read_state| read_state.ended);
                     return if all_ended { Poll::Ready(None) } else { Poll::Pending };
                 }
             };
-            let mut places = self.places.lock();
+            let mut read_states = self.read_states.lock();
             match item {
                 Item::Chunk(chunk) => {
-                    let place = places.get(&chunk.partition);
+                    let read_state = read_states.get(&chunk.partition);
                     // Discard chunks that were requested before a seek.
-                    if place.is_some_and(|it| it.generation == chunk.generation && !it.ended) {
-                        drop(places);
+                    if read_state.is_some_and(|it| it.generation == chunk.generation && !it.ended) {
+                        drop(read_states);
                         self.current = Some(Current::new(chunk));
                         return Poll::Ready(Some(Ok(())));
                     }
                 }
-                Item::Trouble { partition, generation, ends, error } => {
-                    let place = places.get_mut(&partition);
-                    if let Some(place) = place.filter(|it| it.generation == generation && !it.ended)
+                Item::Error { partition, generation, ends, error } => {
+                    let read_state = read_states.get_mut(&partition);
+                    if let Some(read_state) =
+                        read_state.filter(|it| it.generation == generation && !it.ended)
                     {
-                        place.ended = ends;
+                        read_state.ended = ends;
                         if let ConsumeError::Truncated { truncated_to, .. } = error {
-                            place.position = Some(truncated_to);
+                            read_state.position = Some(truncated_to);
                         }
                         return Poll::Ready(Some(Err(error)));
                     }
@@ -224,57 +236,61 @@ impl Events {
     /// Returns the offset of the next event from a partition, or `None` if it is not known yet or
     /// the partition is not part of the subscription.
     pub fn position(&self, partition: u32) -> Option<i64> {
-        let place = self.places.lock().get(&partition).copied()?;
-        self.with_current(partition, &place)
+        let read_state = self.read_states.lock().get(&partition).copied()?;
+        self.with_current(partition, &read_state)
     }
 
     /// Returns all known positions, by partition.
     pub fn positions(&self) -> BTreeMap<u32, i64> {
-        let places = self.places.lock();
-        let known = places.iter().filter_map(|(partition, place)| {
-            Some((*partition, self.with_current(*partition, place)?))
+        let read_states = self.read_states.lock();
+        let known = read_states.iter().filter_map(|(partition, read_state)| {
+            Some((*partition, self.with_current(*partition, read_state)?))
         });
         known.collect()
     }
 
-    fn with_current(&self, partition: u32, place: &Place) -> Option<i64> {
+    fn with_current(&self, partition: u32, read_state: &ReadState) -> Option<i64> {
         let current = self.current.as_ref();
         let current = current.filter(|current| current.partition == partition);
-        current.map_or(place.position, |current| Some(current.position))
+        current.map_or(read_state.position, |current| Some(current.position))
     }
 
     /// Returns a partition's high watermark as last reported by its broker, if it has reported one.
     /// Subtract [`Events::position`] to get the lag.
     pub fn high_watermark(&self, partition: u32) -> Option<i64> {
-        self.places.lock().get(&partition)?.high_watermark
+        self.read_states.lock().get(&partition)?.high_watermark
     }
 
     /// Returns the partitions that have ended. Their final error has been delivered, and they yield
     /// nothing more until a seek.
     pub fn ended(&self) -> Vec<u32> {
-        let places = self.places.lock();
-        places.iter().filter(|(_, place)| place.ended).map(|(partition, _)| *partition).collect()
+        let read_states = self.read_states.lock();
+        read_states
+            .iter()
+            .filter(|(_, read_state)| read_state.ended)
+            .map(|(partition, _)| *partition)
+            .collect()
     }
 
     /// Moves a partition's position and discards its buffered events. Also restarts a partition
     /// that has ended.
     pub fn seek(&mut self, partition: u32, to: Start) -> Result<(), ConsumeError> {
-        let mut places = self.places.lock();
-        let Some(place) = places.get_mut(&partition) else {
+        let mut read_states = self.read_states.lock();
+        let Some(read_state) = read_states.get_mut(&partition) else {
             let topic = self.topic.to_string();
             return Err(ConsumeError::NoSuchPartition { topic, partition });
         };
-        place.generation += 1;
-        place.ended = false;
-        place.position = match to {
+        read_state.generation += 1;
+        read_state.ended = false;
+        read_state.position = match to {
             Start::Offset(offset) => Some(offset),
             Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
         };
-        let generation = place.generation;
-        drop(places);
+        let generation = read_state.generation;
+        drop(read_states);
         self.current.take_if(|current| current.partition == partition);
         // This fails only if the driver has died, which the stream reports.
-        _ = self.orders.send(Order::Seek(Seek { partition, to, generation, topic_id: None }));
+        _ = self.commands.send(Command::Seek(Seek { partition, to, generation, topic_id: None }));
         Ok(())
     }
 
@@ -284,22 +300,22 @@ impl Events {
     }
 
     /// Returns the next event of the current chunk, if the chunk has this partition and generation.
-    pub(crate) fn next_at_hand(&mut self, partition: u32, generation: u64) -> Option<Event> {
+    pub(crate) fn next_buffered(&mut self, partition: u32, generation: u64) -> Option<Event> {
         let is_it = |it: &&Current| (it.partition, it.generation) == (partition, generation);
-        if self.trouble.is_some() || self.current.as_ref().filter(is_it).is_none() {
+        if self.pending_error.is_some() || self.current.as_ref().filter(is_it).is_none() {
             return None;
         }
         match self.next_of_current()? {
             Ok(event) => Some(event),
             Err(error) => {
-                self.trouble = Some(error);
+                self.pending_error = Some(error);
                 None
             }
         }
     }
 
     /// Returns the seek generation of the current chunk.
-    pub(crate) fn generation_at_hand(&self) -> Option<u64> {
+    pub(crate) fn current_generation(&self) -> Option<u64> {
         self.current.as_ref().map(|current| current.generation)
     }
 
@@ -314,8 +330,8 @@ impl Stream for Events {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        if let Some(trouble) = this.trouble.take() {
-            return Poll::Ready(Some(Err(trouble)));
+        if let Some(pending_error) = this.pending_error.take() {
+            return Poll::Ready(Some(Err(pending_error)));
         }
         loop {
             if let Some(event) = this.next_of_current() {

@@ -22,13 +22,13 @@ use crate::tasks::Task;
 use crate::topic;
 use crate::types::Start;
 
-use driver::{Driver, Ends};
+use driver::{Driver, DriverChannels};
 pub use events::{EventBatch, Events};
-use queue::{Account, Order};
+use queue::{Account, Command};
 
 /// The minimum stall and heartbeat timeout. With zero, the driver would report stalls or reconnect
 /// in a busy loop.
-const MOMENT: Duration = Duration::from_millis(100);
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// Configures a subscription; created by [`Client::consumer`]. Clones subscribe independently.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ impl ConsumerBuilder {
     /// [`ConsumeError::Stalled`]. The error repeats at this interval while the consumer keeps
     /// retrying. Default: 30 s.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.stall_timeout = bounded(timeout).max(MOMENT);
+        self.settings.stall_timeout = bounded(timeout).max(TIMEOUT_MIN);
         self
     }
 
@@ -116,7 +116,7 @@ impl ConsumerBuilder {
     /// Brokers send data or a heartbeat at least every two seconds. After 2.5 s of silence, or half
     /// of this timeout if that is less, the consumer checks for a new leader.
     pub fn heartbeat_timeout(mut self, silence: Duration) -> Self {
-        self.settings.heartbeat_timeout = bounded(silence).max(MOMENT);
+        self.settings.heartbeat_timeout = bounded(silence).max(TIMEOUT_MIN);
         self
     }
 
@@ -147,8 +147,8 @@ impl ConsumerBuilder {
     pub(crate) async fn subscribe_to_nothing(mut self) -> Result<Reading, ConsumeError> {
         self.settings.partitions = Some(Vec::new());
         let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
-        let (placed, _) = oneshot::channel();
-        Ok(self.begin(&view, placed))
+        let (resolved, _) = oneshot::channel();
+        Ok(self.begin(&view, resolved))
     }
 
     /// Starts the subscription.
@@ -158,13 +158,13 @@ impl ConsumerBuilder {
     pub async fn subscribe(self) -> Result<Events, ConsumeError> {
         let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
         check_partitions(&self.settings, &view).map_err(|refusal| self.refused(refusal))?;
-        let must_be_placed = self.settings.must_be_placed();
+        let must_resolve_start = self.settings.must_resolve_start();
         let text = "not every partition could be reached in time";
         let late = self.refused(Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, text));
         let deadline = self.deadline();
-        let (placed_in, placed) = oneshot::channel();
-        let Reading { events, .. } = self.begin(&view, placed_in);
-        if must_be_placed && tokio::time::timeout_at(deadline, placed).await.is_err() {
+        let (resolved_tx, resolved) = oneshot::channel();
+        let Reading { events, .. } = self.begin(&view, resolved_tx);
+        if must_resolve_start && tokio::time::timeout_at(deadline, resolved).await.is_err() {
             return Err(late);
         }
         Ok(events)
@@ -180,40 +180,46 @@ impl ConsumerBuilder {
     }
 
     async fn look_up(&self, deadline: Instant) -> Result<Arc<TopicView>, Refusal> {
-        let patience = self.settings.topic_wait;
-        let found = topic::find(&self.client, &self.settings.topic, patience, deadline).await;
+        let topic_wait = self.settings.topic_wait;
+        let found = topic::find(&self.client, &self.settings.topic, topic_wait, deadline).await;
         found.map_err(Refusal::nothing_sent)
     }
 
     /// Spawns the driver. `resolved` is notified when every start position is resolved.
-    fn begin(self, view: &TopicView, placed: oneshot::Sender<()>) -> Reading {
+    fn begin(self, view: &TopicView, resolved: oneshot::Sender<()>) -> Reading {
         let Self { client, settings } = self;
         let topic = Arc::from(settings.topic.as_str());
         let shared = client.shared.clone();
-        let (items_in, items) = mpsc::unbounded_channel();
-        let (orders_in, orders) = mpsc::unbounded_channel();
+        let (items_tx, items) = mpsc::unbounded_channel();
+        let (commands_tx, commands) = mpsc::unbounded_channel();
         let account = Arc::new(Account::new());
-        let places = queue::Places::default();
-        let (account_in, places_in) = (account.clone(), places.clone());
-        let ends = Ends { account: account_in, places: places_in, items: items_in, orders, placed };
+        let read_states = queue::ReadStates::default();
+        let (account_for_driver, read_states_for_driver) = (account.clone(), read_states.clone());
+        let ends = DriverChannels {
+            account: account_for_driver,
+            read_states: read_states_for_driver,
+            items: items_tx,
+            commands,
+            resolved,
+        };
         shared.env.spawn(Task::Consumer, Driver::new(client, settings, view, ends).run());
-        let events = Events::new(topic, items, orders_in.clone(), places.clone());
-        Reading { events, orders: orders_in, places, account }
+        let events = Events::new(topic, items, commands_tx.clone(), read_states.clone());
+        Reading { events, commands: commands_tx, read_states, account }
     }
 }
 
 /// A subscription together with the handles that a group member uses to add and remove partitions.
 pub(crate) struct Reading {
     pub(crate) events: Events,
-    pub(crate) orders: mpsc::UnboundedSender<Order>,
-    pub(crate) places: queue::Places,
+    pub(crate) commands: mpsc::UnboundedSender<Command>,
+    pub(crate) read_states: queue::ReadStates,
     pub(crate) account: Arc<Account>,
 }
 
 impl Settings {
     /// Returns whether a start position depends on time, so that `subscribe` must wait until it is
     /// resolved.
-    fn must_be_placed(&self) -> bool {
+    fn must_resolve_start(&self) -> bool {
         let mut starts = self.starts.values().chain(std::iter::once(&self.start));
         starts.any(|start| matches!(start, Start::Latest | Start::Timestamp(_)))
     }
@@ -222,8 +228,8 @@ impl Settings {
 /// Checks that every requested partition exists.
 fn check_partitions(settings: &Settings, view: &TopicView) -> Result<(), Refusal> {
     let count = view.partitions();
-    let asked = settings.partitions.iter().flatten().chain(settings.starts.keys());
-    let Some(unknown) = asked.copied().find(|partition| *partition >= count) else {
+    let requested = settings.partitions.iter().flatten().chain(settings.starts.keys());
+    let Some(unknown) = requested.copied().find(|partition| *partition >= count) else {
         return Ok(());
     };
     let topic = &settings.topic;

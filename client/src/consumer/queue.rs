@@ -17,7 +17,7 @@ use crate::types::Start;
 pub(crate) enum Item {
     Chunk(Chunk),
     /// An error in a partition. If `ends` is set, nothing follows until a seek.
-    Trouble {
+    Error {
         partition: u32,
         generation: u64,
         ends: bool,
@@ -36,17 +36,17 @@ pub(crate) struct Chunk {
     /// The offset after the last record.
     pub(crate) next_offset: i64,
     pub(crate) batches: Vec<Bytes>,
-    pub(crate) held: Held,
+    pub(crate) held: BufferedBytes,
 }
 
 /// Buffered bytes, which return to the budget on drop.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct BufferedBytes {
     pub(crate) bytes: u64,
     account: Arc<Account>,
 }
 
-impl Drop for Held {
+impl Drop for BufferedBytes {
     fn drop(&mut self) {
         self.account.release(self.bytes);
     }
@@ -56,9 +56,9 @@ impl Drop for Held {
 #[derive(Debug)]
 pub(crate) struct Account {
     held: AtomicU64,
-    given_back: AtomicU64,
+    released: AtomicU64,
     /// The number of released bytes at which the driver is woken.
-    tell_at: AtomicU64,
+    wake_at: AtomicU64,
     pub(crate) wake: Notify,
 }
 
@@ -66,16 +66,16 @@ impl Account {
     pub(crate) fn new() -> Self {
         Self {
             held: AtomicU64::new(0),
-            given_back: AtomicU64::new(0),
-            tell_at: AtomicU64::new(1),
+            released: AtomicU64::new(0),
+            wake_at: AtomicU64::new(1),
             wake: Notify::new(),
         }
     }
 
     /// Charges received bytes to the budget.
-    pub(crate) fn hold(self: &Arc<Self>, bytes: u64) -> Held {
+    pub(crate) fn hold(self: &Arc<Self>, bytes: u64) -> BufferedBytes {
         self.held.fetch_add(bytes, Ordering::AcqRel);
-        Held { bytes, account: self.clone() }
+        BufferedBytes { bytes, account: self.clone() }
     }
 
     /// Returns whether any bytes are buffered.
@@ -85,24 +85,24 @@ impl Account {
 
     fn release(&self, bytes: u64) {
         self.held.fetch_sub(bytes, Ordering::AcqRel);
-        let given_back = self.given_back.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        if given_back >= self.tell_at.load(Ordering::Acquire) {
+        let released = self.released.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        if released >= self.wake_at.load(Ordering::Acquire) {
             self.wake.notify_one();
         }
     }
 
     /// Returns the buffered bytes, and arranges to wake the driver once `wake_at` more are
     /// released.
-    pub(crate) fn look(&self, tell_at: u64) -> u64 {
-        self.tell_at.store(tell_at.max(1), Ordering::Release);
-        self.given_back.store(0, Ordering::Release);
+    pub(crate) fn poll_buffered(&self, wake_at: u64) -> u64 {
+        self.wake_at.store(wake_at.max(1), Ordering::Release);
+        self.released.store(0, Ordering::Release);
         self.held.load(Ordering::Acquire)
     }
 }
 
 /// The application's progress in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ReadState {
     /// The next offset to yield.
     pub(crate) position: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
@@ -113,11 +113,11 @@ pub(crate) struct Place {
 }
 
 /// The read states, by partition.
-pub(crate) type Places = Arc<Mutex<BTreeMap<u32, Place>>>;
+pub(crate) type ReadStates = Arc<Mutex<BTreeMap<u32, ReadState>>>;
 
 /// A command to the driver.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum Command {
     /// Moves a partition's position. A group member also uses it to add a partition.
     Seek(Seek),
     /// Removes a partition.
@@ -139,17 +139,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_driver_is_told_when_enough_was_given_back_and_not_before() {
+    fn driver_is_woken_only_when_enough_bytes_are_released() {
         let account = Arc::new(Account::new());
         let (one, two) = (account.hold(60), account.hold(60));
-        assert_eq!(account.look(100), 120);
+        assert_eq!(account.poll_buffered(100), 120);
         drop(one);
-        assert_eq!(account.given_back.load(Ordering::Acquire), 60);
+        assert_eq!(account.released.load(Ordering::Acquire), 60);
         let mut woken = Box::pin(account.wake.notified());
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         assert!(woken.as_mut().poll(&mut context).is_pending());
         drop(two);
         assert!(woken.as_mut().poll(&mut context).is_ready());
-        assert_eq!(account.look(1), 0);
+        assert_eq!(account.poll_buffered(1), 0);
     }
 }

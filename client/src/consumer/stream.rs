@@ -13,12 +13,12 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::last_word::LastWord;
+use crate::last_word::StreamEndGuard;
 use crate::tasks::Task;
 
 /// An event on a stream.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum StreamEvent {
     /// The broker has accepted the stream.
     Opened,
     /// The broker sent a response.
@@ -43,17 +43,19 @@ impl Stream {
         address: Arc<str>,
         init: v1::SubscribeInit,
         id: u64,
-        heard: mpsc::UnboundedSender<(u64, Heard)>,
+        inbound: mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Self {
         let (requests, outbound) = mpsc::unbounded_channel();
         let stream = Self {
             requests,
             task: client.shared.env.spawn(Task::SubscribeStream, {
                 let client = client.clone();
-                let last_word = LastWord::new(id, heard, Heard::Lost, "a subscribe stream");
+                let guard =
+                    StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a subscribe stream");
                 async move {
-                    let lost = listen(&client, &address, outbound, id, &last_word.heard).await;
-                    last_word.say(lost);
+                    let lost =
+                        forward_responses(&client, &address, outbound, id, &guard.inbound).await;
+                    guard.finish(lost);
                 }
             }),
         };
@@ -74,42 +76,42 @@ impl Drop for Stream {
 }
 
 /// Forwards responses until the stream ends, and returns why it ended.
-async fn listen(
+async fn forward_responses(
     client: &Client,
     address: &Arc<str>,
     outbound: mpsc::UnboundedReceiver<v1::SubscribeRequest>,
     id: u64,
-    heard: &mpsc::UnboundedSender<(u64, Heard)>,
+    inbound: &mpsc::UnboundedSender<(u64, StreamEvent)>,
 ) -> Refusal {
     let connections = &client.shared.connections;
-    let patience = connections.connect_timeout();
-    let place = match connections.place(address, Traffic::Rest) {
-        Ok(place) => place,
+    let timeout = connections.connect_timeout();
+    let slot = match connections.slot(address, Traffic::Rest) {
+        Ok(slot) => slot,
         Err(refusal) => return refusal,
     };
-    let open = connections.open(&place, grpc::SUBSCRIBE, outbound);
-    let opened = tokio::time::timeout(patience, open).await;
-    let mut answers: Streaming<v1::SubscribeResponse> = match opened {
-        Ok(Ok(answers)) => answers,
+    let open = connections.open(&slot, grpc::SUBSCRIBE, outbound);
+    let opened = tokio::time::timeout(timeout, open).await;
+    let mut responses: Streaming<v1::SubscribeResponse> = match opened {
+        Ok(Ok(responses)) => responses,
         Ok(Err(refusal)) => return refusal,
         Err(_late) => {
             return Refusal::connection(format!(
-                "{address} did not open the stream within {patience:?}"
+                "{address} did not open the stream within {timeout:?}"
             ));
         }
     };
-    if heard.send((id, Heard::Opened)).is_err() {
+    if inbound.send((id, StreamEvent::Opened)).is_err() {
         return Refusal::connection("the consumer is gone");
     }
     loop {
-        let message = match answers.message().await {
+        let message = match responses.message().await {
             Ok(Some(response)) => response.message,
             Ok(None) => return Refusal::connection(format!("{address} closed the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
         // `None` is a message type from a later version.
         if let Some(message) = message
-            && heard.send((id, Heard::Message(message))).is_err()
+            && inbound.send((id, StreamEvent::Message(message))).is_err()
         {
             return Refusal::connection("the consumer is gone");
         }

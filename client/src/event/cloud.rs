@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_no_text_is_only_the_key() {
+    fn non_utf8_key_gets_no_partition_key_header() {
         let headers = Attributes::new("e", "/s").headers("t.v1", "application/json", Some(&[0xff]));
         assert!(headers.iter().all(|header| header.key != PARTITION_KEY));
     }

@@ -78,7 +78,7 @@ use structured::Mode;
 #[cfg(feature = "opentelemetry")]
 pub(crate) use trace::current as current_trace;
 pub(crate) use trace::{
-    Current as CurrentTrace, headers as trace_headers, of as trace_of, step_of,
+    Current as CurrentTrace, headers as trace_headers, of as trace_of, trace_context_of,
     within as within_trace,
 };
 pub use trace::{InvalidTrace, TraceContext};
@@ -244,7 +244,7 @@ impl crate::Event {
     }
 
     /// Returns an error message if this is a structured CloudEvent whose type cannot be determined.
-    pub(crate) fn is_sealed(&self) -> Option<String> {
+    pub(crate) fn envelope_error(&self) -> Option<String> {
         match structured::mode(self) {
             Mode::Other(format) => Some(format!(
                 "it is a CloudEvent in the unsupported format {format}; use application/cloudevents+json or binary mode"
@@ -277,7 +277,7 @@ impl crate::Event {
     }
 
     /// Returns the publisher's trace context together with its `tracestate`.
-    pub(crate) fn step(&self) -> Option<CurrentTrace> {
+    pub(crate) fn trace_context(&self) -> Option<CurrentTrace> {
         let state = self.traced(TRACESTATE, "ce_tracestate").map(Arc::from);
         self.trace().map(|trace| CurrentTrace { trace, state })
     }
@@ -309,7 +309,7 @@ impl crate::Event {
                 _ => format!("its envelope has type {found}"),
             }));
         }
-        if let Some(why) = self.is_sealed() {
+        if let Some(why) = self.envelope_error() {
             return Err(error(why));
         }
         let data = match &self.value {
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_comes_back_as_it_was_in_either_format() {
+    fn event_round_trips_in_both_formats() {
         let placed = Placed { order: "o-1".into() };
         let event = read(crate::Record::of(&placed, &attributes()).unwrap());
         assert_eq!(event.decode::<Placed>().unwrap(), placed);
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_decoded_says_where_it_is_and_what_it_is() {
+    fn decode_error_reports_the_location_and_the_type() {
         let placed = Placed { order: "o-1".into() };
         let mut event = read(crate::Record::of(&placed, &attributes()).unwrap());
         let error = event.decode::<Reserved>().unwrap_err();
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_names_no_type_is_read_as_what_is_asked_for() {
+    fn untyped_record_decodes_as_the_requested_type() {
         let mut event = read(crate::Record::new(r#"{"order":"o-1"}"#));
         assert_eq!(event.decode::<Placed>().unwrap().order, "o-1");
         assert!(!event.is::<Placed>());

@@ -40,12 +40,12 @@ pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
 
 /// Splits a JSON object into its keys and raw values, so that the data is preserved byte for byte.
 fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
-    let wrong = |error: serde_json::Error| format!("its envelope is not valid JSON: {error}");
-    serde_json::from_slice::<IgnoredAny>(object).map_err(wrong)?;
+    let invalid = |error: serde_json::Error| format!("its envelope is not valid JSON: {error}");
+    serde_json::from_slice::<IgnoredAny>(object).map_err(invalid)?;
     let skip = |mut rest: &'_ [u8], what: u8| -> Option<usize> {
         let before = rest.len();
-        while let [b' ' | b'\n' | b'\r' | b'\t', behind @ ..] = rest {
-            rest = behind;
+        while let [b' ' | b'\n' | b'\r' | b'\t', tail @ ..] = rest {
+            rest = tail;
         }
         (rest.first() == Some(&what)).then(|| before - rest.len() + 1)
     };
@@ -54,10 +54,10 @@ fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
     // The JSON is known to be valid, so each member is followed by a comma or the closing brace.
     while skip(&object[at..], b'}').is_none() {
         at += skip(&object[at..], b',').unwrap_or(0);
-        let (key, bytes) = next::<String>(&object[at..]).map_err(wrong)?;
+        let (key, bytes) = next::<String>(&object[at..]).map_err(invalid)?;
         at += bytes;
         at += skip(&object[at..], b':').unwrap_or(0);
-        let (_, bytes) = next::<IgnoredAny>(&object[at..]).map_err(wrong)?;
+        let (_, bytes) = next::<IgnoredAny>(&object[at..]).map_err(invalid)?;
         found.push((key, object[at..at + bytes].trim_ascii()));
         at += bytes;
     }
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_stays_as_it_was_written() {
+    fn data_is_preserved_byte_for_byte() {
         let envelope = Bytes::from_static(
             b" { \"type\" : \"a.b\", \"n\":1.10 ,\"data\" : { \"x\": 12345678901234567890123, \"y\":[1 , \"}\"] } } ",
         );
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_json_and_bytes_are_taken_out_of_their_strings() {
+    fn text_and_base64_data_are_decoded() {
         let of = |text: &'static str| data(&Bytes::from_static(text.as_bytes()));
         let xml = of(r#"{"datacontenttype":"text/xml","data":"<much wow=\"xml\"/>"}"#);
         assert_eq!(xml.unwrap().unwrap(), &b"<much wow=\"xml\"/>"[..]);
@@ -154,8 +154,8 @@ mod tests {
         }
         assert_eq!(of(r#"{"data":null}"#).unwrap(), None);
         assert_eq!(of("{}").unwrap(), None);
-        for wrong in [r#"{"data_base64":"Z"}"#, r#"{"data_base64":"Zm 8"}"#, "{", "[]", "1"] {
-            assert!(of(wrong).is_err(), "{wrong}");
+        for invalid in [r#"{"data_base64":"Z"}"#, r#"{"data_base64":"Zm 8"}"#, "{", "[]", "1"] {
+            assert!(of(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) fn of(headers: &[Header]) -> Option<Current> {
 }
 
 /// Pairs `trace` with this task's `tracestate`, if both belong to the same trace.
-pub(crate) fn step_of(trace: TraceContext) -> Current {
+pub(crate) fn trace_context_of(trace: TraceContext) -> Current {
     Current { trace, state: state_of(&trace) }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_well_formed_traces_are_taken() {
+    fn only_well_formed_traceparents_parse() {
         let trace = "0af7651916cd43dd8448eb211c80319c";
         let parent = "b7ad6b7169203331";
         let fine = [format!("00-{trace}-{parent}-00"), format!("01-{trace}-{parent}-01-more")];

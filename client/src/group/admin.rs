@@ -7,13 +7,13 @@ use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
 use super::types::{self, GroupDescription, GroupOffset, GroupPartition};
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::connections::group_service;
 use crate::error::{AdminError, reason};
 use crate::types::{FetchOptions, Start};
 
 /// The most partitions whose time lag is fetched concurrently.
-const LOOKS_AT_ONCE: usize = 16;
+const CONCURRENT_FETCHES_MAX: usize = 16;
 
 impl Admin {
     /// Describes a consumer group: members, partitions, lag, and for each partition that is not
@@ -24,7 +24,7 @@ impl Admin {
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self
-            .call(Repeat::Freely, request, async |channel, request| {
+            .call(RetryMode::Always, request, async |channel, request| {
                 group_service(channel).describe(request).await
             })
             .await?;
@@ -59,7 +59,7 @@ impl Admin {
             .collect();
         let partitions = futures::stream::iter(partitions)
             .map(|partition| self.with_age(partition))
-            .buffered(LOOKS_AT_ONCE)
+            .buffered(CONCURRENT_FETCHES_MAX)
             .try_collect()
             .await?;
         Ok(GroupDescription {
@@ -93,12 +93,12 @@ impl Admin {
     /// Returns a consumer group's committed offsets; empty if it has none.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, AdminError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
-        let answer = self
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = self
+            .call(RetryMode::Always, request, async |channel, request| {
                 group_service(channel).fetch_offsets(request).await
             })
             .await?;
-        Ok(answer.offsets.into_iter().map(Into::into).collect())
+        Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
     /// Commits offsets for a consumer group without members. Offsets only move forward; use
@@ -117,7 +117,7 @@ impl Admin {
         let request =
             v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
         // Committing the same offsets again is idempotent.
-        self.call(Repeat::Freely, request, async |channel, request| {
+        self.call(RetryMode::Always, request, async |channel, request| {
             group_service(channel).commit_offsets(request).await
         })
         .await
@@ -146,22 +146,22 @@ impl Admin {
         };
         // An offset or a timestamp means the same in a retry, but the end of the log may have
         // moved.
-        let repeat = match to {
-            Start::Latest if !dry_run => Repeat::UnlessItMayHaveHappened,
-            _ => Repeat::Freely,
+        let retry_mode = match to {
+            Start::Latest if !dry_run => RetryMode::IfNotApplied,
+            _ => RetryMode::Always,
         };
-        let answer = self
-            .call(repeat, request, async |channel, request| {
+        let response = self
+            .call(retry_mode, request, async |channel, request| {
                 group_service(channel).reset_offsets(request).await
             })
             .await?;
-        Ok(answer.offsets.into_iter().map(Into::into).collect())
+        Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
     /// Deletes a consumer group without members, including its committed offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
-        self.call(Repeat::UnlessItMayHaveHappened, request, async |channel, request| {
+        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
             group_service(channel).delete(request).await
         })
         .await

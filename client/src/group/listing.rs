@@ -78,9 +78,9 @@ impl Admin {
     async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
         let ClusterInfo { nodes, metadata_leader, .. } = self.cluster_info().await?;
         // A stalled node must leave time for another attempt, after its successor is elected.
-        let patience = self.client.shared.config.request_timeout / 2;
+        let timeout = self.client.shared.config.request_timeout / 2;
         let mut responses: FuturesUnordered<_> =
-            nodes.iter().map(|node| self.list_groups_on(node, patience)).collect();
+            nodes.iter().map(|node| self.list_groups_on(node, timeout)).collect();
         let mut groups = BTreeMap::new();
         let mut coverage = Coverage::default();
         let mut unavailable_nodes = BTreeMap::new();
@@ -134,7 +134,7 @@ impl Admin {
     async fn list_groups_on(
         &self,
         node: &NodeDescription,
-        patience: Duration,
+        timeout: Duration,
     ) -> (u64, Result<NodeListing, Refusal>) {
         let response = async {
             if !node.alive {
@@ -142,7 +142,7 @@ impl Admin {
             }
             let address: Arc<str> = Arc::from(node.address.as_str());
             let mut service = group_service(self.client.shared.connections.channel(&address)?);
-            within(patience, async {
+            within(timeout, async {
                 let response = service.list(v1::GroupServiceListRequest {}).await?;
                 let coverage = response.metadata().get(COVERAGE_KEY);
                 let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));

@@ -17,14 +17,14 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::tracker::Tracker;
 use crate::breaker::BreakerState;
-use crate::consumer::queue::{Account, Order, Place, Places, Seek};
+use crate::consumer::queue::{Account, Command, ReadState, ReadStates, Seek};
 use crate::env::NEVER;
 use crate::error::ConsumeError;
 use crate::types::Start;
 
 /// A partition that this member owns.
 #[derive(Debug)]
-struct Held {
+struct Ownership {
     /// Unique within this member, unlike the epoch, which can repeat in another cluster.
     id: u64,
     epoch: u64,
@@ -41,60 +41,60 @@ struct Held {
     sent: Option<i64>,
 }
 
-impl Held {
+impl Ownership {
     /// Returns whether the partition is being revoked and none of its events is being handled.
     fn is_idle(&self) -> bool {
-        !self.is_open && self.tracker.out() == 0
+        !self.is_open && self.tracker.handling() == 0
     }
 }
 
 #[derive(Debug, Default)]
 struct State {
-    held: BTreeMap<u32, Held>,
+    held: BTreeMap<u32, Ownership>,
     /// The epoch at which each partition was released. Assignments up to that epoch are stale.
     /// Cleared when the cluster changes, because epochs restart.
     released: BTreeMap<u32, u64>,
     /// Released partitions that the coordinator still assigns to this member. The release may have
     /// been lost with the previous coordinator.
-    unheard: BTreeMap<u32, u64>,
+    unconfirmed_releases: BTreeMap<u32, u64>,
     generations: u64,
     /// The total number of events in all trackers.
-    undone: usize,
+    unacked: usize,
     /// Increases whenever the application receives or finishes an event.
     progress: u64,
     /// The tracker entry of the current [`Run`].
-    run: Option<HandedOut>,
+    run: Option<DeliveryId>,
     extend_ms: u32,
     /// Whether the application has disabled the progress timeout.
     is_never_stuck: bool,
-    troubles: VecDeque<ConsumeError>,
+    errors: VecDeque<ConsumeError>,
     has_ended: bool,
     waker: Option<Waker>,
 }
 
 impl State {
     /// Removes a partition.
-    fn let_go(&mut self, partition: u32) {
+    fn remove_partition(&mut self, partition: u32) {
         if let Some(held) = self.held.remove(&partition) {
-            self.undone -= held.tracker.undone();
+            self.unacked -= held.tracker.unacked();
         }
     }
 
     /// Updates a partition's tracker, if the ownership that delivered `it` is still current.
     /// Returns true if the partition can now be released.
-    fn track(&mut self, it: HandedOut, tell: impl FnOnce(&mut Tracker)) -> bool {
+    fn track(&mut self, it: DeliveryId, update: impl FnOnce(&mut Tracker)) -> bool {
         let held = self.held.get_mut(&it.partition).filter(|held| held.id == it.held);
         let Some(held) = held else { return false };
-        self.undone -= held.tracker.undone();
-        tell(&mut held.tracker);
-        self.undone += held.tracker.undone();
+        self.unacked -= held.tracker.unacked();
+        update(&mut held.tracker);
+        self.unacked += held.tracker.unacked();
         held.is_idle()
     }
 
     /// Decides what the stream yields next, and registers the waker for changes.
     fn next(&mut self, unacked_events_max: usize, waker: &Waker) -> Next {
-        if let Some(trouble) = self.troubles.pop_front() {
-            return Next::Trouble(trouble);
+        if let Some(error) = self.errors.pop_front() {
+            return Next::Error(error);
         }
         if self.has_ended {
             return Next::End;
@@ -102,7 +102,7 @@ impl State {
         if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             self.waker = Some(waker.clone());
         }
-        if self.undone < unacked_events_max { Next::Event } else { Next::Later }
+        if self.unacked < unacked_events_max { Next::Event } else { Next::Later }
     }
 
     fn wake(&mut self) {
@@ -149,9 +149,9 @@ pub(crate) struct Membership {
     run: Run,
     /// Whether the session already knows of uncommitted offsets, and will collect them after its
     /// commit interval.
-    is_told: AtomicBool,
-    orders: mpsc::UnboundedSender<Order>,
-    places: Places,
+    is_session_notified: AtomicBool,
+    commands: mpsc::UnboundedSender<Command>,
+    read_states: ReadStates,
     account: Arc<Account>,
     /// The partitions are reported as paused while this breaker is not closed.
     breaker: OnceLock<watch::Receiver<BreakerState>>,
@@ -165,7 +165,7 @@ pub(super) enum Next {
     /// An event, once one is available.
     Event,
     /// An error.
-    Trouble(ConsumeError),
+    Error(ConsumeError),
     /// Nothing for now, because `unacked_events_max` is reached.
     Later,
     /// The end of the stream.
@@ -186,7 +186,7 @@ pub(super) struct Arrived {
 
 /// Identifies a delivered event, batch or run by its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct HandedOut {
+pub(super) struct DeliveryId {
     pub(super) partition: u32,
     /// The id of the partition's [`Ownership`] at the time of delivery.
     pub(super) held: u64,
@@ -201,11 +201,11 @@ impl Membership {
         topic: Arc<str>,
         start: Start,
         unacked_events_max: usize,
-        orders: mpsc::UnboundedSender<Order>,
-        places: Places,
+        commands: mpsc::UnboundedSender<Command>,
+        read_states: ReadStates,
         account: Arc<Account>,
     ) -> Self {
-        let (state, is_told, breaker, changed) = Default::default();
+        let (state, is_session_notified, breaker, changed) = Default::default();
         let run = Run {
             last: AtomicI64::new(0),
             settled: AtomicI64::new(-1),
@@ -217,9 +217,9 @@ impl Membership {
             unacked_events_max,
             state,
             run,
-            is_told,
-            orders,
-            places,
+            is_session_notified,
+            commands,
+            read_states,
             account,
             breaker,
             changed,
@@ -234,9 +234,9 @@ impl Membership {
         let mut state = self.state.lock();
         self.run.is_over.store(true, SeqCst);
         let run = state.run;
-        state.unheard.clear();
+        state.unconfirmed_releases.clear();
         // A different topic id means a different partition, whatever the epoch.
-        let is_lost = |partition: &u32, held: &Held| {
+        let is_lost = |partition: &u32, held: &Ownership| {
             now.get(partition).is_none_or(|it| {
                 it.epoch != held.epoch
                     || (!it.topic_id.is_empty()
@@ -246,7 +246,7 @@ impl Membership {
         let lost = state.held.iter().filter(|(partition, held)| is_lost(partition, held));
         let lost: Vec<u32> = lost.map(|(partition, _)| *partition).collect();
         for partition in lost {
-            state.let_go(partition);
+            state.remove_partition(partition);
             self.stop(partition);
         }
         for (partition, it) in now {
@@ -254,12 +254,12 @@ impl Membership {
                 // Release it again. Usually the first release is still in flight and this is
                 // harmless, but if it was lost, the partition would go unread for as long as this
                 // member lives.
-                state.unheard.insert(partition, it.epoch);
+                state.unconfirmed_releases.insert(partition, it.epoch);
                 continue;
             }
             state.generations += 1;
             let generation = state.generations;
-            let held = state.held.entry(partition).or_insert_with(|| Held {
+            let held = state.held.entry(partition).or_insert_with(|| Ownership {
                 id: generation,
                 epoch: it.epoch,
                 topic_id: (!it.topic_id.is_empty()).then(|| Arc::from(&*it.topic_id)),
@@ -276,8 +276,8 @@ impl Membership {
                 held.is_open = true;
                 held.generation = generation;
                 let run = run.filter(|run| (run.partition, run.held) == (partition, held.id));
-                let behind_run = run.map(|_| self.run.last.load(SeqCst) + 1);
-                let position = behind_run.or(held.tracker.position());
+                let after_run = run.map(|_| self.run.last.load(SeqCst) + 1);
+                let position = after_run.or(held.tracker.position());
                 let start = position.map_or(held.start, Start::Offset);
                 self.begin(partition, held.topic_id.clone(), start, generation);
             }
@@ -294,7 +294,7 @@ impl Membership {
     }
 
     /// Forgets all partition state, because the coordinator belongs to another cluster.
-    pub(super) fn begin_elsewhere(&self) {
+    pub(super) fn reset_for_new_cluster(&self) {
         self.lost();
         self.state.lock().released.clear();
     }
@@ -304,20 +304,20 @@ impl Membership {
             Start::Offset(offset) => Some(offset),
             Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
         };
-        let place = Place { position, generation, ..Place::default() };
-        self.places.lock().insert(partition, place);
+        let read_state = ReadState { position, generation, ..ReadState::default() };
+        self.read_states.lock().insert(partition, read_state);
         // The driver lives as long as the application's stream.
-        _ = self.orders.send(Order::Seek(Seek { partition, to, generation, topic_id }));
+        _ = self.commands.send(Command::Seek(Seek { partition, to, generation, topic_id }));
     }
 
     fn stop(&self, partition: u32) {
-        self.places.lock().remove(&partition);
-        _ = self.orders.send(Order::Stop(partition));
+        self.read_states.lock().remove(&partition);
+        _ = self.commands.send(Command::Stop(partition));
     }
 
     /// Restarts a partition at its earliest event, because the group's position is no longer in the
     /// log.
-    pub(super) fn begin_anew(&self, partition: u32) {
+    pub(super) fn restart_at_earliest(&self, partition: u32) {
         self.restart(partition, |_| Start::Earliest);
     }
 
@@ -328,7 +328,7 @@ impl Membership {
         });
     }
 
-    fn restart(&self, partition: u32, start: impl FnOnce(&Held) -> Start) {
+    fn restart(&self, partition: u32, start: impl FnOnce(&Ownership) -> Start) {
         let mut state = self.state.lock();
         state.generations += 1;
         let generation = state.generations;
@@ -336,35 +336,35 @@ impl Membership {
         let start = start(held);
         // Offsets may come again, so acknowledgements of earlier events must not count for them.
         (held.id, held.generation, held.start) = (generation, generation, start);
-        let forgotten = std::mem::take(&mut held.tracker).undone();
+        let forgotten = std::mem::take(&mut held.tracker).unacked();
         let topic_id = held.topic_id.clone();
-        state.undone -= forgotten;
+        state.unacked -= forgotten;
         self.stop(partition);
         self.begin(partition, topic_id, start, generation);
     }
 
     /// Marks the previous delivery `done`, decides what the stream yields next, and registers the
     /// waker for changes.
-    pub(super) fn next(&self, done: Option<HandedOut>, waker: &Waker) -> Next {
+    pub(super) fn next(&self, done: Option<DeliveryId>, waker: &Waker) -> Next {
         let mut state = self.state.lock();
-        let is_news = done.is_some_and(|done| self.note_done(&mut state, done));
+        let must_notify = done.is_some_and(|done| self.note_done(&mut state, done));
         let next = state.next(self.unacked_events_max, waker);
         drop(state);
-        self.tell_session(is_news);
+        self.notify_session(must_notify);
         next
     }
 
     /// Records the delivery of `arrived`, optionally as the start of a run. Returns `None` if it
     /// must be discarded.
-    pub(super) fn hand_out(&self, arrived: Arrived, begins_run: bool) -> Option<HandedOut> {
+    pub(super) fn deliver(&self, arrived: Arrived, begins_run: bool) -> Option<DeliveryId> {
         let Arrived { partition, generation, first, last, events } = arrived;
         let mut state = self.state.lock();
         let held = state.held.get_mut(&partition)?;
         if !held.is_open || held.generation != generation {
             return None;
         }
-        let it = HandedOut { partition, held: held.id, first };
-        state.track(it, |tracker| tracker.handed_out(first, last, events));
+        let it = DeliveryId { partition, held: held.id, first };
+        state.track(it, |tracker| tracker.delivered(first, last, events));
         state.progress += 1;
         if begins_run {
             state.run = Some(it);
@@ -376,32 +376,32 @@ impl Membership {
     }
 
     /// Returns whether the run's next event may be delivered without taking the lock.
-    pub(super) fn goes_on(&self) -> bool {
+    pub(super) fn run_continues(&self) -> bool {
         !self.run.is_over.load(SeqCst)
     }
 
     /// Extends the run to the event at `offset`.
-    pub(super) fn gave(&self, offset: i64) {
+    pub(super) fn extend_run(&self, offset: i64) {
         self.run.last.store(offset, SeqCst);
-        if !self.is_told.load(SeqCst) {
-            self.tell_session(self.is_first_news());
+        if !self.is_session_notified.load(SeqCst) {
+            self.notify_session(self.is_first_change());
         }
     }
 
     /// Marks a delivery as done.
-    pub(super) fn done(&self, it: HandedOut) {
+    pub(super) fn done(&self, it: DeliveryId) {
         let mut state = self.state.lock();
-        let was_full = state.undone >= self.unacked_events_max;
-        let is_news = self.note_done(&mut state, it);
-        if was_full && state.undone < self.unacked_events_max {
+        let was_full = state.unacked >= self.unacked_events_max;
+        let must_notify = self.note_done(&mut state, it);
+        if was_full && state.unacked < self.unacked_events_max {
             state.wake();
         }
         drop(state);
-        self.tell_session(is_news);
+        self.notify_session(must_notify);
     }
 
     /// Marks the latest delivery as done before the application requests the next.
-    pub(super) fn settle(&self, it: HandedOut) {
+    pub(super) fn settle(&self, it: DeliveryId) {
         let state = self.state.lock();
         if state.run == Some(it) {
             self.run.settled.store(self.run.last.load(SeqCst), SeqCst);
@@ -413,27 +413,27 @@ impl Membership {
 
     /// Returns the topic id of a delivery, if the coordinator sent it and the partition is still
     /// owned.
-    pub(super) fn topic_id(&self, it: HandedOut) -> Option<Arc<str>> {
+    pub(super) fn topic_id(&self, it: DeliveryId) -> Option<Arc<str>> {
         let state = self.state.lock();
         state.held.get(&it.partition).filter(|held| held.id == it.held)?.topic_id.clone()
     }
 
     /// Returns whether the ownership that delivered `it` is still current.
-    pub(super) fn is_held(&self, it: HandedOut) -> bool {
+    pub(super) fn is_held(&self, it: DeliveryId) -> bool {
         self.state.lock().held.get(&it.partition).is_some_and(|held| held.id == it.held)
     }
 
     /// Records that a delivery was dropped without an acknowledgement.
-    pub(super) fn dropped(&self, it: HandedOut) {
+    pub(super) fn dropped(&self, it: DeliveryId) {
         let mut state = self.state.lock();
         let is_free = state.track(it, |tracker| tracker.dropped(it.first));
-        let is_news = is_free | self.is_first_news();
+        let must_notify = is_free | self.is_first_change();
         drop(state);
-        self.tell_session(is_news);
+        self.notify_session(must_notify);
     }
 
     /// Marks a delivery, or a whole run, as done. Returns true if the session must be notified.
-    fn note_done(&self, state: &mut State, it: HandedOut) -> bool {
+    fn note_done(&self, state: &mut State, it: DeliveryId) -> bool {
         let run = state.run.take_if(|run| *run == it);
         let last = run.map(|_| self.run.last.load(SeqCst));
         if last.is_some() {
@@ -442,22 +442,22 @@ impl Membership {
         state.progress += 1 + last.map_or(0, |last| last.abs_diff(it.first));
         let is_free = state.track(it, |tracker| {
             if let Some(last) = last {
-                tracker.grown(it.first, last);
+                tracker.extend(it.first, last);
             }
             tracker.done(it.first);
         });
-        is_free | self.is_first_news()
+        is_free | self.is_first_change()
     }
 
     /// Returns true for the first change since the session last collected offsets.
-    fn is_first_news(&self) -> bool {
-        !self.is_told.swap(true, SeqCst)
+    fn is_first_change(&self) -> bool {
+        !self.is_session_notified.swap(true, SeqCst)
     }
 
     /// Wakes the session if needed. Waking it for every event would cost more than the rest of the
     /// delivery.
-    fn tell_session(&self, is_news: bool) {
-        if is_news {
+    fn notify_session(&self, must_notify: bool) {
+        if must_notify {
             self.changed.notify_one();
         }
     }
@@ -466,13 +466,13 @@ impl Membership {
     pub(super) fn take_commit(&self) -> Offsets {
         let mut state = self.state.lock();
         // Cleared before the run is read, so that a later delivery notifies the session again.
-        self.is_told.store(false, SeqCst);
+        self.is_session_notified.store(false, SeqCst);
         let mut offsets = Vec::new();
         let State { held, run, .. } = &mut *state;
         for (partition, held) in held {
             let Some(offset) = held.tracker.committable() else { continue };
             let is_run =
-                *run == Some(HandedOut { partition: *partition, held: held.id, first: offset });
+                *run == Some(DeliveryId { partition: *partition, held: held.id, first: offset });
             let offset = if is_run { self.run.done_to() } else { offset };
             if held.sent.is_some_and(|sent| sent >= offset) {
                 continue;
@@ -498,29 +498,29 @@ impl Membership {
     pub(super) fn take_released(&self) -> Vec<v1::OwnedPartition> {
         let mut state = self.state.lock();
         // A partition's final offset must be sent before its release.
-        let is_free = |held: &Held| {
+        let is_free = |held: &Ownership| {
             held.is_idle() && held.tracker.committable().is_none_or(|it| held.sent >= Some(it))
         };
         let free = state.held.iter().filter(|(_, held)| is_free(held));
         let free: Vec<(u32, u64)> =
             free.map(|(partition, held)| (*partition, held.epoch)).collect();
         for (partition, epoch) in &free {
-            state.let_go(*partition);
+            state.remove_partition(*partition);
             state.released.insert(*partition, *epoch);
         }
-        let unheard = std::mem::take(&mut state.unheard);
-        let all = free.into_iter().chain(unheard);
+        let unconfirmed_releases = std::mem::take(&mut state.unconfirmed_releases);
+        let all = free.into_iter().chain(unconfirmed_releases);
         all.map(|(partition, epoch)| self.owned(partition, epoch)).collect()
     }
 
     /// Returns whether a partition is ready for release.
     pub(super) fn can_release(&self) -> bool {
         let state = self.state.lock();
-        !state.unheard.is_empty() || state.held.values().any(Held::is_idle)
+        !state.unconfirmed_releases.is_empty() || state.held.values().any(Ownership::is_idle)
     }
 
     /// Stops delivering events.
-    pub(super) fn shut(&self) {
+    pub(super) fn stop_delivery(&self) {
         let mut state = self.state.lock();
         self.run.is_over.store(true, SeqCst);
         for (partition, held) in &mut state.held {
@@ -549,7 +549,7 @@ impl Membership {
     /// because it is idle or has disabled it.
     pub(super) fn progress(&self) -> (u64, bool) {
         let state = self.state.lock();
-        let is_handling = state.held.values().any(|held| held.tracker.out() > 0);
+        let is_handling = state.held.values().any(|held| held.tracker.handling() > 0);
         let of_run = state.run.map_or(0, |run| self.run.last.load(SeqCst).abs_diff(run.first));
         let is_idle = !is_handling && !self.account.is_holding();
         (state.progress + of_run, is_idle || state.is_never_stuck)
@@ -587,12 +587,12 @@ impl Membership {
     pub(super) fn reports(&self) -> Vec<v1::PartitionReport> {
         use v1::MemberActivity as Activity;
         let state = self.state.lock();
-        let places = self.places.lock();
+        let read_states = self.read_states.lock();
         let (holds, is_paused) = (self.account.is_holding(), self.is_paused());
         let report = |partition: &u32| {
-            let place = places.get(partition).copied().unwrap_or_default();
-            let activity = match (place.position, place.high_watermark) {
-                _ if place.ended => Activity::RetentionPassed,
+            let read_state = read_states.get(partition).copied().unwrap_or_default();
+            let activity = match (read_state.position, read_state.high_watermark) {
+                _ if read_state.ended => Activity::RetentionPassed,
                 _ if is_paused => Activity::Paused,
                 (_, None) => Activity::NoLeader,
                 (Some(position), Some(high_watermark)) if position >= high_watermark => {
@@ -608,11 +608,11 @@ impl Membership {
     }
 
     /// Queues an error for the application.
-    pub(super) fn tell(&self, trouble: ConsumeError) {
+    pub(super) fn report_error(&self, error: ConsumeError) {
         let mut state = self.state.lock();
         // If the queue is full, the new error replaces the last one.
-        state.troubles.truncate(TROUBLES_MAX - 1);
-        state.troubles.push_back(trouble);
+        state.errors.truncate(ERRORS_MAX - 1);
+        state.errors.push_back(error);
         self.run.is_over.store(true, SeqCst);
         state.wake();
     }
@@ -627,7 +627,7 @@ impl Membership {
 }
 
 /// The most errors queued for the application.
-const TROUBLES_MAX: usize = 16;
+const ERRORS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests;

@@ -34,8 +34,8 @@ pub use types::{
     PartitionFlow,
 };
 
-use membership::{Arrived, HandedOut, Membership, Next};
-use session::{Ask, GroupSettings, Session};
+use membership::{Arrived, DeliveryId, Membership, Next};
+use session::{GroupSettings, Session, SessionCommand};
 
 /// Configures a consumer group member; created by [`ConsumerBuilder::group`].
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub struct GroupConsumerBuilder {
 }
 
 /// The default of `unacked_events_max`.
-const UNDONE_MAX: usize = 10_000;
+const UNACKED_EVENTS_MAX: usize = 10_000;
 
 impl ConsumerBuilder {
     /// Consumes as a member of a consumer group, whose coordinator assigns the partitions. Each
@@ -70,7 +70,7 @@ impl GroupConsumerBuilder {
             progress_timeout: Duration::ZERO,
             commit_interval: Duration::from_millis(500),
             is_explicit: false,
-            unacked_events_max: UNDONE_MAX,
+            unacked_events_max: UNACKED_EVENTS_MAX,
         }
     }
 
@@ -164,8 +164,8 @@ impl GroupConsumerBuilder {
             topic_name,
             start,
             self.unacked_events_max,
-            reading.orders,
-            reading.places,
+            reading.commands,
+            reading.read_states,
             reading.account,
         ));
         if self.progress_timeout >= NEVER {
@@ -182,15 +182,20 @@ impl GroupConsumerBuilder {
             commit_interval: self.commit_interval,
         };
         let member_id = settings.member_id.clone();
-        let (asks, asked) = mpsc::unbounded_channel();
-        let (joined_in, joined) = oneshot::channel();
-        let session =
-            Session::new(client.clone(), settings, Arc::clone(&membership), asked, joined_in);
+        let (session_commands, session_receiver) = mpsc::unbounded_channel();
+        let (joined_tx, joined) = oneshot::channel();
+        let session = Session::new(
+            client.clone(),
+            settings,
+            Arc::clone(&membership),
+            session_receiver,
+            joined_tx,
+        );
         env.spawn(Task::Member, session.run());
         let events = GroupEvents {
             events: reading.events,
             membership,
-            asks,
+            session_commands,
             member_id,
             is_explicit: self.is_explicit,
             last: None,
@@ -237,11 +242,11 @@ impl GroupConsumerBuilder {
 pub struct GroupEvents {
     events: Events,
     membership: Arc<Membership>,
-    asks: mpsc::UnboundedSender<Ask>,
+    session_commands: mpsc::UnboundedSender<SessionCommand>,
     member_id: String,
     is_explicit: bool,
     /// The event, run or batch that is done when the next one is requested.
-    last: Option<HandedOut>,
+    last: Option<DeliveryId>,
     /// The seek generation of `last`, if it is a run.
     run: Option<u64>,
 }
@@ -281,7 +286,7 @@ impl GroupEvents {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<EventBatch, ConsumeError>>> {
-        let given = self.poll_given(context, false, |events, context| {
+        let item = self.poll_deliverable(context, false, |events, context| {
             events.poll_next_batch(context).map_ok(|batch| {
                 let ends = batch.events().first().zip(batch.events().last());
                 let arrived = ends.map(|(first, last)| Arrived {
@@ -294,7 +299,7 @@ impl GroupEvents {
                 (batch, arrived)
             })
         });
-        given.map_ok(|(batch, it)| {
+        item.map_ok(|(batch, it)| {
             self.last = Some(it);
             batch
         })
@@ -302,19 +307,19 @@ impl GroupEvents {
 
     /// The fast path: returns the run's next event, if one is buffered and the membership is
     /// unchanged.
-    fn go_on(&mut self) -> Option<Event> {
+    fn next_in_run(&mut self) -> Option<Event> {
         let (generation, last) = self.run.zip(self.last)?;
-        if !self.membership.goes_on() {
+        if !self.membership.run_continues() {
             return None;
         }
-        let event = self.events.next_at_hand(last.partition, generation)?;
-        self.membership.gave(event.offset);
+        let event = self.events.next_buffered(last.partition, generation)?;
+        self.membership.extend_run(event.offset);
         Some(event)
     }
 
     /// Polls for the next item that may be delivered. `poll` takes an item from the subscription
     /// and describes its offsets.
-    fn poll_given<T>(
+    fn poll_deliverable<T>(
         &mut self,
         context: &mut Context<'_>,
         begins_run: bool,
@@ -322,16 +327,16 @@ impl GroupEvents {
             &mut Events,
             &mut Context<'_>,
         ) -> Poll<Option<Result<(T, Option<Arrived>), ConsumeError>>>,
-    ) -> Poll<Option<Result<(T, HandedOut), ConsumeError>>> {
+    ) -> Poll<Option<Result<(T, DeliveryId), ConsumeError>>> {
         self.run = None;
         match self.membership.next(self.last.take(), context.waker()) {
             Next::Event => {}
-            Next::Trouble(trouble) => return Poll::Ready(Some(Err(trouble))),
+            Next::Error(error) => return Poll::Ready(Some(Err(error))),
             Next::Later => return Poll::Pending,
             Next::End => return Poll::Ready(None),
         }
         loop {
-            let (given, arrived) = match poll(&mut self.events, context) {
+            let (item, arrived) = match poll(&mut self.events, context) {
                 Poll::Ready(Some(Ok(it))) => it,
                 Poll::Ready(Some(Err(error))) => {
                     if let ConsumeError::PartitionEnded { partition, refusal, .. } = &error
@@ -342,7 +347,7 @@ impl GroupEvents {
                             %refusal,
                             "the group's next offset has been deleted; resuming at the earliest retained event"
                         );
-                        self.membership.begin_anew(*partition);
+                        self.membership.restart_at_earliest(*partition);
                         continue;
                     }
                     if let ConsumeError::Truncated { partition, truncated_to, .. } = error {
@@ -356,9 +361,9 @@ impl GroupEvents {
             };
             // Discard events of a partition that this member no longer owns.
             let Some(arrived) = arrived else { continue };
-            if let Some(it) = self.membership.hand_out(arrived, begins_run) {
+            if let Some(it) = self.membership.deliver(arrived, begins_run) {
                 self.run = begins_run.then_some(arrived.generation);
-                return Poll::Ready(Some(Ok((given, it))));
+                return Poll::Ready(Some(Ok((item, it))));
             }
         }
     }
@@ -371,10 +376,10 @@ impl GroupEvents {
         if let Some(last) = self.last {
             self.membership.settle(last);
         }
-        let (answer, stored) = oneshot::channel();
+        let (reply, stored) = oneshot::channel();
         let gone =
             || Refusal::local(reason::MEMBER_FENCED, Code::FailedPrecondition, "not a member");
-        let outcome = match self.asks.send(Ask::Commit(answer)) {
+        let outcome = match self.session_commands.send(SessionCommand::Commit(reply)) {
             Ok(()) => stored.await.unwrap_or_else(|_| Err(gone())),
             Err(_) => Err(gone()),
         };
@@ -386,8 +391,8 @@ impl GroupEvents {
         if let Some(last) = self.last.take() {
             self.membership.done(last);
         }
-        let (answer, done) = oneshot::channel();
-        if self.asks.send(Ask::Close(answer)).is_ok() {
+        let (reply, done) = oneshot::channel();
+        if self.session_commands.send(SessionCommand::Close(reply)).is_ok() {
             // The session may already have ended.
             _ = done.await;
         }
@@ -399,12 +404,12 @@ impl Stream for GroupEvents {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        if let Some(event) = this.go_on() {
+        if let Some(event) = this.next_in_run() {
             return Poll::Ready(Some(Ok(Delivery { event, unsettled: None })));
         }
-        let given = this.poll_given(context, !this.is_explicit, |events, context| {
+        let item = this.poll_deliverable(context, !this.is_explicit, |events, context| {
             Pin::new(&mut *events).poll_next(context).map_ok(|event| {
-                let arrived = events.generation_at_hand().map(|generation| Arrived {
+                let arrived = events.current_generation().map(|generation| Arrived {
                     partition: event.partition,
                     generation,
                     first: event.offset,
@@ -414,7 +419,7 @@ impl Stream for GroupEvents {
                 (event, arrived)
             })
         });
-        given.map_ok(|(event, it)| {
+        item.map_ok(|(event, it)| {
             if this.is_explicit {
                 let membership = Arc::clone(&this.membership);
                 return Delivery { event, unsettled: Some((it, membership)) };
@@ -436,7 +441,7 @@ pub struct Delivery {
     event: Event,
     /// Set until the event is acknowledged, and only with explicit acknowledgements. Otherwise
     /// dropping the delivery means nothing, since the application may still be working on a copy.
-    unsettled: Option<(HandedOut, Arc<Membership>)>,
+    unsettled: Option<(DeliveryId, Arc<Membership>)>,
 }
 
 impl Delivery {

@@ -19,9 +19,9 @@ use tonic::{Code, Streaming};
 use super::membership::{Membership, Offsets};
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{Place, Traffic, group_service};
+use crate::connections::{StreamSlot, Traffic, group_service};
 use crate::error::{ConsumeError, Refusal, reason};
-use crate::metadata::Order;
+use crate::metadata::NodeOrder;
 use crate::refresher::earliest;
 
 /// The heartbeat interval is the session timeout divided by `HEARTBEATS_PER_SESSION`, up to this
@@ -29,12 +29,12 @@ use crate::refresher::earliest;
 const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 const HEARTBEATS_PER_SESSION: u32 = 5;
 /// The timeout of a join. The coordinator may have to load its log first.
-const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a lost membership is reported again.
-const TELL_AGAIN: Duration = Duration::from_secs(30);
+const REPORT_LOST_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a closing session waits for the coordinator to confirm its last commit and its
 /// departure.
-const FAREWELL_MAX: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A group member's settings.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub(super) struct GroupSettings {
 
 /// A command from the application to its session.
 #[derive(Debug)]
-pub(super) enum Ask {
+pub(super) enum SessionCommand {
     /// Commits the events that are done, and replies once the offsets are stored.
     Commit(oneshot::Sender<Result<(), Refusal>>),
     /// Commits, leaves the group, and then replies.
@@ -58,14 +58,14 @@ pub(super) enum Ask {
 }
 
 /// A stream to the coordinator.
-struct Line {
-    _place: Place,
+struct JoinStream {
+    _slot: StreamSlot,
     address: Arc<str>,
     requests: mpsc::UnboundedSender<v1::JoinRequest>,
-    answers: Streaming<v1::JoinResponse>,
+    responses: Streaming<v1::JoinResponse>,
 }
 
-impl Line {
+impl JoinStream {
     fn send(&self, message: Request) {
         // If the stream has ended, the response side reports it.
         _ = self.requests.send(v1::JoinRequest { message: Some(message) });
@@ -73,7 +73,7 @@ impl Line {
 }
 
 /// Why the session stopped using a stream.
-enum Over {
+enum StreamEnd {
     /// The stream failed, and a new one is needed.
     Lost(Refusal),
     /// The application closed the member.
@@ -85,7 +85,7 @@ pub(super) struct Session {
     client: Client,
     settings: GroupSettings,
     membership: Arc<Membership>,
-    asks: mpsc::UnboundedReceiver<Ask>,
+    session_commands: mpsc::UnboundedReceiver<SessionCommand>,
     /// The coordinator's address, according to the last hint.
     hint: Option<Arc<str>>,
     lease_ends: Instant,
@@ -95,7 +95,7 @@ pub(super) struct Session {
     session_timeout: Duration,
     heartbeat_sequence: u64,
     /// The send times of unacknowledged heartbeats, by sequence number.
-    unanswered: BTreeMap<u64, Instant>,
+    unacked_heartbeats: BTreeMap<u64, Instant>,
     seen_progress: u64,
     commit_requests: u64,
     /// The callers waiting for a commit, by request id.
@@ -105,7 +105,7 @@ pub(super) struct Session {
     /// The cluster that the coordinator belongs to.
     cluster: Option<String>,
     /// When a lost membership was last reported.
-    told_lost: Option<Instant>,
+    lost_reported_at: Option<Instant>,
     /// Whether the task exited normally.
     has_ended: bool,
 }
@@ -118,7 +118,7 @@ impl Drop for Session {
             self.membership.lost();
             let (topic, refusal) =
                 (self.settings.topic.clone(), Refusal::stopped("the group member"));
-            self.membership.tell(ConsumeError::Stopped { topic, refusal });
+            self.membership.report_error(ConsumeError::Stopped { topic, refusal });
             self.membership.end();
         }
     }
@@ -129,7 +129,7 @@ impl Session {
         client: Client,
         settings: GroupSettings,
         membership: Arc<Membership>,
-        asks: mpsc::UnboundedReceiver<Ask>,
+        session_commands: mpsc::UnboundedReceiver<SessionCommand>,
         joined: oneshot::Sender<Result<(), Refusal>>,
     ) -> Self {
         let lease_ends = client.shared.env.now();
@@ -138,19 +138,19 @@ impl Session {
             client,
             settings,
             membership,
-            asks,
+            session_commands,
             hint: None,
             lease_ends,
             has_lease: false,
             has_joined: false,
             heartbeat_sequence: 0,
-            unanswered: BTreeMap::new(),
+            unacked_heartbeats: BTreeMap::new(),
             seen_progress: 0,
             commit_requests: 0,
             waiting: Vec::new(),
             joined: Some(joined),
             cluster: None,
-            told_lost: None,
+            lost_reported_at: None,
             has_ended: false,
         }
     }
@@ -160,28 +160,32 @@ impl Session {
         let mut backoff = Backoff::default();
         loop {
             let lost = match self.find().await {
-                Ok(mut line) => {
+                Ok(mut stream) => {
                     backoff.succeeded();
-                    match self.talk(&mut line).await {
-                        Over::Done => break,
-                        Over::Lost(refusal) => refusal,
+                    match self.drive_stream(&mut stream).await {
+                        StreamEnd::Done => break,
+                        StreamEnd::Lost(refusal) => refusal,
                     }
                 }
-                Err(Over::Done) => break,
-                Err(Over::Lost(refusal)) => refusal,
+                Err(StreamEnd::Done) => break,
+                Err(StreamEnd::Lost(refusal)) => refusal,
             };
-            if self.takes_hint(&lost) && backoff.failures() == 0 {
+            if self.apply_hint(&lost) && backoff.failures() == 0 {
                 // Follow the first hint immediately. Back off for later ones, which may be a
                 // redirect loop.
                 _ = backoff.failed(&self.client.shared.config.retry, &self.client.shared.env);
                 continue;
             }
-            if !self.goes_on_after(&lost) {
+            if !self.continues_after(&lost) {
                 break;
             }
             let now = self.client.shared.env.now();
-            if !self.has_lease && self.told_lost.is_some_and(|told| now - told >= TELL_AGAIN) {
-                self.tell_lost(&lost);
+            if !self.has_lease
+                && self
+                    .lost_reported_at
+                    .is_some_and(|reported_at| now - reported_at >= REPORT_LOST_INTERVAL)
+            {
+                self.report_lost(&lost);
             }
             let retry_at =
                 backoff.failed(&self.client.shared.config.retry, &self.client.shared.env);
@@ -194,7 +198,7 @@ impl Session {
         self.membership.end();
     }
 
-    fn takes_hint(&mut self, refusal: &Refusal) -> bool {
+    fn apply_hint(&mut self, refusal: &Refusal) -> bool {
         let hint = refusal.leader_hint();
         self.hint = hint.and_then(|hint| match hint.address.is_empty() {
             true => self.client.shared.metadata.address_of(hint.node_id),
@@ -204,16 +208,16 @@ impl Session {
     }
 
     /// Handles the error that ended a stream. Returns false if the session must end.
-    fn goes_on_after(&mut self, refusal: &Refusal) -> bool {
+    fn continues_after(&mut self, refusal: &Refusal) -> bool {
         if refusal.reason() == reason::MEMBER_FENCED {
             self.membership.lost();
             self.has_lease = false;
             if refusal.metadata.get("cause").map(String::as_str) == Some("REPLACED") {
                 let (group, refusal) = (self.settings.group.clone(), refusal.clone());
-                self.membership.tell(ConsumeError::Fenced { group, refusal });
+                self.membership.report_error(ConsumeError::Fenced { group, refusal });
                 return false;
             }
-            self.tell_lost(refusal);
+            self.report_lost(refusal);
             return true;
         }
         // A non-retriable error is fatal only for the first join. Later, even a deleted topic may
@@ -228,10 +232,10 @@ impl Session {
         true
     }
 
-    fn tell_lost(&mut self, refusal: &Refusal) {
-        self.told_lost = Some(self.client.shared.env.now());
+    fn report_lost(&mut self, refusal: &Refusal) {
+        self.lost_reported_at = Some(self.client.shared.env.now());
         let (group, last) = (self.settings.group.clone(), refusal.clone());
-        self.membership.tell(ConsumeError::MembershipLost { group, last });
+        self.membership.report_error(ConsumeError::MembershipLost { group, last });
     }
 
     /// Waits until the next attempt is due. Returns true if the application closed the member.
@@ -240,12 +244,12 @@ impl Session {
             let lease = self.has_lease.then_some(self.lease_ends);
             tokio::select! {
                 () = tokio::time::sleep_until(until) => return false,
-                () = sleep_until(lease) => self.lapse(last),
-                ask = self.asks.recv() => match ask {
-                    Some(Ask::Commit(answer)) => _ = answer.send(Err(last.clone())),
+                () = sleep_until(lease) => self.expire_lease(last),
+                command = self.session_commands.recv() => match command {
+                    Some(SessionCommand::Commit(reply)) => _ = reply.send(Err(last.clone())),
                     // There is no stream to leave on, so the session timeout ends the membership.
-                    Some(Ask::Close(answer)) => {
-                        _ = answer.send(());
+                    Some(SessionCommand::Close(reply)) => {
+                        _ = reply.send(());
                         return true;
                     }
                     None => return true,
@@ -256,15 +260,15 @@ impl Session {
 
     /// Gives up all partitions, because the lease has expired and other members may be reading
     /// them.
-    fn lapse(&mut self, last: &Refusal) {
+    fn expire_lease(&mut self, last: &Refusal) {
         self.has_lease = false;
         self.membership.lost();
-        self.tell_lost(last);
+        self.report_lost(last);
     }
 
     /// Opens a stream to the coordinator.
-    async fn find(&mut self) -> Result<Line, Over> {
-        let mut candidates = self.client.shared.metadata.candidates(Order::Steady);
+    async fn find(&mut self) -> Result<JoinStream, StreamEnd> {
+        let mut candidates = self.client.shared.metadata.candidates(NodeOrder::Sticky);
         if let Some(hint) = self.hint.take() {
             candidates.retain(|address| *address != hint);
             candidates.insert(0, hint);
@@ -274,44 +278,46 @@ impl Session {
         let mut index = 0;
         while let Some(address) = candidates.get(index).cloned() {
             index += 1;
-            let patience = match self.has_lease {
+            let timeout = match self.has_lease {
                 true => self.lease_ends.saturating_duration_since(self.client.shared.env.now()),
-                false => JOIN_PATIENCE,
+                false => JOIN_TIMEOUT,
             };
-            let patience = patience.clamp(Duration::from_millis(10), JOIN_PATIENCE);
-            let refusal = match tokio::time::timeout(patience, self.open(&address)).await {
-                Ok(Ok(line)) => return Ok(line),
+            let timeout = timeout.clamp(Duration::from_millis(10), JOIN_TIMEOUT);
+            let refusal = match tokio::time::timeout(timeout, self.open(&address)).await {
+                Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(refusal)) => refusal,
                 Err(_late) => Refusal::connection(format!(
-                    "{address} did not respond to the join within {patience:?}"
+                    "{address} did not respond to the join within {timeout:?}"
                 )),
             };
-            self.client.shared.metadata.note(&address, refusal.is_an_answer());
+            self.client.shared.metadata.record_reachability(&address, refusal.is_broker_response());
             if refusal.reason() == reason::MEMBER_FENCED {
-                return Err(Over::Lost(refusal));
+                return Err(StreamEnd::Lost(refusal));
             }
             if !hinted
-                && self.takes_hint(&refusal)
+                && self.apply_hint(&refusal)
                 && let Some(hint) = self.hint.take()
             {
                 hinted = true;
                 candidates.insert(index, hint);
             }
             if self.has_lease && self.client.shared.env.now() >= self.lease_ends {
-                self.lapse(&refusal);
+                self.expire_lease(&refusal);
             }
             last = Some(refusal);
-            if self.asks.is_closed() && self.asks.is_empty() {
-                return Err(Over::Done);
+            if self.session_commands.is_closed() && self.session_commands.is_empty() {
+                return Err(StreamEnd::Done);
             }
         }
-        Err(Over::Lost(last.unwrap_or_else(|| Refusal::connection("no broker address is known"))))
+        Err(StreamEnd::Lost(
+            last.unwrap_or_else(|| Refusal::connection("no broker address is known")),
+        ))
     }
 
-    async fn open(&mut self, address: &Arc<str>) -> Result<Line, Refusal> {
+    async fn open(&mut self, address: &Arc<str>) -> Result<JoinStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let place = connections.place(address, Traffic::Rest)?;
-        let mut service = group_service(place.channel.clone());
+        let slot = connections.slot(address, Traffic::Rest)?;
+        let mut service = group_service(slot.channel.clone());
         let (requests, outbound) = mpsc::unbounded_channel();
         let millis = |duration: Duration| u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
         let init = v1::JoinInit {
@@ -326,9 +332,9 @@ impl Session {
         };
         _ = requests.send(v1::JoinRequest { message: Some(Request::Init(init)) });
         let sent_at = self.client.shared.env.now();
-        let answers = service.join(UnboundedReceiverStream::new(outbound)).await;
-        let mut answers = answers.map_err(|status| Refusal::from_status(&status))?.into_inner();
-        let first = answers.message().await.map_err(|status| Refusal::from_status(&status))?;
+        let responses = service.join(UnboundedReceiverStream::new(outbound)).await;
+        let mut responses = responses.map_err(|status| Refusal::from_status(&status))?.into_inner();
+        let first = responses.message().await.map_err(|status| Refusal::from_status(&status))?;
         let Some(v1::JoinResponse { message: Some(Response::Joined(joined)) }) = first else {
             return Err(Refusal::connection(format!(
                 "{address} sent an unexpected response to the join"
@@ -338,7 +344,7 @@ impl Session {
         self.lease_ends = sent_at + self.session_timeout;
         self.has_lease = true;
         self.has_joined = true;
-        self.unanswered.clear();
+        self.unacked_heartbeats.clear();
         self.note_cluster(joined.broker.map(|broker| broker.cluster_id));
         // What was sent on an earlier stream may be lost.
         self.membership.forget_sent();
@@ -346,7 +352,7 @@ impl Session {
             // The receiver may be gone.
             _ = joined.send(Ok(()));
         }
-        Ok(Line { _place: place, address: address.clone(), requests, answers })
+        Ok(JoinStream { _slot: slot, address: address.clone(), requests, responses })
     }
 
     /// Resets the membership if the cluster id changed. A broker that restarted without its data
@@ -357,12 +363,12 @@ impl Session {
         if known.is_some() && known != self.cluster {
             let group = &self.settings.group;
             tracing::warn!(group, "the cluster id has changed; discarding the group's positions");
-            self.membership.begin_elsewhere();
+            self.membership.reset_for_new_cluster();
         }
     }
 
     /// Drives a stream until it fails or the application closes the member.
-    async fn talk(&mut self, line: &mut Line) -> Over {
+    async fn drive_stream(&mut self, stream: &mut JoinStream) -> StreamEnd {
         let heartbeat = (self.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_MAX);
         let mut beat_at = self.client.shared.env.now();
         let mut commit_at: Option<Instant> = None;
@@ -370,29 +376,29 @@ impl Session {
         loop {
             let now = self.client.shared.env.now();
             if beat_at <= now {
-                self.beat(line, now);
+                self.send_heartbeat(stream, now);
                 beat_at = now + heartbeat;
             }
             if membership.can_release() || commit_at.is_some_and(|at| at <= now) {
                 commit_at = None;
                 let offsets = membership.take_commit();
                 if !offsets.is_empty() {
-                    self.send_commit(line, offsets);
+                    self.send_commit(stream, offsets);
                 }
                 let partitions = membership.take_released();
                 if !partitions.is_empty() {
-                    line.send(Request::Release(v1::ReleasePartitions { partitions }));
+                    stream.send(Request::Release(v1::ReleasePartitions { partitions }));
                 }
             }
             let wake = earliest(Some(beat_at), commit_at);
             tokio::select! {
-                answer = line.answers.message() => match answer {
-                    Ok(Some(response)) => self.heard(response),
+                reply = stream.responses.message() => match reply {
+                    Ok(Some(response)) => self.on_response(response),
                     Ok(None) => {
-                        let text = format!("{} closed the stream", line.address);
-                        return Over::Lost(self.broken(Refusal::connection(text)));
+                        let text = format!("{} closed the stream", stream.address);
+                        return StreamEnd::Lost(self.fail_pending_commits(Refusal::connection(text)));
                     }
-                    Err(status) => return Over::Lost(self.broken(Refusal::from_status(&status))),
+                    Err(status) => return StreamEnd::Lost(self.fail_pending_commits(Refusal::from_status(&status))),
                 },
                 () = membership.changed.notified() => {
                     let at = self.client.shared.env.now() + self.settings.commit_interval;
@@ -402,24 +408,24 @@ impl Session {
                     }
                 }
                 () = tokio::time::sleep_until(self.lease_ends) => {
-                    let text = format!("{} does not respond to heartbeats", line.address);
-                    let last = self.broken(Refusal::connection(text));
-                    self.lapse(&last);
-                    return Over::Lost(last);
+                    let text = format!("{} does not respond to heartbeats", stream.address);
+                    let last = self.fail_pending_commits(Refusal::connection(text));
+                    self.expire_lease(&last);
+                    return StreamEnd::Lost(last);
                 }
-                ask = self.asks.recv() => match ask {
-                    Some(Ask::Commit(answer)) => {
-                        let request_id = self.commit(line);
-                        self.waiting.push((request_id, answer));
+                command = self.session_commands.recv() => match command {
+                    Some(SessionCommand::Commit(reply)) => {
+                        let request_id = self.commit(stream);
+                        self.waiting.push((request_id, reply));
                     }
-                    Some(Ask::Close(answer)) => {
-                        self.farewell(line).await;
-                        _ = answer.send(());
-                        return Over::Done;
+                    Some(SessionCommand::Close(reply)) => {
+                        self.leave(stream).await;
+                        _ = reply.send(());
+                        return StreamEnd::Done;
                     }
                     None => {
-                        self.farewell(line).await;
-                        return Over::Done;
+                        self.leave(stream).await;
+                        return StreamEnd::Done;
                     }
                 },
                 () = sleep_until(wake) => {}
@@ -428,20 +434,20 @@ impl Session {
     }
 
     /// Fails every pending commit with `refusal`, and returns it.
-    fn broken(&mut self, refusal: Refusal) -> Refusal {
+    fn fail_pending_commits(&mut self, refusal: Refusal) -> Refusal {
         for (_, waiting) in self.waiting.drain(..) {
             _ = waiting.send(Err(refusal.clone()));
         }
         refusal
     }
 
-    fn beat(&mut self, line: &Line, now: Instant) {
+    fn send_heartbeat(&mut self, stream: &JoinStream, now: Instant) {
         let (progress, is_idle) = self.membership.progress();
         let has_progressed = is_idle || progress != self.seen_progress;
         self.seen_progress = progress;
         self.heartbeat_sequence += 1;
-        self.unanswered.insert(self.heartbeat_sequence, now);
-        line.send(Request::Heartbeat(v1::MemberHeartbeat {
+        self.unacked_heartbeats.insert(self.heartbeat_sequence, now);
+        stream.send(Request::Heartbeat(v1::MemberHeartbeat {
             sequence: self.heartbeat_sequence,
             has_progressed,
             extend_ms: self.membership.take_extension(),
@@ -451,26 +457,26 @@ impl Session {
 
     /// Sends the unsent offsets and returns the request id. An empty commit is sent too, because
     /// its response follows those of all earlier commits.
-    fn commit(&mut self, line: &Line) -> u64 {
+    fn commit(&mut self, stream: &JoinStream) -> u64 {
         let offsets = self.membership.take_commit();
-        self.send_commit(line, offsets)
+        self.send_commit(stream, offsets)
     }
 
-    fn send_commit(&mut self, line: &Line, offsets: Offsets) -> u64 {
+    fn send_commit(&mut self, stream: &JoinStream, offsets: Offsets) -> u64 {
         self.commit_requests += 1;
         let request_id = self.commit_requests;
-        line.send(Request::Commit(v1::MemberCommit { request_id, offsets }));
+        stream.send(Request::Commit(v1::MemberCommit { request_id, offsets }));
         request_id
     }
 
-    fn heard(&mut self, response: v1::JoinResponse) {
+    fn on_response(&mut self, response: v1::JoinResponse) {
         match response.message {
             Some(Response::Assignment(assignment)) => {
                 self.membership.assigned(&assignment.partitions);
             }
             Some(Response::Heartbeat(heartbeat)) => {
-                if let Some(sent_at) = self.unanswered.remove(&heartbeat.sequence) {
-                    self.unanswered.retain(|sequence, _| *sequence > heartbeat.sequence);
+                if let Some(sent_at) = self.unacked_heartbeats.remove(&heartbeat.sequence) {
+                    self.unacked_heartbeats.retain(|sequence, _| *sequence > heartbeat.sequence);
                     self.lease_ends = self.lease_ends.max(sent_at + self.session_timeout);
                 }
             }
@@ -492,28 +498,28 @@ impl Session {
 
     /// Commits and leaves. A static member only disconnects, so that it gets its partitions back if
     /// it returns.
-    async fn farewell(&mut self, line: &mut Line) {
-        self.membership.shut();
-        let last = self.commit(line);
-        let (stored_in, stored) = oneshot::channel();
-        self.waiting.push((last, stored_in));
+    async fn leave(&mut self, stream: &mut JoinStream) {
+        self.membership.stop_delivery();
+        let last = self.commit(stream);
+        let (stored_tx, stored) = oneshot::channel();
+        self.waiting.push((last, stored_tx));
         if self.settings.static_id.is_empty() {
-            line.send(Request::Leave(v1::LeaveGroup {}));
+            stream.send(Request::Leave(v1::LeaveGroup {}));
         }
         let end = async {
             let mut stored = stored;
             // Read until the broker ends the stream or, for a static member, confirms the commit.
-            while let Ok(Some(response)) = line.answers.message().await {
-                self.heard(response);
+            while let Ok(Some(response)) = stream.responses.message().await {
+                self.on_response(response);
                 if !self.settings.static_id.is_empty() && stored.try_recv().is_ok() {
                     break;
                 }
             }
         };
         // If this times out, the session timeout ends the membership.
-        _ = tokio::time::timeout(FAREWELL_MAX, end).await;
+        _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
         let gone = Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, "the member has left");
-        self.broken(gone);
+        self.fail_pending_commits(gone);
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 /// The state of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum EntryState {
     /// The application is handling it.
-    Out,
+    Handling,
     /// It is done.
     Done,
     /// It was dropped without an acknowledgement, and will be redelivered to the partition's next
@@ -17,11 +17,11 @@ enum Fate {
 
 /// Events that were delivered together.
 #[derive(Clone, Copy, Debug)]
-struct Portion {
+struct Entry {
     /// The first offset, which identifies the entry.
     first: i64,
     events: usize,
-    fate: Fate,
+    state: EntryState,
 }
 
 /// The deliveries of one partition.
@@ -30,26 +30,26 @@ pub(super) struct Tracker {
     /// The offset after the last event delivered.
     position: Option<i64>,
     /// The deliveries from the first one that is not done, in offset order.
-    portions: VecDeque<Portion>,
+    entries: VecDeque<Entry>,
     /// The number of events in `entries`.
-    undone: usize,
+    unacked: usize,
     /// The number of entries being handled.
-    out: usize,
+    handling: usize,
 }
 
 impl Tracker {
     /// Records the delivery of `events` events with offsets `first..=last`. Deliveries must be in
     /// offset order.
-    pub(super) fn handed_out(&mut self, first: i64, last: i64, events: usize) {
+    pub(super) fn delivered(&mut self, first: i64, last: i64, events: usize) {
         debug_assert!(self.position <= Some(first), "events of a partition come in order");
         self.position = Some(last + 1);
-        self.portions.push_back(Portion { first, events, fate: Fate::Out });
-        self.undone += events;
-        self.out += 1;
+        self.entries.push_back(Entry { first, events, state: EntryState::Handling });
+        self.unacked += events;
+        self.handling += 1;
     }
 
     /// Extends the entry that starts at `first` to the offset `last`.
-    pub(super) fn grown(&mut self, first: i64, last: i64) {
+    pub(super) fn extend(&mut self, first: i64, last: i64) {
         if self.find(first).is_some() {
             self.position = Some(last + 1);
         }
@@ -57,36 +57,36 @@ impl Tracker {
 
     /// Marks the entry that starts at `first` as done, even if it was dropped earlier.
     pub(super) fn done(&mut self, first: i64) {
-        self.set(first, Fate::Done);
-        while let Some(portion) = self.portions.front().filter(|it| it.fate == Fate::Done) {
-            self.undone -= portion.events;
-            self.portions.pop_front();
+        self.set(first, EntryState::Done);
+        while let Some(entry) = self.entries.front().filter(|it| it.state == EntryState::Done) {
+            self.unacked -= entry.events;
+            self.entries.pop_front();
         }
     }
 
     /// Marks the entry that starts at `first` as dropped.
     pub(super) fn dropped(&mut self, first: i64) {
-        if self.find(first).is_some_and(|portion| portion.fate == Fate::Out) {
-            self.set(first, Fate::Dropped);
+        if self.find(first).is_some_and(|entry| entry.state == EntryState::Handling) {
+            self.set(first, EntryState::Dropped);
         }
     }
 
-    fn set(&mut self, first: i64, fate: Fate) {
-        if let Some(portion) = self.find(first) {
-            let was_out = std::mem::replace(&mut portion.fate, fate) == Fate::Out;
-            self.out -= usize::from(was_out);
+    fn set(&mut self, first: i64, state: EntryState) {
+        if let Some(entry) = self.find(first) {
+            let was_handling = std::mem::replace(&mut entry.state, state) == EntryState::Handling;
+            self.handling -= usize::from(was_handling);
         }
     }
 
-    fn find(&mut self, first: i64) -> Option<&mut Portion> {
-        let place = self.portions.binary_search_by_key(&first, |portion| portion.first).ok()?;
-        self.portions.get_mut(place)
+    fn find(&mut self, first: i64) -> Option<&mut Entry> {
+        let index = self.entries.binary_search_by_key(&first, |entry| entry.first).ok()?;
+        self.entries.get_mut(index)
     }
 
     /// Returns the offset at which a new reader should resume, or `None` if nothing was delivered.
     pub(super) fn committable(&self) -> Option<i64> {
         let position = self.position?;
-        Some(self.portions.front().map_or(position, |portion| portion.first))
+        Some(self.entries.front().map_or(position, |entry| entry.first))
     }
 
     /// Returns the offset after the last event delivered.
@@ -95,13 +95,13 @@ impl Tracker {
     }
 
     /// Returns the number of tracked events: those from the first one that is not done.
-    pub(super) fn undone(&self) -> usize {
-        self.undone
+    pub(super) fn unacked(&self) -> usize {
+        self.unacked
     }
 
     /// Returns the number of events or batches being handled.
-    pub(super) fn out(&self) -> usize {
-        self.out
+    pub(super) fn handling(&self) -> usize {
+        self.handling
     }
 }
 
@@ -110,31 +110,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_stops_at_the_first_event_that_is_not_done() {
+    fn committable_offset_stops_at_the_first_unfinished_event() {
         let mut tracker = Tracker::default();
         assert_eq!(tracker.committable(), None);
         for offset in [10, 11, 14] {
-            tracker.handed_out(offset, offset, 1);
+            tracker.delivered(offset, offset, 1);
         }
-        assert_eq!((tracker.committable(), tracker.out()), (Some(10), 3));
+        assert_eq!((tracker.committable(), tracker.handling()), (Some(10), 3));
         tracker.done(11);
         assert_eq!(tracker.committable(), Some(10));
         tracker.done(10);
         assert_eq!(tracker.committable(), Some(14), "compaction gaps are skipped");
         tracker.done(14);
         tracker.done(14);
-        assert_eq!((tracker.committable(), tracker.out()), (Some(15), 0));
+        assert_eq!((tracker.committable(), tracker.handling()), (Some(15), 0));
     }
 
     #[test]
-    fn what_was_dropped_is_in_nobodys_hands_but_holds_progress_up() {
+    fn dropped_event_is_not_being_handled_but_blocks_the_commit() {
         let mut tracker = Tracker::default();
-        tracker.handed_out(0, 0, 1);
-        tracker.handed_out(1, 1, 1);
+        tracker.delivered(0, 0, 1);
+        tracker.delivered(1, 1, 1);
         tracker.dropped(0);
         tracker.done(1);
-        assert_eq!((tracker.committable(), tracker.out()), (Some(0), 0));
-        assert_eq!(tracker.undone(), 2, "the later event is still tracked");
+        assert_eq!((tracker.committable(), tracker.handling()), (Some(0), 0));
+        assert_eq!(tracker.unacked(), 2, "the later event is still tracked");
         tracker.dropped(1);
         tracker.done(0);
         assert_eq!(tracker.committable(), Some(2));
@@ -143,12 +143,12 @@ mod tests {
     #[test]
     fn a_batch_is_done_as_a_whole() {
         let mut tracker = Tracker::default();
-        tracker.handed_out(5, 5, 1);
-        tracker.handed_out(6, 19, 9);
-        assert_eq!((tracker.undone(), tracker.position()), (10, Some(20)));
+        tracker.delivered(5, 5, 1);
+        tracker.delivered(6, 19, 9);
+        assert_eq!((tracker.unacked(), tracker.position()), (10, Some(20)));
         tracker.done(6);
-        assert_eq!((tracker.committable(), tracker.undone()), (Some(5), 10));
+        assert_eq!((tracker.committable(), tracker.unacked()), (Some(5), 10));
         tracker.done(5);
-        assert_eq!((tracker.committable(), tracker.undone()), (Some(20), 0));
+        assert_eq!((tracker.committable(), tracker.unacked()), (Some(20), 0));
     }
 }

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_says_why_nothing_flows() {
+    fn flow_explains_why_a_partition_is_not_consumed() {
         use v1::MemberActivity as Activity;
         let log = Some(&(5..9));
         let of = |activity: Activity, committed_offset, member: &str, log: Option<&Range<i64>>| {

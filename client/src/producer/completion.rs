@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::error::SendError;
 use crate::record::{Ack, Acks};
-use crate::spans::{Followed, Publishing};
+use crate::spans::{BatchSpans, Publishing};
 
 /// The acknowledgement of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) type Outcome = Result<BatchAck, SendError>;
 pub(crate) struct Completion {
     outcome: OnceLock<Outcome>,
     wakers: Mutex<Vec<Waker>>,
-    spans: Followed,
+    spans: BatchSpans,
 }
 
 impl Completion {

@@ -21,39 +21,39 @@ use crate::config::Backoff;
 use crate::error::{Refusal, SendError, reason};
 use crate::metadata::{Leader, TopicView};
 use crate::producer::completion::BatchAck;
-use crate::producer::gather::{Gathered, Lane, Take};
+use crate::producer::gather::{Lane, QueuedBatch, Take};
 use crate::producer::partition::{Identity, Partition, Pending, Sent};
 use crate::producer::shared::Shared;
-use crate::producer::stream::{Heard, Stream};
+use crate::producer::stream::{Stream, StreamEvent};
 use crate::refresher::{MetadataUpdate, Refresher, earliest};
 
 /// How long a broker may exceed the request timeout before its stream is dropped.
-const ANSWER_GRACE: Duration = Duration::from_secs(1);
+const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// How long a batch may go unacknowledged before metadata is refreshed. A leader that is cut off
 /// from its followers may still respond for other partitions.
-const SUSPICION: Duration = Duration::from_secs(1);
+const UNACKED_REFRESH_AFTER: Duration = Duration::from_secs(1);
 /// How long a stream with batches in flight may be completely silent before metadata is refreshed.
 /// It is shorter than an election, so that it adds nothing to a failover, and longer than most
 /// fsyncs on a busy disk.
-const SILENCE: Duration = Duration::from_millis(300);
+const SILENT_REFRESH_AFTER: Duration = Duration::from_millis(300);
 /// How long records without a key wait, beyond the linger time, before later ones go to another
 /// partition.
-const KEYLESS_PATIENCE: Duration = Duration::from_millis(25);
+const KEYLESS_WAIT_MAX: Duration = Duration::from_millis(25);
 /// The idle time after which streams are closed, because a connection's streams are limited.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about throttling.
-const SAY_PAUSE: Duration = Duration::from_secs(60);
+const THROTTLE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The most stream events handled in one iteration.
-const EVENTS_AT_ONCE: usize = 256;
+const EVENTS_PER_TICK_MAX: usize = 256;
 
 /// A stream to one broker, and its state.
-struct Line {
+struct BrokerStream {
     stream: Stream,
     address: Arc<str>,
     ready: bool,
     /// Whether the broker sent `Goodbye`. It still responds, but accepts no more batches.
     leaving: bool,
-    last_heard: Instant,
+    last_received: Instant,
 }
 
 /// The state of a producer's background task.
@@ -64,7 +64,7 @@ pub(crate) struct Driver {
     /// Partitions with batches queued or in flight.
     active: BTreeSet<u32>,
     /// The streams by id. Ids are never reused.
-    lines: HashMap<u64, Line>,
+    streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
     /// Addresses that could not be reached, and when to try them again.
@@ -76,14 +76,14 @@ pub(crate) struct Driver {
     keyless_bytes: usize,
     identity: Option<Identity>,
     /// The fatal error, if any. Requests in flight still complete, but nothing more is sent.
-    ending: Option<Refusal>,
+    fatal_error: Option<Refusal>,
     /// Since when the producer has been idle.
     idle_since: Option<Instant>,
     /// When throttling was last logged.
-    slowed_at: Option<Instant>,
+    throttle_logged_at: Option<Instant>,
     refresher: Refresher,
-    heard_in: mpsc::UnboundedSender<(u64, Heard)>,
-    heard: mpsc::UnboundedReceiver<(u64, Heard)>,
+    inbound_tx: mpsc::UnboundedSender<(u64, StreamEvent)>,
+    inbound: mpsc::UnboundedReceiver<(u64, StreamEvent)>,
 }
 
 impl Drop for Driver {
@@ -104,14 +104,14 @@ impl Drop for Driver {
 impl Driver {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         // Bounded in effect: there is one response for each request in flight.
-        let (heard_in, heard) = mpsc::unbounded_channel();
+        let (inbound_tx, inbound) = mpsc::unbounded_channel();
         let refresher = Refresher::new(shared.client.clone(), shared.settings.topic.clone());
         Self {
             shared,
             partitions: Vec::new(),
             leaders: Vec::new(),
             active: BTreeSet::new(),
-            lines: HashMap::new(),
+            streams: HashMap::new(),
             by_address: HashMap::new(),
             next_stream: 0,
             avoided: HashMap::new(),
@@ -119,32 +119,32 @@ impl Driver {
             next_request: 0,
             keyless_bytes: 0,
             identity: None,
-            ending: None,
+            fatal_error: None,
             idle_since: None,
-            slowed_at: None,
+            throttle_logged_at: None,
             refresher,
-            heard_in,
-            heard,
+            inbound_tx,
+            inbound,
         }
     }
 
     /// Runs until the producer is closed and everything is resolved.
     pub(crate) async fn run(mut self) {
-        let mut events = Vec::with_capacity(EVENTS_AT_ONCE);
+        let mut events = Vec::with_capacity(EVENTS_PER_TICK_MAX);
         let mut alarm = Alarm::default();
         loop {
-            let wake = self.turn();
+            let wake = self.tick();
             if self.shared.is_finished() {
                 return;
             }
             tokio::select! {
-                _count = self.heard.recv_many(&mut events, EVENTS_AT_ONCE) => {
+                _count = self.inbound.recv_many(&mut events, EVENTS_PER_TICK_MAX) => {
                     let now = self.shared.client.shared.env.now();
-                    for (stream, heard) in events.drain(..) {
-                        self.on_heard(stream, heard, now);
+                    for (stream, event) in events.drain(..) {
+                        self.on_stream_event(stream, event, now);
                     }
                 }
-                answer = self.refresher.answer() => self.on_metadata(answer),
+                result = self.refresher.next_result() => self.on_metadata(result),
                 () = self.shared.wake.notified() => {}
                 () = alarm.until(wake) => {}
             }
@@ -152,17 +152,17 @@ impl Driver {
     }
 
     /// Advances every active partition. Returns the next deadline.
-    fn turn(&mut self) -> Option<Instant> {
+    fn tick(&mut self) -> Option<Instant> {
         self.active.extend(self.shared.take_dirty());
         let now = self.shared.client.shared.env.now();
         if self.partitions.is_empty() {
             let metadata = &self.shared.client.shared.metadata;
             let cached = metadata.cached(&self.shared.settings.topic);
             match cached {
-                Some(view) if !self.active.is_empty() => self.learn(&view),
+                Some(view) if !self.active.is_empty() => self.apply_metadata(&view),
                 // The cached view may be of a deleted topic: this producer has not looked the topic
                 // up yet.
-                Some(view) => self.refresher.knows(&view),
+                Some(view) => self.refresher.mark_seen(&view),
                 None => {}
             }
         }
@@ -171,99 +171,101 @@ impl Driver {
         for number in self.active.clone() {
             let next = self.pump(number, now, &mut stalled);
             wake = earliest(wake, next);
-            self.hand_out(number);
+            self.resolve_tickets(number);
         }
         for stream in stalled {
-            let text = format!("no response within {:?}", self.try_max());
-            self.lose(stream, &Refusal::connection(text));
+            let text = format!("no response within {:?}", self.attempt_timeout());
+            self.drop_stream(stream, &Refusal::connection(text));
             // Run another iteration now, to schedule the retries after the backoff that
             // `drop_stream` set.
             wake = Some(now);
         }
         if self.active.is_empty() && self.shared.is_wanted() {
-            self.refresher.want();
-            return self.refresher.turn(now);
+            self.refresher.request_refresh();
+            return self.refresher.tick(now);
         }
         if self.active.is_empty() {
             // An idle producer needs no metadata.
-            return self.rest(now);
+            return self.close_idle_streams(now);
         }
         self.idle_since = None;
-        earliest(wake, self.refresher.turn(now))
+        earliest(wake, self.refresher.tick(now))
     }
 
     /// Closes the streams after `IDLE_MAX`. Returns when that is due.
-    fn rest(&mut self, now: Instant) -> Option<Instant> {
-        if self.lines.is_empty() {
+    fn close_idle_streams(&mut self, now: Instant) -> Option<Instant> {
+        if self.streams.is_empty() {
             return None;
         }
         let until = *self.idle_since.get_or_insert(now) + IDLE_MAX;
         if now < until {
             return Some(until);
         }
-        self.hang_up();
+        self.close_streams();
         None
     }
 
-    fn hang_up(&mut self) {
-        self.lines.clear();
+    fn close_streams(&mut self) {
+        self.streams.clear();
         self.by_address.clear();
         self.requests.clear();
     }
 
-    fn try_max(&self) -> Duration {
-        self.shared.settings.request_timeout + ANSWER_GRACE
+    fn attempt_timeout(&self) -> Duration {
+        self.shared.settings.request_timeout + RESPONSE_GRACE
     }
 
     /// Advances one partition as far as possible. Returns its next deadline.
     fn pump(&mut self, number: u32, now: Instant, stalled: &mut BTreeSet<u64>) -> Option<Instant> {
         let after = self.shared.settings.delivery_timeout;
-        let try_max = self.try_max();
+        let attempt_timeout = self.attempt_timeout();
         let Some(partition) = self.partitions.get_mut(number as usize) else {
-            self.refresher.want();
+            self.refresher.request_refresh();
             return None;
         };
         let throttled_until = self.shared.throttled_until(now);
         if throttled_until.is_none() {
             partition.expire(now, after);
         }
-        if let Some(refusal) = &self.ending {
+        if let Some(refusal) = &self.fatal_error {
             partition.fail_unsent(refusal);
         }
         if throttled_until.is_none() {
-            self.expire_gathered(number, now);
+            self.expire_queued(number, now);
         }
-        let gathered = self.shared.with_lane(number, |lane| lane.oldest()).flatten();
-        let patient_until = gathered.and_then(|since| self.lose_patience(number, since, now));
-        let gathered_until = gathered.map(|since| since + after);
+        let queued = self.shared.with_lane(number, |lane| lane.oldest()).flatten();
+        let reroute_at = queued.and_then(|since| self.reroute_stuck_keyless(number, since, now));
+        let queued_until = queued.map(|since| since + after);
         let partition = self.partitions.get_mut(number as usize)?;
         if let Some(refusal) = partition.fenced.clone() {
             partition.fail_all(&refusal);
-            self.fail_gathered(number, &refusal);
+            self.fail_queued(number, &refusal);
             return None;
         }
-        let is_done = !partition.is_recovering() || self.ending.is_some();
-        if partition.is_idle() && gathered_until.is_none() && is_done {
+        let is_done = !partition.is_recovering() || self.fatal_error.is_some();
+        if partition.is_idle() && queued_until.is_none() && is_done {
             self.active.remove(&number);
             return None;
         }
         let mut deadline = throttled_until;
         if throttled_until.is_none() {
-            stalled.extend(partition.stalled_stream(now, try_max));
-            deadline = earliest(partition.next_deadline(try_max), gathered_until);
+            stalled.extend(partition.stalled_stream(now, attempt_timeout));
+            deadline = earliest(partition.next_deadline(attempt_timeout), queued_until);
         }
-        deadline = earliest(deadline, patient_until);
+        deadline = earliest(deadline, reroute_at);
         if let Some(sent) = partition.oldest_sent() {
-            let heard = self.lines.get(&sent.stream).map_or(sent.at, |line| line.last_heard);
-            let suspect_at = (sent.at + SUSPICION).min(sent.at.max(heard) + SILENCE);
+            let last_received =
+                self.streams.get(&sent.stream).map_or(sent.at, |broker| broker.last_received);
+            let suspect_at = (sent.at + UNACKED_REFRESH_AFTER)
+                .min(sent.at.max(last_received) + SILENT_REFRESH_AFTER);
             if suspect_at <= now {
-                self.refresher.want();
+                self.refresher.request_refresh();
             } else {
                 deadline = earliest(deadline, Some(suspect_at));
             }
         }
         if partition.is_recovering() {
-            if partition.is_waiting() || self.ending.is_some() {
+            if partition.is_waiting() || self.fatal_error.is_some() {
                 return deadline;
             }
             if let Some(retry_at) =
@@ -277,38 +279,38 @@ impl Driver {
                 return None;
             }
         }
-        match self.line_to(number, now) {
-            Route::Ready(line) => earliest(deadline, self.send(number, line, now)),
+        match self.route_to_leader(number, now) {
+            Route::Ready(stream) => earliest(deadline, self.send(number, stream, now)),
             Route::NotBefore(at) => earliest(deadline, Some(at)),
             Route::Waiting => deadline,
         }
     }
 
     /// Returns the stream to a partition's leader, and opens one if necessary.
-    fn line_to(&mut self, number: u32, now: Instant) -> Route {
+    fn route_to_leader(&mut self, number: u32, now: Instant) -> Route {
         let Some(leader) = self.leaders.get(number as usize).cloned().flatten() else {
-            self.refresher.want();
+            self.refresher.request_refresh();
             return Route::Waiting;
         };
         if let Some(id) = self.by_address.get(&leader.address) {
-            return match self.lines.get(id) {
-                Some(line) if line.leaving => {
-                    self.refresher.want();
+            return match self.streams.get(id) {
+                Some(broker) if broker.leaving => {
+                    self.refresher.request_refresh();
                     Route::Waiting
                 }
-                Some(line) if line.ready => Route::Ready(*id),
+                Some(broker) if broker.ready => Route::Ready(*id),
                 _ => Route::Waiting,
             };
         }
         if let Some((_, again_at)) = self.avoided.get(&leader.address)
             && *again_at > now
         {
-            self.refresher.want();
+            self.refresher.request_refresh();
             return Route::NotBefore(*again_at);
         }
         // Wait for the first stream: it obtains the producer id that the others send.
         let first = self.shared.settings.idempotent && self.identity.is_none();
-        if !(first && self.lines.values().any(|line| !line.ready)) {
+        if !(first && self.streams.values().any(|broker| !broker.ready)) {
             self.open(leader.address, now);
         }
         Route::Waiting
@@ -323,14 +325,16 @@ impl Driver {
         };
         self.next_stream += 1;
         let id = self.next_stream;
-        let stream = Stream::open(client, address.clone(), init, id, self.heard_in.clone());
+        let stream = Stream::open(client, address.clone(), init, id, self.inbound_tx.clone());
         self.by_address.insert(address.clone(), id);
-        self.lines
-            .insert(id, Line { stream, address, ready: false, leaving: false, last_heard: now });
+        self.streams.insert(
+            id,
+            BrokerStream { stream, address, ready: false, leaving: false, last_received: now },
+        );
     }
 
     /// Sends a partition's retries and ready batches. Returns when a lingering batch is due.
-    fn send(&mut self, number: u32, line: u64, now: Instant) -> Option<Instant> {
+    fn send(&mut self, number: u32, stream: u64, now: Instant) -> Option<Instant> {
         loop {
             let partition = self.partitions.get_mut(number as usize)?;
             if partition.next_unsent().is_none() {
@@ -338,9 +342,9 @@ impl Driver {
                     return None;
                 }
                 match self.shared.take(number, now, partition.is_idle()) {
-                    Take::Batch(gathered) => {
-                        self.spread_keyless(number, gathered.builder.estimated_bytes());
-                        self.add(number, gathered);
+                    Take::Batch(queued) => {
+                        self.spread_keyless(number, queued.builder.estimated_bytes());
+                        self.add(number, queued);
                     }
                     Take::NotBefore(at) => return Some(at),
                     Take::WhenIdle | Take::Nothing => return None,
@@ -349,7 +353,7 @@ impl Driver {
             }
             let request_id = self.next_request;
             let pending = partition.next_unsent()?;
-            pending.sent = Some(Sent { stream: line, request_id, at: now });
+            pending.sent = Some(Sent { stream, request_id, at: now });
             let settings = &self.shared.settings;
             let timeout_ms = settings.request_timeout.as_millis();
             let batch = v1::ProduceBatch {
@@ -362,30 +366,30 @@ impl Driver {
                 timeout_ms: u32::try_from(timeout_ms).unwrap_or(u32::MAX),
             };
             self.next_request += 1;
-            self.requests.insert(request_id, (number, line));
-            if let Some(line) = self.lines.get(&line) {
-                line.stream.send(batch);
+            self.requests.insert(request_id, (number, stream));
+            if let Some(broker) = self.streams.get(&stream) {
+                broker.stream.send(batch);
             }
         }
     }
 
     /// Encodes a queued batch and adds it to the partition's pending batches.
-    fn add(&mut self, number: u32, mut gathered: Gathered) {
+    fn add(&mut self, number: u32, mut queued: QueuedBatch) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         if let Some(of_producer) = self.identity {
             let (Identity { producer_id, epoch }, sequence) = partition.stamp(of_producer);
-            gathered.builder.set_producer(producer_id, epoch, sequence);
+            queued.builder.set_producer(producer_id, epoch, sequence);
         }
-        let record_count = gathered.builder.record_count();
-        let batch = match gathered.builder.build() {
+        let record_count = queued.builder.record_count();
+        let batch = match queued.builder.build() {
             Ok(batch) => batch,
             Err(error) => {
                 let error = SendError::InvalidRecord { source: Arc::new(error) };
-                self.shared.fail_gathered(vec![gathered], &error);
+                self.shared.fail_queued(vec![queued], &error);
                 return;
             }
         };
-        let Gathered { id, builder, completion, cost, since } = gathered;
+        let QueuedBatch { id, builder, completion, cost, since } = queued;
         partition.add(Pending {
             id,
             completion,
@@ -394,7 +398,7 @@ impl Driver {
             record_count,
             batch,
             sent: None,
-            doubt: false,
+            is_in_doubt: false,
             sequence_refused: false,
             outcome: None,
             last: None,
@@ -426,11 +430,16 @@ impl Driver {
 
     /// Redirects later keyless records if this partition's oldest batch, queued at `since`, is
     /// stuck. Returns when to check again.
-    fn lose_patience(&mut self, number: u32, since: Instant, now: Instant) -> Option<Instant> {
+    fn reroute_stuck_keyless(
+        &mut self,
+        number: u32,
+        since: Instant,
+        now: Instant,
+    ) -> Option<Instant> {
         if !self.shared.takes_keyless(number) {
             return None;
         }
-        let until = since + self.shared.settings.linger + KEYLESS_PATIENCE;
+        let until = since + self.shared.settings.linger + KEYLESS_WAIT_MAX;
         if now < until {
             return Some(until);
         }
@@ -439,27 +448,27 @@ impl Driver {
     }
 
     /// Fails the queued batches whose delivery timeout has expired.
-    fn expire_gathered(&mut self, number: u32, now: Instant) {
+    fn expire_queued(&mut self, number: u32, now: Instant) {
         let after = self.shared.settings.delivery_timeout;
         let Some(latest) = now.checked_sub(after) else { return };
         let old = self.shared.with_lane(number, |lane| lane.take_older(latest)).unwrap_or_default();
         if !old.is_empty() {
             let last =
-                self.partitions.get(number as usize).and_then(|known| known.obstacle.clone());
+                self.partitions.get(number as usize).and_then(|known| known.last_error.clone());
             let error = SendError::TimedOut { after, may_have_been_written: false, last };
-            self.shared.fail_gathered(old, &error);
+            self.shared.fail_queued(old, &error);
         }
     }
 
-    fn fail_gathered(&mut self, number: u32, refusal: &Refusal) {
+    fn fail_queued(&mut self, number: u32, refusal: &Refusal) {
         let batches = self.shared.with_lane(number, Lane::take_all).unwrap_or_default();
         let refusal = refusal.clone();
         let error = SendError::Refused { refusal, may_have_been_written: false };
-        self.shared.fail_gathered(batches, &error);
+        self.shared.fail_queued(batches, &error);
     }
 
     /// Passes a partition's resolved batches on to their tickets.
-    fn hand_out(&mut self, number: u32) {
+    fn resolve_tickets(&mut self, number: u32) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         for resolved in partition.take_resolved() {
             let (id, cost) = (resolved.id, resolved.cost);
@@ -467,33 +476,33 @@ impl Driver {
         }
     }
 
-    fn on_heard(&mut self, stream: u64, heard: Heard, now: Instant) {
-        let Some(line) = self.lines.get_mut(&stream) else {
+    fn on_stream_event(&mut self, stream: u64, event: StreamEvent, now: Instant) {
+        let Some(broker) = self.streams.get_mut(&stream) else {
             // The stream was already dropped, and its batches are retried elsewhere.
             return;
         };
-        line.last_heard = now;
-        match heard {
-            Heard::Opened(opened) => self.on_opened(stream, &opened),
-            Heard::Ack(ack) => self.on_ack(stream, &ack),
-            Heard::Failure(failure) => self.on_failure(failure),
-            Heard::Goodbye => {
-                if let Some(line) = self.lines.get_mut(&stream) {
-                    line.leaving = true;
+        broker.last_received = now;
+        match event {
+            StreamEvent::Opened(opened) => self.on_opened(stream, &opened),
+            StreamEvent::Ack(ack) => self.on_ack(stream, &ack),
+            StreamEvent::Failure(failure) => self.on_failure(failure),
+            StreamEvent::Goodbye => {
+                if let Some(broker) = self.streams.get_mut(&stream) {
+                    broker.leaving = true;
                 }
-                self.refresher.want();
+                self.refresher.request_refresh();
             }
-            Heard::Lost(refusal) => {
-                self.lose(stream, &refusal);
-                self.refresher.want();
+            StreamEvent::Lost(refusal) => {
+                self.drop_stream(stream, &refusal);
+                self.refresher.request_refresh();
             }
         }
     }
 
     fn on_opened(&mut self, stream: u64, opened: &v1::ProduceInitialized) {
-        let Some(line) = self.lines.get_mut(&stream) else { return };
-        line.ready = true;
-        self.avoided.remove(&line.address);
+        let Some(broker) = self.streams.get_mut(&stream) else { return };
+        broker.ready = true;
+        self.avoided.remove(&broker.address);
         self.shared.limit_batches(opened.batch_bytes_max as usize);
         if self.shared.settings.idempotent && self.identity.is_none() {
             let epoch = i16::try_from(opened.producer_epoch).unwrap_or(i16::MAX);
@@ -506,10 +515,10 @@ impl Driver {
         }
     }
 
-    fn say_slowed(&mut self, pause_ms: u32) {
+    fn log_throttled(&mut self, pause_ms: u32) {
         let now = self.shared.client.shared.env.now();
-        if self.slowed_at.is_none_or(|last| now >= last + SAY_PAUSE) {
-            self.slowed_at = Some(now);
+        if self.throttle_logged_at.is_none_or(|last| now >= last + THROTTLE_LOG_INTERVAL) {
+            self.throttle_logged_at = Some(now);
             let topic = &self.shared.settings.topic;
             tracing::warn!(
                 topic,
@@ -523,14 +532,14 @@ impl Driver {
         let Some((number, _)) = self.requests.get(&ack.request_id).copied() else { return };
         if ack.partition != number || ack.base_offset < 0 {
             let text = format!("invalid acknowledgement: {ack:?}");
-            self.lose(stream, &Refusal::connection(text));
+            self.drop_stream(stream, &Refusal::connection(text));
             return;
         }
         self.requests.remove(&ack.request_id);
         if ack.throttled_ms > 0 {
-            self.say_slowed(ack.throttled_ms);
+            self.log_throttled(ack.throttled_ms);
             let pause = Duration::from_millis(ack.throttled_ms.into());
-            let until = self.shared.client.shared.env.now() + pause + self.try_max();
+            let until = self.shared.client.shared.env.now() + pause + self.attempt_timeout();
             self.shared.set_throttled_until(until);
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
@@ -545,7 +554,7 @@ impl Driver {
                 append_time_ms: ack.append_time_ms,
             },
         );
-        self.hand_out(number);
+        self.resolve_tickets(number);
     }
 
     fn on_failure(&mut self, failure: v1::ProduceFailure) {
@@ -553,14 +562,14 @@ impl Driver {
         let mut refusal = Refusal::from_detail(&failure.error.unwrap_or_default());
         let hint = refusal.leader_hint();
         tracing::debug!(partition = number, %refusal, "batch not accepted");
-        if refusal.is_about_another_topic() && self.ending.is_none() {
+        if refusal.is_topic_gone() && self.fatal_error.is_none() {
             if refusal.reason() == reason::TOPIC_ID_MISMATCH && self.may_have_written() {
-                let refusal = self.another_topic();
+                let refusal = self.topic_recreated_error();
                 self.poison(&refusal);
             } else {
                 // Retry: the node may be stale, and a producer that has written nothing can switch
                 // to a re-created topic.
-                refusal = refusal.worth_another_try();
+                refusal = refusal.into_retriable();
             }
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
@@ -569,7 +578,7 @@ impl Driver {
         if begun {
             self.delay(number);
         }
-        self.hand_out(number);
+        self.resolve_tickets(number);
         self.move_keyless(number);
         let address = hint.as_ref().and_then(|hint| {
             let known = || self.shared.client.shared.metadata.address_of(hint.node_id);
@@ -591,7 +600,7 @@ impl Driver {
                 return;
             }
         }
-        self.refresher.want();
+        self.refresher.request_refresh();
     }
 
     /// Schedules the retry of a partition that has started to recover.
@@ -603,16 +612,16 @@ impl Driver {
     }
 
     /// Drops a stream. The batches in flight on it are now in doubt.
-    fn lose(&mut self, stream: u64, refusal: &Refusal) {
-        let Some(line) = self.lines.remove(&stream) else { return };
-        tracing::debug!(address = %line.address, %refusal, "produce stream lost");
-        if self.by_address.get(&line.address) == Some(&stream) {
-            self.by_address.remove(&line.address);
+    fn drop_stream(&mut self, stream: u64, refusal: &Refusal) {
+        let Some(broker) = self.streams.remove(&stream) else { return };
+        tracing::debug!(address = %broker.address, %refusal, "produce stream lost");
+        if self.by_address.get(&broker.address) == Some(&stream) {
+            self.by_address.remove(&broker.address);
         }
         let shared = &self.shared.client.shared;
-        if !line.leaving {
+        if !broker.leaving {
             let now = shared.env.now();
-            let entry = self.avoided.entry(line.address.clone());
+            let entry = self.avoided.entry(broker.address.clone());
             let (backoff, again_at) = entry.or_insert_with(|| (Backoff::default(), now));
             *again_at = backoff.failed(&shared.config.retry, &shared.env);
         }
@@ -622,35 +631,37 @@ impl Driver {
             if partition.on_stream_lost(stream, refusal) {
                 self.delay(number);
             }
-            self.hand_out(number);
+            self.resolve_tickets(number);
         }
         // Record the error for partitions that were only waiting for the stream, so that their
         // timeouts can report it.
         for number in &self.active {
             let Some(partition) = self.partitions.get_mut(*number as usize) else { continue };
             let leader = self.leaders.get(*number as usize).and_then(Option::as_ref);
-            if leader.is_some_and(|leader| leader.address == line.address) {
-                partition.obstacle.get_or_insert_with(|| refusal.clone());
+            if leader.is_some_and(|leader| leader.address == broker.address) {
+                partition.last_error.get_or_insert_with(|| refusal.clone());
             }
         }
     }
 
-    fn on_metadata(&mut self, answer: Result<Arc<TopicView>, Refusal>) {
-        match self.refresher.judge(answer) {
-            MetadataUpdate::View(view) => self.learn(&view),
+    fn on_metadata(&mut self, result: Result<Arc<TopicView>, Refusal>) {
+        match self.refresher.classify(result) {
+            MetadataUpdate::View(view) => self.apply_metadata(&view),
             MetadataUpdate::Gone(refusal) => self.poison(&refusal),
-            MetadataUpdate::Obstacle(refusal) => {
+            MetadataUpdate::Failed(refusal) => {
                 for partition in &mut self.partitions {
-                    partition.obstacle.get_or_insert_with(|| refusal.clone());
+                    partition.last_error.get_or_insert_with(|| refusal.clone());
                 }
             }
         }
     }
 
     /// Applies the topic's current partitions and leaders.
-    fn learn(&mut self, view: &TopicView) {
-        self.refresher.knows(view);
-        if self.ending.is_some() || !(self.shared.learn(view) || self.change_topic(view)) {
+    fn apply_metadata(&mut self, view: &TopicView) {
+        self.refresher.mark_seen(view);
+        if self.fatal_error.is_some()
+            || !(self.shared.apply_metadata(view) || self.change_topic(view))
+        {
             return;
         }
         while self.partitions.len() < view.leaders.len() {
@@ -670,13 +681,13 @@ impl Driver {
             }
         }
         for (number, old) in moved {
-            self.refresher.was_new();
+            self.refresher.reset_backoff();
             let moved_away = match (&old, &self.leaders[number as usize]) {
                 (Some(old), Some(new)) => old.address != new.address,
                 _ => false,
             };
             if let Some(old) = old.filter(|_| moved_away && self.shared.settings.idempotent) {
-                self.abandon_tries(number, &old.address);
+                self.abandon_attempts(number, &old.address);
             }
             if let Some(partition) = self.partitions.get_mut(number as usize) {
                 // The backoff does not apply to a new leader.
@@ -687,15 +698,15 @@ impl Driver {
 
     /// Stops waiting for a former leader's responses, since it may be cut off. The new leader
     /// deduplicates whatever the former one wrote.
-    fn abandon_tries(&mut self, number: u32, address: &Arc<str>) {
-        let Some(line) = self.by_address.get(address).copied() else { return };
-        self.requests.retain(|_, (of, on)| !(*of == number && *on == line));
+    fn abandon_attempts(&mut self, number: u32, address: &Arc<str>) {
+        let Some(stream) = self.by_address.get(address).copied() else { return };
+        self.requests.retain(|_, (of, on)| !(*of == number && *on == stream));
         let text = format!("{address} no longer leads the partition");
         let refusal = Refusal::local(reason::NOT_LEADER, Code::Unavailable, text);
         if let Some(partition) = self.partitions.get_mut(number as usize) {
-            partition.on_stream_lost(line, &refusal);
+            partition.on_stream_lost(stream, &refusal);
         }
-        self.hand_out(number);
+        self.resolve_tickets(number);
     }
 
     /// Returns whether this producer may have written anything to the topic.
@@ -703,7 +714,7 @@ impl Driver {
         self.partitions.iter().any(Partition::may_have_written)
     }
 
-    fn another_topic(&self) -> Refusal {
+    fn topic_recreated_error(&self) -> Refusal {
         let topic = &self.shared.settings.topic;
         let text = format!(
             "topic '{topic}' was deleted and created again; later events go to the new one"
@@ -719,29 +730,29 @@ impl Driver {
     fn change_topic(&mut self, view: &TopicView) -> bool {
         let may_have_written = self.may_have_written();
         if may_have_written || !self.shared.change_topic(view) {
-            let refusal = self.another_topic();
+            let refusal = self.topic_recreated_error();
             // If only the partition count differs, the error is retriable: resent events are
             // partitioned correctly.
-            self.poison(&if may_have_written { refusal } else { refusal.worth_another_try() });
+            self.poison(&if may_have_written { refusal } else { refusal.into_retriable() });
             return false;
         }
-        self.hang_up();
+        self.close_streams();
         self.identity = None;
         self.leaders.clear();
         self.partitions.iter_mut().for_each(Partition::change_topic);
-        self.shared.learn(view)
+        self.shared.apply_metadata(view)
     }
 
     /// Ends this incarnation with a fatal error, which fails every unsent and future event.
     fn poison(&mut self, refusal: &Refusal) {
-        self.ending.get_or_insert_with(|| refusal.clone());
+        self.fatal_error.get_or_insert_with(|| refusal.clone());
         self.shared.poison(refusal);
         for number in 0..self.partitions.len() {
             let Ok(number) = u32::try_from(number) else { break };
             if let Some(partition) = self.partitions.get_mut(number as usize) {
                 partition.fail_unsent(refusal);
             }
-            self.hand_out(number);
+            self.resolve_tickets(number);
         }
     }
 }

@@ -18,7 +18,7 @@ struct Log {
     /// The total number of failures.
     count: u64,
     /// The highest count that any reader has seen.
-    heard: u64,
+    seen: u64,
     /// Each reader's first unseen failure, with its 1-based number, oldest first.
     kept: VecDeque<(u64, SendError)>,
 }
@@ -29,7 +29,7 @@ impl Failures {
         let mut log = self.0.lock();
         log.count += 1;
         // While no reader has seen the last kept failure, a later one cannot be any reader's first.
-        if log.kept.back().is_some_and(|(number, _)| *number > log.heard) {
+        if log.kept.back().is_some_and(|(number, _)| *number > log.seen) {
             return;
         }
         if log.kept.len() == KEPT_MAX {
@@ -45,11 +45,11 @@ impl Failures {
     }
 
     /// Returns the first failure after the first `seen` ones, and the current count.
-    pub(crate) fn after(&self, heard: u64) -> (Option<SendError>, u64) {
+    pub(crate) fn after(&self, seen: u64) -> (Option<SendError>, u64) {
         let mut log = self.0.lock();
-        let first = log.kept.iter().find(|(number, _)| *number > heard);
+        let first = log.kept.iter().find(|(number, _)| *number > seen);
         let first = first.map(|(_, error)| error.clone());
-        log.heard = log.count;
+        log.seen = log.count;
         (first, log.count)
     }
 }
@@ -62,9 +62,9 @@ mod tests {
         failures.note(&SendError::TooLarge { bytes, bytes_max: 0 });
     }
 
-    fn after(failures: &Failures, heard: &mut u64) -> Option<usize> {
-        let (first, count) = failures.after(*heard);
-        *heard = count;
+    fn after(failures: &Failures, seen: &mut u64) -> Option<usize> {
+        let (first, count) = failures.after(*seen);
+        *seen = count;
         match first? {
             SendError::TooLarge { bytes, .. } => Some(bytes),
             other => panic!("{other}"),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn each_listener_hears_the_first_failure_since_it_last_listened() {
+    fn each_reader_gets_the_first_failure_since_its_last_read() {
         let failures = Failures::default();
         let (mut one, mut two) = (0, 0);
         assert_eq!(after(&failures, &mut one), None);

@@ -16,7 +16,7 @@ pub(crate) const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// A batch under construction or waiting to be sent.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct QueuedBatch {
     /// The batch's key in the producer's map of unresolved batches.
     pub(crate) id: u64,
     pub(crate) builder: BatchBuilder,
@@ -30,13 +30,13 @@ pub(crate) struct Gathered {
 /// The batches of one partition that have not been sent, oldest first: `sealed`, then `open`.
 #[derive(Debug, Default)]
 pub(crate) struct Lane {
-    open: Option<Gathered>,
-    sealed: VecDeque<Gathered>,
+    open: Option<QueuedBatch>,
+    sealed: VecDeque<QueuedBatch>,
     /// A builder to reuse.
     spare: Option<BatchBuilder>,
     /// The capacity of the next batch: slightly more than the last one's size, because growing a
     /// buffer copies it.
-    room_bytes: usize,
+    capacity_bytes: usize,
 }
 
 /// The result of appending an event.
@@ -53,7 +53,7 @@ pub(crate) struct Pushed {
 #[derive(Debug)]
 pub(crate) enum Take {
     /// A batch that is ready to send.
-    Batch(Gathered),
+    Batch(QueuedBatch),
     /// A batch is lingering until this time.
     NotBefore(Instant),
     /// A batch will be ready when the partition has nothing in flight.
@@ -104,7 +104,7 @@ impl Lane {
                 }
             }
         }
-        let fresh_builder = || BatchBuilder::with_capacity(limits.compression, self.room_bytes);
+        let fresh_builder = || BatchBuilder::with_capacity(limits.compression, self.capacity_bytes);
         let mut builder = self.spare.take().unwrap_or_else(fresh_builder);
         builder.set_limits(BatchLimits {
             record_bytes_max: limits.record_bytes_max,
@@ -119,7 +119,7 @@ impl Lane {
         let ticket = Ticket::new(completion.clone(), 0);
         wake |= self.sealed.is_empty();
         let opened = Some(completion.clone());
-        self.open = Some(Gathered { id, builder, completion, cost, since });
+        self.open = Some(QueuedBatch { id, builder, completion, cost, since });
         Ok(Pushed { ticket, opened, wake })
     }
 
@@ -127,7 +127,7 @@ impl Lane {
     pub(crate) fn seal(&mut self) -> bool {
         let Some(open) = self.open.take() else { return false };
         let bytes = open.builder.estimated_bytes();
-        self.room_bytes = bytes + bytes / 8;
+        self.capacity_bytes = bytes + bytes / 8;
         self.sealed.push_back(open);
         true
     }
@@ -150,7 +150,7 @@ impl Lane {
     }
 
     /// Removes the batches whose first event was admitted at or before `latest`.
-    pub(crate) fn take_older(&mut self, latest: Instant) -> Vec<Gathered> {
+    pub(crate) fn take_older(&mut self, latest: Instant) -> Vec<QueuedBatch> {
         let mut old = Vec::new();
         while self.sealed.front().is_some_and(|batch| batch.since <= latest) {
             old.extend(self.sealed.pop_front());
@@ -162,7 +162,7 @@ impl Lane {
     }
 
     /// Removes all batches.
-    pub(crate) fn take_all(&mut self) -> Vec<Gathered> {
+    pub(crate) fn take_all(&mut self) -> Vec<QueuedBatch> {
         self.sealed.drain(..).chain(self.open.take()).collect()
     }
 
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lingering_batch_is_given_out_when_its_time_has_come_or_it_is_sealed() {
+    async fn lingering_batch_is_ready_when_due_or_sealed() {
         let mut lane = Lane::default();
         let now = start();
         let linger = Duration::from_millis(5);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_beyond_the_limit_is_refused_and_leaves_no_trace() {
+    async fn oversized_record_is_rejected_without_changing_the_lane() {
         let mut lane = Lane::default();
         let now = start();
         let error = push(&mut lane, now, &"x".repeat(1001)).unwrap_err();
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_larger_than_a_batch_should_be_travels_alone() {
+    async fn record_above_the_batch_limit_gets_its_own_batch() {
         let mut lane = Lane::default();
         let now = start();
         push(&mut lane, now, &"x".repeat(900)).unwrap().ticket.try_result();

@@ -20,7 +20,7 @@ use crate::tasks::Task;
 
 /// The successive incarnations of a producer.
 #[derive(Debug)]
-pub(super) struct Lives {
+pub(super) struct Incarnations {
     client: Client,
     settings: Settings,
     pub(super) failures: Arc<Failures>,
@@ -33,12 +33,12 @@ pub(super) struct Lives {
 }
 
 /// The incarnation that accepts new events.
-pub(super) enum Now<'a> {
+pub(super) enum CurrentIncarnation<'a> {
     First(&'a Arc<Shared>),
     Later(Arc<Shared>),
 }
 
-impl Deref for Now<'_> {
+impl Deref for CurrentIncarnation<'_> {
     type Target = Shared;
 
     fn deref(&self) -> &Shared {
@@ -49,10 +49,10 @@ impl Deref for Now<'_> {
     }
 }
 
-impl Lives {
+impl Incarnations {
     pub(super) fn new(client: Client, settings: Settings) -> Self {
         let failures = Arc::default();
-        let first = begin(&client, &settings, &failures);
+        let first = start_incarnation(&client, &settings, &failures);
         Self {
             client,
             settings,
@@ -73,27 +73,27 @@ impl Lives {
     }
 
     /// Returns the current incarnation, starting a new one if the last has ended.
-    pub(super) fn now(&self) -> Now<'_> {
+    pub(super) fn current(&self) -> CurrentIncarnation<'_> {
         if !self.first.is_over() {
-            return Now::First(&self.first);
+            return CurrentIncarnation::First(&self.first);
         }
         let is_closed = self.is_closed.load(Ordering::Acquire);
         if let Some(later) = self.later.read().as_ref().filter(|it| is_closed || !it.is_over()) {
-            return Now::Later(Arc::clone(later));
+            return CurrentIncarnation::Later(Arc::clone(later));
         }
         if is_closed {
-            return Now::First(&self.first);
+            return CurrentIncarnation::First(&self.first);
         }
         let mut later = self.later.write();
         if let Some(later) = later.as_ref().filter(|it| !it.is_over()) {
-            return Now::Later(Arc::clone(later));
+            return CurrentIncarnation::Later(Arc::clone(later));
         }
-        let next = begin(&self.client, &self.settings, &self.failures);
+        let next = start_incarnation(&self.client, &self.settings, &self.failures);
         let before = later.replace(Arc::clone(&next));
         let mut ending = self.ending.lock();
-        ending.retain(|life| !life.is_finished());
-        ending.extend(before.filter(|life| !life.is_finished()));
-        Now::Later(next)
+        ending.retain(|incarnation| !incarnation.is_finished());
+        ending.extend(before.filter(|incarnation| !incarnation.is_finished()));
+        CurrentIncarnation::Later(next)
     }
 
     /// Returns every incarnation that may have events in flight.
@@ -107,26 +107,30 @@ impl Lives {
     /// Stops accepting events, and sends the queued ones without lingering.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        self.all().iter().for_each(|life| life.close());
+        self.all().iter().for_each(|incarnation| incarnation.close());
     }
 
     /// Waits until every event admitted so far is resolved, and returns the first failure among
     /// them.
     pub(super) async fn flush(&self) -> Result<(), SendError> {
         let mut outcome = Ok(());
-        for life in self.all() {
-            outcome = outcome.and(life.flush().await);
+        for incarnation in self.all() {
+            outcome = outcome.and(incarnation.flush().await);
         }
         outcome
     }
 
     /// Returns the bytes admitted and not yet resolved.
     pub(super) fn unacked_bytes(&self) -> usize {
-        self.all().iter().map(|life| life.unacked_bytes()).sum()
+        self.all().iter().map(|incarnation| incarnation.unacked_bytes()).sum()
     }
 }
 
-fn begin(client: &Client, settings: &Settings, failures: &Arc<Failures>) -> Arc<Shared> {
+fn start_incarnation(
+    client: &Client,
+    settings: &Settings,
+    failures: &Arc<Failures>,
+) -> Arc<Shared> {
     let shared = Arc::new(Shared::new(client.clone(), settings.clone(), Arc::clone(failures)));
     client.shared.env.spawn(Task::Producer, Driver::new(Arc::clone(&shared)).run());
     shared

@@ -23,7 +23,7 @@ use crate::record::{Acks, Compression, Record};
 use crate::spans::Publishing;
 
 pub use completion::Ticket;
-use lives::Lives;
+use lives::Incarnations;
 use settings::Settings;
 
 /// The smallest batch size limit. Less would put every record in its own batch.
@@ -164,8 +164,8 @@ impl ProducerBuilder {
         // With a linger time beyond the delivery timeout, events would expire unsent.
         settings.linger = settings.linger.min(settings.delivery_timeout / 2);
         Producer {
-            handle: Arc::new(Handle(Lives::new(client, settings))),
-            heard: AtomicU64::new(0),
+            handle: Arc::new(Handle(Incarnations::new(client, settings))),
+            seen: AtomicU64::new(0),
         }
     }
 }
@@ -201,19 +201,19 @@ fn source_of(client_id: &str) -> String {
 pub struct Producer {
     handle: Arc<Handle>,
     /// The failure count when this clone was created or last flushed.
-    heard: AtomicU64,
+    seen: AtomicU64,
 }
 
 impl Clone for Producer {
     fn clone(&self) -> Self {
-        let heard = AtomicU64::new(self.handle.0.failures.count());
-        Self { handle: Arc::clone(&self.handle), heard }
+        let seen = AtomicU64::new(self.handle.0.failures.count());
+        Self { handle: Arc::clone(&self.handle), seen }
     }
 }
 
 /// Closes the producer when its last clone is dropped. Background tasks do not hold it.
 #[derive(Debug)]
-struct Handle(Lives);
+struct Handle(Incarnations);
 
 impl Drop for Handle {
     fn drop(&mut self) {
@@ -231,14 +231,17 @@ impl Producer {
     }
 
     /// Sends a record without adding trace headers. A republished record may have no room for them.
-    pub(crate) async fn send_unmarked(&self, record: Record) -> Result<Ticket, SendError> {
+    pub(crate) async fn send_without_trace_headers(
+        &self,
+        record: Record,
+    ) -> Result<Ticket, SendError> {
         let span = Publishing::begin(self.topic(), &mut record.clone());
         self.admit(record, span).await
     }
 
     async fn admit(&self, record: Record, span: Publishing) -> Result<Ticket, SendError> {
         let admitted = async {
-            let shared = self.handle.0.now();
+            let shared = self.handle.0.current();
             shared.prepare().await?;
             let cost = shared.cost_of(&record);
             shared.reserve(cost).await?;
@@ -286,7 +289,7 @@ impl Producer {
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = Publishing::begin(self.topic(), &mut record);
-        let shared = self.handle.0.now();
+        let shared = self.handle.0.current();
         let cost = shared.cost_of(&record);
         let admitted = shared.try_reserve(cost).and_then(|()| shared.admit(&record, cost));
         Self::follow(span, admitted)
@@ -299,10 +302,10 @@ impl Producer {
     /// reported.
     pub async fn flush(&self) -> Result<(), SendError> {
         // Read before waiting, so that concurrent flushes of this clone all report the failure.
-        let heard = self.heard.load(Ordering::Acquire);
+        let seen = self.seen.load(Ordering::Acquire);
         let waited_for = self.handle.0.flush().await;
-        let (first, count) = self.handle.0.failures.after(heard);
-        self.heard.fetch_max(count, Ordering::AcqRel);
+        let (first, count) = self.handle.0.failures.after(seen);
+        self.seen.fetch_max(count, Ordering::AcqRel);
         first.map_or(waited_for, Err)
     }
 
@@ -320,7 +323,7 @@ impl Producer {
     /// Returns whether the user's quota is throttling this producer. Its timeouts do not expire
     /// meanwhile.
     pub fn is_throttled(&self) -> bool {
-        self.handle.0.now().is_throttled()
+        self.handle.0.current().is_throttled()
     }
 
     /// Returns the topic's name.

@@ -51,7 +51,7 @@ pub(crate) struct Pending {
     /// The attempt in flight, if any.
     pub(crate) sent: Option<Sent>,
     /// Whether an earlier attempt may have been written.
-    pub(crate) doubt: bool,
+    pub(crate) is_in_doubt: bool,
     /// Whether the last attempt was rejected for its sequence.
     pub(crate) sequence_refused: bool,
     /// The outcome, held until all earlier batches are resolved.
@@ -108,7 +108,7 @@ pub(crate) struct Partition {
     /// The earliest time of the next retry.
     pub(crate) retry_at: Option<Instant>,
     /// The partition's last error.
-    pub(crate) obstacle: Option<Refusal>,
+    pub(crate) last_error: Option<Refusal>,
     resolved: Vec<Resolved>,
 }
 
@@ -127,7 +127,7 @@ impl Partition {
             fenced: None,
             backoff: Backoff::default(),
             retry_at: None,
-            obstacle: None,
+            last_error: None,
             resolved: Vec::new(),
         }
     }
@@ -149,7 +149,7 @@ impl Partition {
         self.identity = None;
         self.next_sequence = 0;
         (self.recovering, self.gap, self.sequence_tries) = (false, false, 0);
-        (self.retry_at, self.obstacle) = (None, None);
+        (self.retry_at, self.last_error) = (None, None);
         for pending in &mut self.pending {
             (pending.sent, pending.sequence_refused) = (None, false);
         }
@@ -162,7 +162,7 @@ impl Partition {
     pub(crate) fn identify(&mut self, of_producer: Identity) -> Result<(), BatchError> {
         if self.identity.is_none() && !self.pending.is_empty() {
             self.identity = Some(of_producer);
-            self.stamp_anew()?;
+            self.restamp()?;
         }
         Ok(())
     }
@@ -210,10 +210,10 @@ impl Partition {
         pending.outcome = Some(Ok(ack));
         self.may_have_written = true;
         self.backoff.succeeded();
-        self.obstacle = None;
+        self.last_error = None;
         self.sequence_tries = 0;
         self.settle();
-        if self.gap && !self.gap_lies_behind() {
+        if self.gap && !self.has_batches_before_gap() {
             self.begin_recovery();
         }
         true
@@ -226,7 +226,7 @@ impl Partition {
         let is_final = refusal.reason() == reason::DISK_FULL && !self.waits_for_room;
         let Some(pending) = self.by_request(request_id) else { return false };
         pending.sent = None;
-        pending.doubt |= refusal.may_have_been_written();
+        pending.is_in_doubt |= refusal.may_have_been_written();
         let about_sequence =
             matches!(refusal.reason(), reason::OUT_OF_ORDER_SEQUENCE | reason::UNKNOWN_PRODUCER);
         let again = if is_final {
@@ -239,7 +239,7 @@ impl Partition {
         pending.sequence_refused = about_sequence;
         pending.last = Some(refusal.clone());
         if !again {
-            let may_have_been_written = pending.doubt;
+            let may_have_been_written = pending.is_in_doubt;
             let refusal = refusal.clone();
             pending.outcome = Some(Err(SendError::Refused { refusal, may_have_been_written }));
             self.gap |= idempotent;
@@ -247,7 +247,7 @@ impl Partition {
         if refusal.reason() == reason::PRODUCER_FENCED {
             self.fenced = Some(refusal.clone());
         }
-        self.obstacle = Some(refusal);
+        self.last_error = Some(refusal);
         self.settle();
         self.begin_recovery()
     }
@@ -262,7 +262,7 @@ impl Partition {
             }
             touched = true;
             pending.sent = None;
-            pending.doubt = true;
+            pending.is_in_doubt = true;
             pending.last = Some(refusal.clone());
             if !self.idempotent {
                 let refusal = refusal.clone();
@@ -274,7 +274,7 @@ impl Partition {
             return false;
         }
         self.may_have_written = true;
-        self.obstacle = Some(refusal.clone());
+        self.last_error = Some(refusal.clone());
         self.settle();
         self.begin_recovery()
     }
@@ -287,10 +287,10 @@ impl Partition {
                 continue;
             }
             any = true;
-            let may_have_been_written = pending.doubt || pending.sent.is_some();
+            let may_have_been_written = pending.is_in_doubt || pending.sent.is_some();
             self.may_have_written |= may_have_been_written;
             pending.sent = None;
-            let last = pending.last.take().or_else(|| self.obstacle.clone());
+            let last = pending.last.take().or_else(|| self.last_error.clone());
             pending.outcome = Some(Err(SendError::TimedOut { after, may_have_been_written, last }));
         }
         if any {
@@ -304,7 +304,7 @@ impl Partition {
     /// Fails every pending batch permanently.
     pub(crate) fn fail_all(&mut self, refusal: &Refusal) {
         for pending in &mut self.pending {
-            let may_have_been_written = pending.doubt || pending.sent.is_some();
+            let may_have_been_written = pending.is_in_doubt || pending.sent.is_some();
             pending.sent = None;
             let refusal = refusal.clone();
             pending
@@ -320,7 +320,7 @@ impl Partition {
     /// which show whether they were written.
     pub(crate) fn fail_unsent(&mut self, refusal: &Refusal) {
         for pending in self.pending.iter_mut().filter(|pending| pending.sent.is_none()) {
-            let (refusal, may_have_been_written) = (refusal.clone(), pending.doubt);
+            let (refusal, may_have_been_written) = (refusal.clone(), pending.is_in_doubt);
             let error = SendError::Refused { refusal, may_have_been_written };
             pending.outcome.get_or_insert(Err(error));
         }
@@ -339,12 +339,12 @@ impl Partition {
         debug_assert!(!self.is_waiting(), "recovery must wait for outstanding responses");
         let mut broken = false;
         if self.pending.front().is_some_and(|front| front.sequence_refused) {
-            let in_doubt = self.pending.iter().any(|pending| pending.doubt);
+            let in_doubt = self.pending.iter().any(|pending| pending.is_in_doubt);
             self.sequence_tries += 1;
             broken = !in_doubt || self.sequence_tries > SEQUENCE_TRIES_MAX;
         }
         // Batches before the gap are unaffected, and are first retried in the old epoch.
-        if broken || (self.gap && !self.gap_lies_behind()) {
+        if broken || (self.gap && !self.has_batches_before_gap()) {
             self.start_over()?;
         }
         for pending in &mut self.pending {
@@ -360,7 +360,7 @@ impl Partition {
         // Resending a batch that precedes an acknowledged one would reorder them.
         let acked = self.pending.iter().rposition(|pending| matches!(pending.outcome, Some(Ok(_))));
         for (at, pending) in self.pending.iter_mut().enumerate() {
-            if pending.doubt || acked.is_some_and(|acked| at < acked) {
+            if pending.is_in_doubt || acked.is_some_and(|acked| at < acked) {
                 let last = pending.last.take();
                 let refusal =
                     last.unwrap_or_else(|| Refusal::connection("an earlier batch failed"));
@@ -377,11 +377,11 @@ impl Partition {
             value: i64::from(identity.epoch),
             problem: "this producer's epochs are exhausted; create a new producer",
         })?;
-        self.stamp_anew()
+        self.restamp()
     }
 
     /// Renumbers the remaining batches from sequence 0, with the current identity.
-    fn stamp_anew(&mut self) -> Result<(), BatchError> {
+    fn restamp(&mut self) -> Result<(), BatchError> {
         let Some(Identity { producer_id, epoch }) = self.identity else { return Ok(()) };
         self.next_sequence = 0;
         for pending in self.pending.iter_mut().filter(|pending| pending.outcome.is_none()) {
@@ -393,9 +393,9 @@ impl Partition {
     }
 
     /// Returns the earliest time at which a delivery or an attempt times out.
-    pub(crate) fn next_deadline(&self, try_max: Duration) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self, attempt_timeout: Duration) -> Option<Instant> {
         let of = |pending: &Pending| match pending.sent {
-            Some(sent) => pending.deadline.min(sent.at + try_max),
+            Some(sent) => pending.deadline.min(sent.at + attempt_timeout),
             None => pending.deadline,
         };
         self.pending.iter().filter(|pending| pending.outcome.is_none()).map(of).min()
@@ -407,9 +407,9 @@ impl Partition {
     }
 
     /// Returns a stream on which an attempt has timed out.
-    pub(crate) fn stalled_stream(&self, now: Instant, try_max: Duration) -> Option<u64> {
+    pub(crate) fn stalled_stream(&self, now: Instant, attempt_timeout: Duration) -> Option<u64> {
         let sent = self.pending.iter().filter_map(|pending| pending.sent);
-        sent.filter(|sent| sent.at + try_max <= now).map(|sent| sent.stream).next()
+        sent.filter(|sent| sent.at + attempt_timeout <= now).map(|sent| sent.stream).next()
     }
 
     /// Returns the batches resolved since the last call, in order.
@@ -428,7 +428,7 @@ impl Partition {
     }
 
     /// Returns whether a batch has failed permanently while an earlier one is still unresolved.
-    fn gap_lies_behind(&self) -> bool {
+    fn has_batches_before_gap(&self) -> bool {
         self.pending.iter().any(|pending| matches!(pending.outcome, Some(Err(_))))
     }
 

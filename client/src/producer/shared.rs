@@ -19,7 +19,7 @@ use crate::error::{Refusal, SendError, reason};
 use crate::metadata::TopicView;
 use crate::producer::completion::{Completion, Outcome, Ticket};
 use crate::producer::failures::Failures;
-use crate::producer::gather::{Gathered, Lane, Limits, RECORD_OVERHEAD_BYTES, Take};
+use crate::producer::gather::{Lane, Limits, QueuedBatch, RECORD_OVERHEAD_BYTES, Take};
 use crate::producer::settings::Settings;
 use crate::record::Record;
 use crate::topic;
@@ -42,8 +42,8 @@ pub(crate) struct Shared {
     is_wanted: AtomicBool,
     record_bytes_max: AtomicUsize,
     batch_bytes_max: AtomicUsize,
-    bound: Semaphore,
-    register: Mutex<BTreeMap<u64, Arc<Completion>>>,
+    budget: Semaphore,
+    unresolved: Mutex<BTreeMap<u64, Arc<Completion>>>,
     next_id: AtomicU64,
     /// Partitions with new batches to send.
     dirty: Mutex<Vec<u32>>,
@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     /// The fatal error, if any.
     poisoned: OnceLock<Refusal>,
     /// Whether the fatal error has been reported to the application.
-    is_told: AtomicBool,
+    is_error_reported: AtomicBool,
     failures: Arc<Failures>,
     /// Nothing times out before this: the broker works through the backlog at the user's quota.
     throttled_until: Mutex<Option<Instant>>,
@@ -61,7 +61,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(client: Client, settings: Settings, failures: Arc<Failures>) -> Self {
-        let bound = settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
+        let budget = settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         let batch_bytes_max = settings.batch_bytes_max;
         let keyless = client.shared.env.below(u32::MAX);
         Self {
@@ -73,14 +73,14 @@ impl Shared {
             is_wanted: AtomicBool::new(false),
             record_bytes_max: AtomicUsize::new(0),
             batch_bytes_max: AtomicUsize::new(batch_bytes_max),
-            bound: Semaphore::new(bound),
-            register: Mutex::default(),
+            budget: Semaphore::new(budget),
+            unresolved: Mutex::default(),
             next_id: AtomicU64::new(0),
             dirty: Mutex::default(),
             keyless: AtomicU32::new(keyless),
             closed: AtomicBool::new(false),
             poisoned: OnceLock::new(),
-            is_told: AtomicBool::new(false),
+            is_error_reported: AtomicBool::new(false),
             failures,
             settings,
         }
@@ -92,7 +92,7 @@ impl Shared {
     }
 
     /// Applies the topic's metadata. Returns false if the topic was re-created.
-    pub(crate) fn learn(&self, view: &TopicView) -> bool {
+    pub(crate) fn apply_metadata(&self, view: &TopicView) -> bool {
         if self.topic_id.lock().get_or_insert_with(|| view.id.clone()) != &view.id {
             return false;
         }
@@ -142,10 +142,10 @@ impl Shared {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + self.settings.delivery_timeout;
         let topic = &self.settings.topic;
-        let patience = self.settings.topic_wait;
-        let view = topic::find(&self.client, topic, patience, deadline).await;
+        let topic_wait = self.settings.topic_wait;
+        let view = topic::find(&self.client, topic, topic_wait, deadline).await;
         let view = view.map_err(|refusal| SendError::Unroutable(refusal.nothing_sent()))?;
-        self.learn(&view);
+        self.apply_metadata(&view);
         if view.leaders.is_empty() {
             let text = format!("topic '{topic}' has no partitions yet");
             let refusal = Refusal::local(reason::NOT_READY, Code::Unavailable, text);
@@ -182,7 +182,7 @@ impl Shared {
         }
         let after = self.settings.delivery_timeout;
         let permits = u32::try_from(cost).unwrap_or(u32::MAX);
-        let mut acquire = std::pin::pin!(self.bound.acquire_many(permits));
+        let mut acquire = std::pin::pin!(self.budget.acquire_many(permits));
         let acquired = loop {
             match tokio::time::timeout(after, &mut acquire).await {
                 Err(_late) if self.is_throttled() => {}
@@ -204,7 +204,7 @@ impl Shared {
     /// Takes `cost` from the budget without waiting.
     pub(crate) fn try_reserve(&self, cost: usize) -> Result<(), SendError> {
         let permits = u32::try_from(cost).unwrap_or(u32::MAX);
-        match self.bound.try_acquire_many(permits) {
+        match self.budget.try_acquire_many(permits) {
             Ok(permit) => {
                 permit.forget();
                 Ok(())
@@ -218,7 +218,7 @@ impl Shared {
     pub(crate) fn admit(&self, record: &Record, cost: usize) -> Result<Ticket, SendError> {
         let admitted = self.try_admit(record, cost);
         if admitted.is_err() {
-            self.bound.add_permits(cost);
+            self.budget.add_permits(cost);
         }
         admitted
     }
@@ -260,7 +260,7 @@ impl Shared {
             .push(record, timestamp_ms, cost, &limits, fresh)
             .map_err(|error| SendError::InvalidRecord { source: Arc::new(error) })?;
         if let Some(completion) = pushed.opened {
-            self.register.lock().insert(id, completion);
+            self.unresolved.lock().insert(id, completion);
         }
         drop(lane);
         if pushed.wake {
@@ -277,7 +277,7 @@ impl Shared {
 
     fn check_open(&self) -> Result<(), SendError> {
         if let Some(refusal) = self.poisoned.get() {
-            self.is_told.store(true, Ordering::Release);
+            self.is_error_reported.store(true, Ordering::Release);
             return Err(SendError::Unroutable(refusal.clone()));
         }
         if self.closed.load(Ordering::Acquire) { Err(SendError::Closed) } else { Ok(()) }
@@ -349,14 +349,14 @@ impl Shared {
         }
         // Release the bytes before waking the tickets, and wake them before unregistering the
         // batch.
-        self.bound.add_permits(cost);
+        self.budget.add_permits(cost);
         completion.complete(outcome);
-        self.register.lock().remove(&id);
+        self.unresolved.lock().remove(&id);
     }
 
     /// Fails batches that were never sent.
-    pub(crate) fn fail_gathered(&self, batches: Vec<Gathered>, error: &SendError) {
-        for Gathered { id, completion, cost, .. } in batches {
+    pub(crate) fn fail_queued(&self, batches: Vec<QueuedBatch>, error: &SendError) {
+        for QueuedBatch { id, completion, cost, .. } in batches {
             self.resolve(id, &completion, cost, Err(error.clone()));
         }
     }
@@ -364,14 +364,14 @@ impl Shared {
     /// Records a fatal error: stops accepting events and fails the queued ones.
     pub(crate) fn poison(&self, refusal: &Refusal) {
         _ = self.poisoned.set(refusal.clone());
-        if !self.register.lock().is_empty() {
+        if !self.unresolved.lock().is_empty() {
             // The pending tickets report the error.
-            self.is_told.store(true, Ordering::Release);
+            self.is_error_reported.store(true, Ordering::Release);
         }
         let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
         for partition in 0..count {
             let batches = self.with_lane(partition, Lane::take_all).unwrap_or_default();
-            self.fail_gathered(batches, &SendError::Unroutable(refusal.clone()));
+            self.fail_queued(batches, &SendError::Unroutable(refusal.clone()));
         }
     }
 
@@ -382,9 +382,9 @@ impl Shared {
         if !self.closed.swap(true, Ordering::AcqRel) && self.poisoned.set(stopped).is_ok() {
             // Pending tickets report the error. If there are none, nothing was lost and no report
             // is needed.
-            self.is_told.store(true, Ordering::Release);
+            self.is_error_reported.store(true, Ordering::Release);
         }
-        self.bound.close();
+        self.budget.close();
     }
 
     /// Fails every remaining batch after [`Shared::stop`], since no driver is left to resolve them.
@@ -393,9 +393,9 @@ impl Shared {
         let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
         for partition in 0..count {
             let batches = self.with_lane(partition, Lane::take_all).unwrap_or_default();
-            self.fail_gathered(batches, &self.closed());
+            self.fail_queued(batches, &self.closed());
         }
-        let left = std::mem::take(&mut *self.register.lock());
+        let left = std::mem::take(&mut *self.unresolved.lock());
         for completion in left.into_values() {
             let refusal = stopped.clone();
             let error = SendError::Refused { refusal, may_have_been_written: true };
@@ -407,20 +407,20 @@ impl Shared {
     /// Stops accepting events, and sends the queued ones without lingering.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
-        self.bound.close();
+        self.budget.close();
         self.seal_all();
         self.wake.notify_one();
     }
 
     /// Returns whether this incarnation has failed and the error has been reported.
     pub(crate) fn is_over(&self) -> bool {
-        self.is_told.load(Ordering::Acquire)
+        self.is_error_reported.load(Ordering::Acquire)
     }
 
     /// Returns whether no more events are accepted and every batch is resolved.
     pub(crate) fn is_finished(&self) -> bool {
         let is_last = self.closed.load(Ordering::Acquire) || self.poisoned.get().is_some();
-        is_last && self.register.lock().is_empty()
+        is_last && self.unresolved.lock().is_empty()
     }
 
     fn seal_all(&self) {
@@ -440,8 +440,8 @@ impl Shared {
         // Skip completed batches that are still registered. Their failures are already in
         // `failures`, and would be reported twice.
         let admitted: Vec<_> = {
-            let register = self.register.lock();
-            register.values().filter(|it| !it.is_complete()).cloned().collect()
+            let unresolved = self.unresolved.lock();
+            unresolved.values().filter(|it| !it.is_complete()).cloned().collect()
         };
         let mut outcome = Ok(());
         for completion in admitted {
@@ -452,8 +452,8 @@ impl Shared {
 
     /// Returns the bytes admitted and not yet resolved.
     pub(crate) fn unacked_bytes(&self) -> usize {
-        let bound = self.settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
-        bound.saturating_sub(self.bound.available_permits())
+        let budget = self.settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
+        budget.saturating_sub(self.budget.available_permits())
     }
 }
 
@@ -465,13 +465,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_failure_is_told_once_though_its_batch_is_still_in_the_register() {
+    async fn failure_is_reported_once_while_its_batch_is_still_registered() {
         let broker = Broker::start().await;
         let client = soon("connecting", Client::connect(&broker.servers())).await.unwrap();
         let producer = client.producer("orders").build();
         let completion = Arc::new(Completion::default());
-        let shared = producer.handle.0.now();
-        shared.register.lock().insert(u64::MAX, Arc::clone(&completion));
+        let shared = producer.handle.0.current();
+        shared.unresolved.lock().insert(u64::MAX, Arc::clone(&completion));
         shared.failures.note(&SendError::Closed);
         completion.complete(Err(SendError::Closed));
         soon("flushing", producer.flush()).await.unwrap_err();

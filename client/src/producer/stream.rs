@@ -12,12 +12,12 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::last_word::LastWord;
+use crate::last_word::StreamEndGuard;
 use crate::tasks::Task;
 
 /// An event on a stream.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum StreamEvent {
     /// The broker is ready for batches.
     Opened(v1::ProduceInitialized),
     /// A batch succeeded.
@@ -45,17 +45,17 @@ impl Stream {
         address: Arc<str>,
         init: v1::ProduceInit,
         id: u64,
-        heard: mpsc::UnboundedSender<(u64, Heard)>,
+        inbound: mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Self {
         let (requests, outbound) = mpsc::unbounded_channel();
         let message = Some(Request::Init(init));
         // The receiver lives until the task below takes it.
         _ = requests.send(v1::ProduceStreamRequest { message });
         let for_task = client.clone();
-        let last_word = LastWord::new(id, heard, Heard::Lost, "a produce stream");
+        let guard = StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a produce stream");
         let task = client.shared.env.spawn(Task::ProduceStream, async move {
-            let lost = listen(&for_task, &address, outbound, id, &last_word.heard).await;
-            last_word.say(lost);
+            let lost = forward_responses(&for_task, &address, outbound, id, &guard.inbound).await;
+            guard.finish(lost);
         });
         Self { requests, task }
     }
@@ -74,58 +74,58 @@ impl Drop for Stream {
 }
 
 /// Forwards responses until the stream ends, and returns why it ended.
-async fn listen(
+async fn forward_responses(
     client: &Client,
     address: &Arc<str>,
     outbound: mpsc::UnboundedReceiver<v1::ProduceStreamRequest>,
     id: u64,
-    heard: &mpsc::UnboundedSender<(u64, Heard)>,
+    inbound: &mpsc::UnboundedSender<(u64, StreamEvent)>,
 ) -> Refusal {
     let connections = &client.shared.connections;
-    let patience = connections.connect_timeout();
-    let place = match connections.place(address, Traffic::Publishing) {
-        Ok(place) => place,
+    let timeout = connections.connect_timeout();
+    let slot = match connections.slot(address, Traffic::Publishing) {
+        Ok(slot) => slot,
         Err(refusal) => return refusal,
     };
     let open = async {
-        let mut answers: Streaming<v1::ProduceStreamResponse> =
-            connections.open(&place, grpc::PRODUCE_STREAM, outbound).await?;
-        match answers.message().await.map_err(|status| Refusal::from_status(&status))? {
+        let mut responses: Streaming<v1::ProduceStreamResponse> =
+            connections.open(&slot, grpc::PRODUCE_STREAM, outbound).await?;
+        match responses.message().await.map_err(|status| Refusal::from_status(&status))? {
             Some(v1::ProduceStreamResponse { message: Some(Response::Initialized(opened)) }) => {
-                Ok((answers, opened))
+                Ok((responses, opened))
             }
             other => Err(Refusal::connection(format!("unexpected first response: {other:?}"))),
         }
     };
-    let (mut answers, opened) = match tokio::time::timeout(patience, open).await {
+    let (mut responses, opened) = match tokio::time::timeout(timeout, open).await {
         Ok(Ok(opened)) => opened,
         Ok(Err(refusal)) => return refusal,
         Err(_late) => {
             return Refusal::connection(format!(
-                "{address} did not open the stream within {patience:?}"
+                "{address} did not open the stream within {timeout:?}"
             ));
         }
     };
-    if heard.send((id, Heard::Opened(opened))).is_err() {
+    if inbound.send((id, StreamEvent::Opened(opened))).is_err() {
         return Refusal::connection("the producer is gone");
     }
     loop {
-        let message = match answers.message().await {
+        let message = match responses.message().await {
             Ok(Some(response)) => response.message,
             Ok(None) => return Refusal::connection(format!("{address} closed the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
         let what = match message {
-            Some(Response::Ack(ack)) => Heard::Ack(ack),
-            Some(Response::Failure(failure)) => Heard::Failure(failure),
-            Some(Response::Goodbye(_)) => Heard::Goodbye,
+            Some(Response::Ack(ack)) => StreamEvent::Ack(ack),
+            Some(Response::Failure(failure)) => StreamEvent::Failure(failure),
+            Some(Response::Goodbye(_)) => StreamEvent::Goodbye,
             // A message type from a later version, which does not affect batches in flight.
             None => continue,
             Some(Response::Initialized(_)) => {
                 return Refusal::connection(format!("{address} opened the stream twice"));
             }
         };
-        if heard.send((id, what)).is_err() {
+        if inbound.send((id, what)).is_err() {
             return Refusal::connection("the producer is gone");
         }
     }

@@ -11,7 +11,7 @@ use tonic::Streaming;
 use super::Instance;
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{Place, Traffic, registry_service};
+use crate::connections::{StreamSlot, Traffic, registry_service};
 use crate::error::{AdminError, Refusal};
 use crate::opening::{open_in_time, open_once};
 use crate::tasks::Task;
@@ -28,26 +28,26 @@ pub struct Instances {
     /// Dropping this stops the task.
     seen: watch::Receiver<Arc<[Instance]>>,
     /// The round-robin counter of `pick`.
-    turn: AtomicUsize,
+    next_index: AtomicUsize,
 }
 
 impl Instances {
     pub(super) async fn begin(client: Client, service: String) -> Result<Self, AdminError> {
         let shared = &client.shared;
-        let turn = shared.env.below(u32::MAX) as usize;
+        let next_index = shared.env.below(u32::MAX) as usize;
         let mut watcher = Watcher {
             client: client.clone(),
             service: service.clone(),
             known: BTreeMap::new(),
-            place: None,
+            slot: None,
         };
-        let told = open_in_time(shared, TELL, |address| watcher.open_at(address)).await;
+        let opened = open_in_time(shared, LIST_INSTANCES, |address| watcher.open_at(address)).await;
         // A watch has no side effects.
-        let told = told.map_err(|refusal| AdminError::Refused(refusal.nothing_sent()))?;
-        let stream = watcher.begin(told);
-        let (tell, seen) = watch::channel(watcher.list());
-        shared.env.spawn(Task::Instances, watcher.run(stream, tell));
-        Ok(Self { seen, turn: AtomicUsize::new(turn), client, service })
+        let opened = opened.map_err(|refusal| AdminError::Refused(refusal.nothing_sent()))?;
+        let stream = watcher.begin(opened);
+        let (sender, seen) = watch::channel(watcher.list());
+        shared.env.spawn(Task::Instances, watcher.run(stream, sender));
+        Ok(Self { seen, next_index: AtomicUsize::new(next_index), client, service })
     }
 
     /// Returns the current instances, sorted by id.
@@ -58,8 +58,9 @@ impl Instances {
     /// Picks an instance round-robin, or returns `None` if there are none.
     pub fn pick(&self) -> Option<Instance> {
         let current = self.current();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(current.len())?;
-        current.get(turn).cloned()
+        let next_index =
+            self.next_index.fetch_add(1, Ordering::Relaxed).checked_rem(current.len())?;
+        current.get(next_index).cloned()
     }
 
     /// Waits until the instances differ from those of the last call, and returns them. Changes
@@ -69,7 +70,7 @@ impl Instances {
     /// restarted.
     pub async fn changed(&mut self) -> Option<Arc<[Instance]>> {
         if self.seen.changed().await.is_err() {
-            self.begin_anew().await?;
+            self.restart().await?;
         }
         Some(self.seen.borrow_and_update().clone())
     }
@@ -82,16 +83,16 @@ impl Instances {
             let found = self.seen.wait_for(|instances| !instances.is_empty()).await.map(drop);
             match found {
                 Ok(()) => return self.pick(),
-                Err(_stopped) => self.begin_anew().await?,
+                Err(_stopped) => self.restart().await?,
             }
         }
     }
 
     /// Restarts the watch after its task has died, usually with its runtime.
-    async fn begin_anew(&mut self) -> Option<()> {
+    async fn restart(&mut self) -> Option<()> {
         match Self::begin(self.client.clone(), self.service.clone()).await {
-            Ok(anew) => {
-                self.seen = anew.seen;
+            Ok(restarted) => {
+                self.seen = restarted.seen;
                 Some(())
             }
             Err(error) => {
@@ -103,13 +104,13 @@ impl Instances {
 }
 
 /// The action named in errors: "ADDRESS did not ...".
-const TELL: &str = "list the service's instances";
+const LIST_INSTANCES: &str = "list the service's instances";
 
 /// An open watch stream with its first message, the full list.
-struct Told {
+struct OpenWatch {
     first: v1::RegistryServiceWatchResponse,
     stream: Streaming<v1::RegistryServiceWatchResponse>,
-    place: Place,
+    slot: StreamSlot,
 }
 
 /// The state of the background task.
@@ -118,19 +119,19 @@ struct Watcher {
     service: String,
     known: BTreeMap<String, Instance>,
     /// Held for as long as the stream is open.
-    place: Option<Place>,
+    slot: Option<StreamSlot>,
 }
 
 impl Watcher {
     async fn run(
         mut self,
         stream: Streaming<v1::RegistryServiceWatchResponse>,
-        tell: watch::Sender<Arc<[Instance]>>,
+        sender: watch::Sender<Arc<[Instance]>>,
     ) {
-        let tell = &tell;
+        let sender = &sender;
         tokio::select! {
-            () = tell.closed() => {}
-            () = self.follow(stream, tell) => {}
+            () = sender.closed() => {}
+            () = self.follow(stream, sender) => {}
         }
     }
 
@@ -138,7 +139,7 @@ impl Watcher {
     async fn follow(
         &mut self,
         mut stream: Streaming<v1::RegistryServiceWatchResponse>,
-        tell: &watch::Sender<Arc<[Instance]>>,
+        sender: &watch::Sender<Arc<[Instance]>>,
     ) {
         let client = self.client.clone();
         let shared = &client.shared;
@@ -146,8 +147,8 @@ impl Watcher {
             let lost = loop {
                 match stream.message().await {
                     Ok(Some(message)) => {
-                        self.take_in(message);
-                        self.show(tell);
+                        self.apply(message);
+                        self.publish(sender);
                     }
                     Ok(None) => break Refusal::connection("the node closed the stream"),
                     Err(status) => break Refusal::from_status(&status),
@@ -155,9 +156,9 @@ impl Watcher {
             };
             tracing::debug!(service = self.service, %lost, "instance watch lost; reconnecting");
             let mut backoff = Backoff::default();
-            let told = loop {
+            let opened = loop {
                 match self.open().await {
-                    Ok(told) => break told,
+                    Ok(opened) => break opened,
                     Err(refusal) => {
                         tracing::debug!(service = self.service, %refusal, "cannot watch instances on any node; retrying");
                         tokio::time::sleep_until(backoff.failed(&shared.config.retry, &shared.env))
@@ -165,35 +166,35 @@ impl Watcher {
                     }
                 }
             };
-            stream = self.begin(told);
-            self.show(tell);
+            stream = self.begin(opened);
+            self.publish(sender);
         }
     }
 
     /// Opens a watch on the first node that accepts it.
-    async fn open(&self) -> Result<Told, Refusal> {
-        open_once(&self.client.shared, TELL, |address| self.open_at(address)).await
+    async fn open(&self) -> Result<OpenWatch, Refusal> {
+        open_once(&self.client.shared, LIST_INSTANCES, |address| self.open_at(address)).await
     }
 
-    async fn open_at(&self, address: Arc<str>) -> Result<Told, Refusal> {
-        let place = self.client.shared.connections.place(&address, Traffic::Rest)?;
+    async fn open_at(&self, address: Arc<str>) -> Result<OpenWatch, Refusal> {
+        let slot = self.client.shared.connections.slot(&address, Traffic::Rest)?;
         let request = v1::RegistryServiceWatchRequest { service: self.service.clone() };
-        let answer = registry_service(place.channel.clone()).watch(request).await;
-        let mut stream = answer.map_err(|status| Refusal::from_status(&status))?.into_inner();
+        let response = registry_service(slot.channel.clone()).watch(request).await;
+        let mut stream = response.map_err(|status| Refusal::from_status(&status))?.into_inner();
         match stream.message().await.map_err(|status| Refusal::from_status(&status))? {
-            Some(first) if first.is_whole => Ok(Told { first, stream, place }),
-            _ => Err(Refusal::connection(format!("{address} did not {TELL}"))),
+            Some(first) if first.is_whole => Ok(OpenWatch { first, stream, slot }),
+            _ => Err(Refusal::connection(format!("{address} did not {LIST_INSTANCES}"))),
         }
     }
 
     /// Applies a new watch's full list, and returns its stream of changes.
-    fn begin(&mut self, told: Told) -> Streaming<v1::RegistryServiceWatchResponse> {
-        self.place = Some(told.place);
-        self.take_in(told.first);
-        told.stream
+    fn begin(&mut self, opened: OpenWatch) -> Streaming<v1::RegistryServiceWatchResponse> {
+        self.slot = Some(opened.slot);
+        self.apply(opened.first);
+        opened.stream
     }
 
-    fn take_in(&mut self, message: v1::RegistryServiceWatchResponse) {
+    fn apply(&mut self, message: v1::RegistryServiceWatchResponse) {
         if message.is_whole {
             self.known.clear();
         }
@@ -210,14 +211,14 @@ impl Watcher {
     }
 
     /// Publishes the list if it has changed. After a reconnect, it often has not.
-    fn show(&self, tell: &watch::Sender<Arc<[Instance]>>) {
+    fn publish(&self, sender: &watch::Sender<Arc<[Instance]>>) {
         let list = self.list();
-        tell.send_if_modified(|shown| {
-            let is_news = **shown != *list;
-            if is_news {
-                *shown = list;
+        sender.send_if_modified(|published| {
+            let has_changed = **published != *list;
+            if has_changed {
+                *published = list;
             }
-            is_news
+            has_changed
         });
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use highwater_proto::v1;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::client::Client;
 use crate::connections::registry_service;
 use crate::error::AdminError;
@@ -94,12 +94,12 @@ impl Registry {
     pub async fn list(&self, service: Option<&str>) -> Result<Vec<Instance>, AdminError> {
         let request =
             v1::RegistryServiceListRequest { service: service.unwrap_or_default().to_owned() };
-        let answer = Admin::new(self.client.clone())
-            .call(Repeat::Freely, request, async |channel, request| {
+        let response = Admin::new(self.client.clone())
+            .call(RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).list(request).await
             })
             .await?;
-        Ok(answer.instances.into_iter().map(Into::into).collect())
+        Ok(response.instances.into_iter().map(Into::into).collect())
     }
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::admin::{Admin, Repeat};
+use crate::admin::{Admin, RetryMode};
 use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::registry_service;
@@ -19,12 +19,12 @@ use crate::tasks::Task;
 /// The minimum number of renewals in one lease period.
 const RENEWALS_PER_LEASE: u32 = 3;
 /// The minimum timeout of a renewal.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The maximum timeout of a deregistration.
-const FAREWELL_MAX: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delivers the outcome of the deregistration to the caller of `close`.
-type Farewell = oneshot::Sender<Result<(), AdminError>>;
+type CloseReply = oneshot::Sender<Result<(), AdminError>>;
 
 /// Keeps an instance registered; created by [`Registry::announce`](super::Registry::announce).
 ///
@@ -39,7 +39,7 @@ pub struct Registration {
     /// The time until which the lease is certainly valid.
     held_until: Arc<Mutex<Instant>>,
     /// Stops the task when it is used or dropped.
-    closing: oneshot::Sender<Farewell>,
+    closing: oneshot::Sender<CloseReply>,
 }
 
 impl Registration {
@@ -50,15 +50,15 @@ impl Registration {
         let shared = &client.shared;
         let held_until = Arc::new(Mutex::new(shared.env.now()));
         let (service, id) = (instance.service.clone(), instance.id.clone());
-        let keeper = Keeper {
+        let renewer = LeaseRenewer {
             admin: Admin::new(client.clone()),
             lease: Duration::from_millis(instance.lease_ms.into()),
             instance,
             held_until: Arc::clone(&held_until),
         };
-        keeper.register(shared.config.request_timeout).await?;
+        renewer.register(shared.config.request_timeout).await?;
         let (closing, closed) = oneshot::channel();
-        shared.env.spawn(Task::Registration, keeper.run(closed));
+        shared.env.spawn(Task::Registration, renewer.run(closed));
         Ok(Self { client, service, id, held_until, closing })
     }
 
@@ -81,10 +81,10 @@ impl Registration {
     /// Deregisters the instance and waits for the cluster to confirm. On failure, the instance is
     /// removed when its lease expires.
     pub async fn close(self) -> Result<(), AdminError> {
-        let (farewell, gone) = oneshot::channel();
-        _ = self.closing.send(farewell);
+        let (reply, deregistered) = oneshot::channel();
+        _ = self.closing.send(reply);
         // This fails only if the task has already died, usually with its runtime.
-        gone.await.unwrap_or_else(|_| {
+        deregistered.await.unwrap_or_else(|_| {
             let stopped = Refusal::stopped("the lease renewal task");
             Err(AdminError::Refused(stopped))
         })
@@ -92,25 +92,25 @@ impl Registration {
 }
 
 /// The state of the background task.
-struct Keeper {
+struct LeaseRenewer {
     admin: Admin,
     instance: v1::ServiceInstance,
     lease: Duration,
     held_until: Arc<Mutex<Instant>>,
 }
 
-impl Keeper {
-    async fn run(self, mut closed: oneshot::Receiver<Farewell>) {
+impl LeaseRenewer {
+    async fn run(self, mut closed: oneshot::Receiver<CloseReply>) {
         let waiting = tokio::select! {
             waiting = &mut closed => waiting.ok(),
-            () = self.keep() => None,
+            () = self.renew_forever() => None,
         };
-        let gone = self.leave().await;
+        let deregistered = self.deregister_instance().await;
         match waiting {
             // The receiver may be gone.
-            Some(waiting) => _ = waiting.send(gone),
+            Some(waiting) => _ = waiting.send(deregistered),
             None => {
-                if let Err(error) = gone {
+                if let Err(error) = deregistered {
                     let (service, id) = (&self.instance.service, &self.instance.id);
                     tracing::debug!(%error, service, id, "cannot deregister the instance; its lease will expire");
                 }
@@ -119,26 +119,26 @@ impl Keeper {
     }
 
     /// Renews the lease forever.
-    async fn keep(&self) {
+    async fn renew_forever(&self) {
         let shared = &self.admin.client.shared;
-        let patience = (self.lease / RENEWALS_PER_LEASE).max(PATIENCE_MIN);
-        let patience = patience.min(shared.config.request_timeout);
+        let timeout = (self.lease / RENEWALS_PER_LEASE).max(RENEWAL_TIMEOUT_MIN);
+        let timeout = timeout.min(shared.config.request_timeout);
         let mut backoff = Backoff::default();
-        let mut next = shared.env.now() + self.pause();
+        let mut next = shared.env.now() + self.renewal_interval();
         loop {
             tokio::time::sleep_until(next).await;
-            let renewed = match self.renew(patience).await {
+            let renewed = match self.renew(timeout).await {
                 Err(error) if error.reason() == reason::UNKNOWN_INSTANCE => {
                     self.warn("the service instance's lease expired", &error);
                     *self.held_until.lock() = shared.env.now();
-                    self.register(patience).await
+                    self.register(timeout).await
                 }
                 outcome => outcome,
             };
             next = match renewed {
                 Ok(()) => {
                     backoff.succeeded();
-                    shared.env.now() + self.pause()
+                    shared.env.now() + self.renewal_interval()
                 }
                 Err(error) => {
                     if backoff.failures() == 0 {
@@ -150,7 +150,7 @@ impl Keeper {
         }
     }
 
-    fn pause(&self) -> Duration {
+    fn renewal_interval(&self) -> Duration {
         self.admin.client.shared.env.jittered(self.lease / RENEWALS_PER_LEASE)
     }
 
@@ -159,12 +159,12 @@ impl Keeper {
         tracing::warn!(%error, service, id, "{what}; retrying");
     }
 
-    async fn register(&self, patience: Duration) -> Result<(), AdminError> {
+    async fn register(&self, timeout: Duration) -> Result<(), AdminError> {
         let sent_at = self.admin.client.shared.env.now();
         let request = v1::RegistryServiceRegisterRequest { instance: Some(self.instance.clone()) };
         // Registering again is idempotent.
         self.admin
-            .call_within(patience, Repeat::Freely, request, async |channel, request| {
+            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).register(request).await
             })
             .await?;
@@ -172,12 +172,12 @@ impl Keeper {
         Ok(())
     }
 
-    async fn renew(&self, patience: Duration) -> Result<(), AdminError> {
+    async fn renew(&self, timeout: Duration) -> Result<(), AdminError> {
         let sent_at = self.admin.client.shared.env.now();
         let (service, id) = (self.instance.service.clone(), self.instance.id.clone());
         let request = v1::RegistryServiceRenewRequest { service, id };
         self.admin
-            .call_within(patience, Repeat::Freely, request, async |channel, request| {
+            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).renew(request).await
             })
             .await?;
@@ -191,12 +191,12 @@ impl Keeper {
         *self.held_until.lock() = sent_at + self.lease;
     }
 
-    async fn leave(&self) -> Result<(), AdminError> {
+    async fn deregister_instance(&self) -> Result<(), AdminError> {
         let (service, id) = (self.instance.service.clone(), self.instance.id.clone());
         let request = v1::RegistryServiceDeregisterRequest { service, id };
-        let patience = self.admin.client.shared.config.request_timeout.min(FAREWELL_MAX);
+        let timeout = self.admin.client.shared.config.request_timeout.min(CLOSE_TIMEOUT);
         self.admin
-            .call_within(patience, Repeat::Freely, request, async |channel, request| {
+            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).deregister(request).await
             })
             .await

@@ -16,9 +16,9 @@ impl Publishing {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Followed;
+pub(crate) struct BatchSpans;
 
-impl Followed {
+impl BatchSpans {
     pub(crate) fn add(&self, _index: u32, _span: Publishing) {}
 
     pub(crate) fn end(&self, _outcome: Result<(u32, i64), &SendError>) {}
@@ -27,11 +27,15 @@ impl Followed {
 pub(crate) struct Processing;
 
 impl Processing {
-    pub(crate) fn begin(_event: &Event, _group: &str, _step: Option<&CurrentTrace>) -> Self {
+    pub(crate) fn begin(
+        _event: &Event,
+        _group: &str,
+        _trace_context: Option<&CurrentTrace>,
+    ) -> Self {
         Self
     }
 
-    pub(crate) fn step(&self, received: Option<CurrentTrace>) -> Option<CurrentTrace> {
+    pub(crate) fn trace_context(&self, received: Option<CurrentTrace>) -> Option<CurrentTrace> {
         received
     }
 
@@ -44,6 +48,6 @@ impl Processing {
 
 pub(crate) fn received(_topic: &str, _partition: u32, _events: &[Event]) {}
 
-pub(crate) async fn after<F: Future>(_step: &CurrentTrace, future: F) -> F::Output {
+pub(crate) async fn after<F: Future>(_trace_context: &CurrentTrace, future: F) -> F::Output {
     future.await
 }

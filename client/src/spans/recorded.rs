@@ -34,7 +34,7 @@ fn span_of(
     kind: SpanKind,
     more: impl IntoIterator<Item = KeyValue>,
 ) -> SpanBuilder {
-    let said = [
+    let attributes = [
         KeyValue::new("messaging.system", SYSTEM),
         KeyValue::new("messaging.operation.name", operation),
         KeyValue::new("messaging.operation.type", kind_of_operation),
@@ -42,7 +42,7 @@ fn span_of(
     ];
     SpanBuilder::from_name(format!("{operation} {topic}"))
         .with_kind(kind)
-        .with_attributes(said.into_iter().chain(more))
+        .with_attributes(attributes.into_iter().chain(more))
 }
 
 fn partition(number: u32) -> KeyValue {
@@ -54,19 +54,19 @@ fn offset(offset: i64) -> KeyValue {
 }
 
 /// Converts a propagated trace context into a remote span context.
-fn remote(step: &CurrentTrace) -> SpanContext {
-    let state = step.state.as_deref().and_then(|state| state.parse::<TraceState>().ok());
+fn remote(trace_context: &CurrentTrace) -> SpanContext {
+    let state = trace_context.state.as_deref().and_then(|state| state.parse::<TraceState>().ok());
     SpanContext::new(
-        TraceId::from(step.trace.trace_id()),
-        SpanId::from(step.trace.parent_id()),
-        TraceFlags::default().with_sampled(step.trace.is_sampled()),
+        TraceId::from(trace_context.trace.trace_id()),
+        SpanId::from(trace_context.trace.parent_id()),
+        TraceFlags::default().with_sampled(trace_context.trace.is_sampled()),
         true,
         state.unwrap_or_default(),
     )
 }
 
 /// Converts a span context for propagation. Returns `None` if it is invalid.
-fn step_of(span: &SpanContext) -> Option<CurrentTrace> {
+fn trace_context_of(span: &SpanContext) -> Option<CurrentTrace> {
     let trace = u128::from_be_bytes(span.trace_id().to_bytes());
     let parent = u64::from_be_bytes(span.span_id().to_bytes());
     let trace = TraceContext::new(trace, parent, span.is_sampled())?;
@@ -75,10 +75,12 @@ fn step_of(span: &SpanContext) -> Option<CurrentTrace> {
 }
 
 /// Returns the parent context: the application's active span, or else `trace_context`.
-fn parent(step: Option<&CurrentTrace>) -> Context {
+fn parent(trace_context: Option<&CurrentTrace>) -> Context {
     let context = Context::current();
-    match step {
-        Some(step) if !context.has_active_span() => context.with_remote_span_context(remote(step)),
+    match trace_context {
+        Some(trace_context) if !context.has_active_span() => {
+            context.with_remote_span_context(remote(trace_context))
+        }
         _ => context,
     }
 }
@@ -91,21 +93,24 @@ impl Publishing {
     /// Starts the span and writes it into the record's headers, unless the record brings a trace
     /// context of its own.
     pub(crate) fn begin(topic: &str, record: &mut Record) -> Self {
-        let brought = event::trace_of(&record.headers);
+        let from_headers = event::trace_of(&record.headers);
         let current = event::current_trace();
-        let parent = parent(brought.as_ref().or(current.as_ref()));
+        let parent = parent(from_headers.as_ref().or(current.as_ref()));
         let span = span_of(("publish", "send"), topic, SpanKind::Producer, []);
         let span = tracer().build_with_context(span, &parent);
         // Without a provider no span is created, and the parent's context is returned.
         if span.span_context().span_id() == parent.span().span_context().span_id() {
             return Self(None);
         }
-        let is_its_own = brought
-            .is_some_and(|brought| current.is_none_or(|current| current.trace != brought.trace));
-        if let Some(step) = step_of(span.span_context()).filter(|_| !is_its_own) {
+        let has_own_context = from_headers.is_some_and(|from_headers| {
+            current.is_none_or(|current| current.trace != from_headers.trace)
+        });
+        if let Some(trace_context) =
+            trace_context_of(span.span_context()).filter(|_| !has_own_context)
+        {
             record.headers.retain(|it| it.key != TRACEPARENT && it.key != TRACESTATE);
-            record.headers.push(Header::new(TRACEPARENT, step.trace.to_string()));
-            let state = step.state.map(|state| Header::new(TRACESTATE, state.to_string()));
+            record.headers.push(Header::new(TRACEPARENT, trace_context.trace.to_string()));
+            let state = trace_context.state.map(|state| Header::new(TRACESTATE, state.to_string()));
             record.headers.extend(state);
         }
         Self(Some(span))
@@ -129,9 +134,9 @@ fn fail(span: &mut impl Span, kind: &str, text: String) {
 
 /// The spans of a batch's events, with their indexes in the batch.
 #[derive(Debug, Default)]
-pub(crate) struct Followed(Mutex<Vec<(u32, Publishing)>>);
+pub(crate) struct BatchSpans(Mutex<Vec<(u32, Publishing)>>);
 
-impl Followed {
+impl BatchSpans {
     pub(crate) fn add(&self, index: u32, span: Publishing) {
         if span.0.is_some() {
             self.0.lock().push((index, span));
@@ -151,8 +156,8 @@ pub(crate) struct Processing(Context);
 
 impl Processing {
     /// Starts the span. `trace_context` is the one that the event carries.
-    pub(crate) fn begin(event: &Event, group: &str, step: Option<&CurrentTrace>) -> Self {
-        let parent = parent(step);
+    pub(crate) fn begin(event: &Event, group: &str, trace_context: Option<&CurrentTrace>) -> Self {
+        let parent = parent(trace_context);
         let more = [
             partition(event.partition),
             offset(event.offset),
@@ -160,8 +165,9 @@ impl Processing {
         ];
         let mut span = span_of(("process", "process"), &event.topic, SpanKind::Consumer, more);
         // If the application's span is the parent, link to the publisher's span instead.
-        if let Some(step) = step.filter(|_| Context::current().has_active_span()) {
-            span = span.with_links(vec![Link::with_context(remote(step))]);
+        if let Some(trace_context) = trace_context.filter(|_| Context::current().has_active_span())
+        {
+            span = span.with_links(vec![Link::with_context(remote(trace_context))]);
         }
         let span = tracer().build_with_context(span, &parent);
         Self(parent.with_span(span))
@@ -169,8 +175,8 @@ impl Processing {
 
     /// Returns the context for events that the handler publishes: this span, or `received` if
     /// nothing is recorded.
-    pub(crate) fn step(&self, received: Option<CurrentTrace>) -> Option<CurrentTrace> {
-        step_of(self.0.span().span_context()).or(received)
+    pub(crate) fn trace_context(&self, received: Option<CurrentTrace>) -> Option<CurrentTrace> {
+        trace_context_of(self.0.span().span_context()).or(received)
     }
 
     /// Runs the handler with this span as the parent of its own spans.
@@ -193,13 +199,14 @@ impl Processing {
 pub(crate) fn received(topic: &str, number: u32, events: &[Event]) {
     let count = i64::try_from(events.len()).unwrap_or(i64::MAX);
     let more = [partition(number), KeyValue::new("messaging.batch.message_count", count)];
-    let steps = events.iter().filter_map(Event::step).take(LINKS_MAX);
-    let links = steps.map(|step| Link::with_context(remote(&step))).collect();
+    let trace_contexts = events.iter().filter_map(Event::trace_context).take(LINKS_MAX);
+    let links =
+        trace_contexts.map(|trace_context| Link::with_context(remote(&trace_context))).collect();
     let span = span_of(("receive", "receive"), topic, SpanKind::Client, more).with_links(links);
     tracer().build(span).end();
 }
 
 /// Runs a future whose spans are children of `trace_context`, regardless of the enclosing span.
-pub(crate) async fn after<F: Future>(step: &CurrentTrace, future: F) -> F::Output {
-    future.with_context(Context::current().with_remote_span_context(remote(step))).await
+pub(crate) async fn after<F: Future>(trace_context: &CurrentTrace, future: F) -> F::Output {
+    future.with_context(Context::current().with_remote_span_context(remote(trace_context))).await
 }

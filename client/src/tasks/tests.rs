@@ -19,7 +19,7 @@ use crate::{Client, NewInstance, Producer, SendError};
 const TOPIC: &str = "orders";
 const ALL: [Task; 13] = [
     Task::Connection,
-    Task::Question,
+    Task::MetadataRefresh,
     Task::Producer,
     Task::ProduceStream,
     Task::Consumer,
@@ -28,7 +28,7 @@ const ALL: [Task; 13] = [
     Task::Instances,
     Task::Registration,
     Task::Responder,
-    Task::Answer,
+    Task::RequestHandler,
     Task::WorkerReader,
     Task::WorkerLane,
 ];
@@ -99,10 +99,10 @@ impl Case {
         assert_eq!((event.offset, event.value_str()), (1, Some("second")));
     }
 
-    async fn kill_question(&self) {
+    async fn kill_metadata_refresh(&self) {
         self.broker.faults().stall();
         let ticket = self.producer.send("late").await.unwrap();
-        self.kill(Task::Question).await;
+        self.kill(Task::MetadataRefresh).await;
         let error = soon("the ticket", ticket).await.unwrap_err();
         assert!(matches!(error, SendError::TimedOut { .. }), "{error}");
     }
@@ -161,10 +161,10 @@ impl Case {
             self.kill(task).await;
         };
         let (answer, ()) = tokio::join!(soon("a response", asking), killed);
-        let expected = if task == Task::Answer { "FAILED" } else { reason::RESPONDER_LOST };
+        let expected = if task == Task::RequestHandler { "FAILED" } else { reason::RESPONDER_LOST };
         assert_eq!(answer.unwrap_err().reason(), expected);
         let closed = soon("closing", answering.close()).await;
-        assert_eq!(closed.is_ok(), task == Task::Answer, "{closed:?}");
+        assert_eq!(closed.is_ok(), task == Task::RequestHandler, "{closed:?}");
     }
 
     async fn kill_worker(&self, task: Task) {
@@ -181,7 +181,7 @@ impl Case {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_waits_for_a_task_that_ends_unasked_hears_of_it_or_is_served_by_another() {
+async fn dead_task_is_reported_or_replaced() {
     for task in ALL {
         let case = Case::start().await;
         match task {
@@ -190,14 +190,14 @@ async fn whoever_waits_for_a_task_that_ends_unasked_hears_of_it_or_is_served_by_
                 soon("a call", case.client.admin().cluster_info()).await.unwrap();
                 case.send("second").await.unwrap();
             }
-            Task::Question => case.kill_question().await,
+            Task::MetadataRefresh => case.kill_metadata_refresh().await,
             Task::Producer => case.kill_producer().await,
             Task::ProduceStream | Task::SubscribeStream => case.kill_streams(task).await,
             Task::Consumer => case.kill_consumer().await,
             Task::Member => case.kill_member().await,
             Task::Instances => case.kill_instances().await,
             Task::Registration => case.kill_registration().await,
-            Task::Responder | Task::Answer => case.kill_answering(task).await,
+            Task::Responder | Task::RequestHandler => case.kill_answering(task).await,
             Task::WorkerReader | Task::WorkerLane => case.kill_worker(task).await,
         }
     }

@@ -14,30 +14,36 @@ use tracing::Instrument;
 use super::Outcome;
 use super::handler::Context;
 use super::lanes::{Job, KeyedExecutor};
-use super::witness::{Suspect, Witness};
-use crate::breaker::Went;
+use super::witness::{FailureAttribution, TrackedEvent};
+use crate::breaker::CallOutcome;
 use crate::event::{self, Cause};
 use crate::record::Event;
 use crate::spans::Processing;
 
 /// The history of one event's attempts.
-pub(super) struct Tries<'a> {
+pub(super) struct Attempts<'a> {
     /// The number of handler calls.
     pub(super) attempts: u32,
     /// The number of failures attributed to the event.
     pub(super) failures: u32,
     /// The number of failures while the breaker was closed. Only these grow the backoff, so that
     /// retries resume promptly after an outage.
-    pub(super) pauses: u32,
+    pub(super) backoff_steps: u32,
     /// When the breaker last counted a failure. While other events succeed, this event counts once
     /// per window.
     counted: Option<Instant>,
-    suspect: Suspect<'a>,
+    tracked: TrackedEvent<'a>,
 }
 
-impl<'a> Tries<'a> {
-    pub(super) fn new(witness: &'a Witness) -> Self {
-        Self { attempts: 0, failures: 0, pauses: 0, counted: None, suspect: witness.suspect() }
+impl<'a> Attempts<'a> {
+    pub(super) fn new(attribution: &'a FailureAttribution) -> Self {
+        Self {
+            attempts: 0,
+            failures: 0,
+            backoff_steps: 0,
+            counted: None,
+            tracked: attribution.track(),
+        }
     }
 }
 
@@ -48,57 +54,57 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         self: &Arc<Self>,
         job: &Job,
         event: &Arc<Event>,
-        tries: &mut Tries<'_>,
+        history: &mut Attempts<'_>,
     ) -> Option<(Outcome, bool)> {
         let env = &self.client.shared.env;
-        let (pass, slot) = loop {
+        let (permit, slot) = loop {
             let slot = Arc::clone(&self.running).acquire_owned();
             let slot = slot.await.expect("the semaphore is never closed");
             let Some(breaker) = &self.breaker else { break (None, slot) };
-            if let Ok(pass) = breaker.try_pass(env.now()) {
-                break (Some(pass), slot);
+            if let Ok(permit) = breaker.try_permit(env.now()) {
+                break (Some(permit), slot);
             }
             // Free the handler slot while waiting for the breaker.
             drop(slot);
-            drop(self.wait(breaker.pass(|| env.now())).await);
+            drop(self.wait(breaker.permit(|| env.now())).await);
         };
         // The partition may have been lost during the wait.
         if self.is_lost(job) {
             return None;
         }
-        tries.attempts += 1;
-        let began = env.now();
-        let outcome = self.call(event, tries.attempts).await;
+        history.attempts += 1;
+        let started = env.now();
+        let outcome = self.call(event, history.attempts).await;
         drop(slot);
         let now = env.now();
         let failed = matches!(outcome, Outcome::Retry(_));
         if matches!(outcome, Outcome::Done | Outcome::Skip | Outcome::DeadLetter(_)) {
-            tries.suspect.handled();
+            history.tracked.handled();
         }
-        let (Some(pass), Some(breaker)) = (pass, &self.breaker) else {
-            tries.pauses += u32::from(failed);
+        let (Some(permit), Some(breaker)) = (permit, &self.breaker) else {
+            history.backoff_steps += u32::from(failed);
             return Some((outcome, true));
         };
-        let is_alone = failed && tries.suspect.failed();
-        let is_counted = tries.counted.is_some_and(|counted| now - counted < breaker.window());
-        let went = match failed {
-            false => Went::Well,
-            true if is_alone && is_counted => Went::WrongAgain,
-            true => Went::Wrong,
+        let is_at_fault = failed && history.tracked.failed();
+        let is_counted = history.counted.is_some_and(|counted| now - counted < breaker.window());
+        let call_outcome = match failed {
+            false => CallOutcome::Success,
+            true if is_at_fault && is_counted => CallOutcome::RepeatedFailure,
+            true => CallOutcome::Failure,
         };
-        if went == Went::Wrong {
-            tries.counted = Some(now);
+        if call_outcome == CallOutcome::Failure {
+            history.counted = Some(now);
         }
         let counts = match outcome {
             // These outcomes are no evidence of the handlers' health.
             Outcome::RetryAfter(_) | Outcome::Fatal(_) => false,
             Outcome::Retry(_) => {
-                let is_closed = pass.over(went, now - began, now);
-                tries.pauses += u32::from(is_closed);
-                is_alone && is_closed
+                let is_closed = permit.finish(call_outcome, now - started, now);
+                history.backoff_steps += u32::from(is_closed);
+                is_at_fault && is_closed
             }
             Outcome::Done | Outcome::Skip | Outcome::DeadLetter(_) => {
-                pass.over(went, now - began, now)
+                permit.finish(call_outcome, now - started, now)
             }
         };
         Some((outcome, counts))
@@ -108,15 +114,16 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let state = Arc::clone(&self.state);
         let context = Context::new(state, Arc::clone(event), number, self.client.clone());
         // Keep the received parent span: an unrecorded span would leave a gap in the trace.
-        let received = event.step();
+        let received = event.trace_context();
         let span = tracing::info_span!(
             "handle",
             topic = %event.topic, partition = event.partition, offset = event.offset, attempt = number,
-            event_type = event.event_type(), traceparent = received.as_ref().map(|step| tracing::field::display(step.trace)),
+            event_type = event.event_type(), traceparent = received.as_ref().map(|trace_context| tracing::field::display(trace_context.trace)),
         );
         let processing = Processing::begin(event, &self.group, received.as_ref());
         let handling = async { self.service.clone().ready().await?.call(context).await };
-        let handling = event::within_trace(processing.step(received), handling.instrument(span));
+        let handling =
+            event::within_trace(processing.trace_context(received), handling.instrument(span));
         let handling = AssertUnwindSafe(processing.around(handling)).catch_unwind();
         let outcome = match tokio::time::timeout(self.handling_max, handling).await {
             Ok(Ok(Ok(outcome))) => outcome,
@@ -138,7 +145,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 }
 
 /// Calls application code, and converts a panic into an error.
-pub(super) async fn unless_it_panics<'a, T>(
+pub(super) async fn catch_panic<'a, T>(
     call: impl FnOnce() -> BoxFuture<'a, Result<T, Cause>>,
 ) -> Result<T, String> {
     match AssertUnwindSafe(async { call().await }).catch_unwind().await {

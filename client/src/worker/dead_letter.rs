@@ -62,17 +62,17 @@ pub(super) async fn ensure(client: &Client, topic: &str) -> Result<(), AdminErro
 
 /// Returns whether an event is another group's dead letter that was republished to its topic. This
 /// group has already handled the original.
-pub(super) fn is_for_another(event: &Event, group: &str) -> bool {
+pub(super) fn is_for_another_group(event: &Event, group: &str) -> bool {
     event.header_str(DEAD_LETTER_TOPIC) == Some(&*event.topic)
         && event.header_str(DEAD_LETTER_GROUP).is_some_and(|other| other != group)
 }
 
 /// The error of publishing a dead letter.
-pub(super) enum Unburied {
+pub(super) enum DeadLetterError {
     /// A retry may succeed.
-    YetToCome(String),
+    Retriable(String),
     /// A retry would fail again.
-    Never(SendError),
+    Permanent(SendError),
 }
 
 /// Publishes an event unchanged except for the dead-letter headers, and waits until it is durable.
@@ -83,12 +83,12 @@ pub(super) async fn send_to_dead_letter(
     event: &Event,
     why: &str,
     attempts: u32,
-) -> Result<(), Unburied> {
+) -> Result<(), DeadLetterError> {
     let mut end = why.len().min(REASON_BYTES_MAX);
     while !why.is_char_boundary(end) {
         end -= 1;
     }
-    let said = [
+    let details = [
         (DEAD_LETTER_REASON, why[..end].to_owned()),
         (DEAD_LETTER_ATTEMPTS, attempts.to_string()),
         (DEAD_LETTER_GROUP, group.to_owned()),
@@ -101,8 +101,8 @@ pub(super) async fn send_to_dead_letter(
         let mut headers = event.headers.clone();
         // Replace the headers of an earlier dead-lettering.
         headers.retain(|header| !header.key.starts_with("dead-letter-"));
-        let said = said.iter().filter(|(name, _)| kept.contains(name));
-        headers.extend(said.map(|(name, value)| Header::new(*name, value.clone())));
+        let details = details.iter().filter(|(name, _)| kept.contains(name));
+        headers.extend(details.map(|(name, value)| Header::new(*name, value.clone())));
         let record = Record {
             key: event.key.clone(),
             value: event.value.clone(),
@@ -110,26 +110,27 @@ pub(super) async fn send_to_dead_letter(
             timestamp_ms: Some(event.timestamp_ms),
             partition: None,
         };
-        outcome = async { producer.send_unmarked(record).await?.await.map(drop) }.await;
+        outcome =
+            async { producer.send_without_trace_headers(record).await?.await.map(drop) }.await;
         match &outcome {
-            Err(error) if is_too_much(error) => {}
+            Err(error) if is_too_large(error) => {}
             _ => break,
         }
     }
     let Err(error) = outcome else { return Ok(()) };
-    if error.refusal().is_some_and(Refusal::is_about_another_topic) {
+    if error.refusal().is_some_and(Refusal::is_topic_gone) {
         // The topic was deleted, probably to empty it. Make sure that it exists for the next
         // attempt.
         let made = ensure(client, producer.topic()).await;
         let why = made.err().map_or_else(|| error.to_string(), |error| error.to_string());
-        return Err(Unburied::YetToCome(why));
+        return Err(DeadLetterError::Retriable(why));
     }
     match error.is_retriable() {
-        true => Err(Unburied::YetToCome(error.to_string())),
-        false => Err(Unburied::Never(error)),
+        true => Err(DeadLetterError::Retriable(error.to_string())),
+        false => Err(DeadLetterError::Permanent(error)),
     }
 }
 
-fn is_too_much(error: &SendError) -> bool {
+fn is_too_large(error: &SendError) -> bool {
     matches!(error, SendError::InvalidRecord { .. }) || error.reason() == reason::TOO_LARGE
 }

@@ -92,7 +92,7 @@ impl<S: Send + Sync + 'static> Routes<S> {
     pub(super) fn handle(&self, event: &Event) -> bool {
         match event.attribute(TYPE) {
             Some(name) => self.handlers.contains_key(&*name),
-            None => event.is_sealed().is_some(),
+            None => event.envelope_error().is_some(),
         }
     }
 }
@@ -126,7 +126,7 @@ impl<S: Send + Sync + 'static> Service<Context<S>> for Router<S> {
                 Box::pin(async move { Ok(handling.await) })
             }
             None => {
-                let outcome = event.is_sealed().map_or(Outcome::Skip, Outcome::DeadLetter);
+                let outcome = event.envelope_error().map_or(Outcome::Skip, Outcome::DeadLetter);
                 Box::pin(std::future::ready(Ok(outcome)))
             }
         }

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::attempt::{Tries, unless_it_panics};
-use super::dead_letter::{Unburied, is_for_another, send_to_dead_letter};
+use super::attempt::{Attempts, catch_panic};
+use super::dead_letter::{DeadLetterError, is_for_another_group, send_to_dead_letter};
 use super::handler::{HandlerService, Routes};
 use super::inbox::{EventId, Inbox};
-use super::witness::Witness;
+use super::witness::FailureAttribution;
 use super::{Outcome, WorkerError, WorkerStats};
 use crate::breaker::{BreakerState, CircuitBreaker};
 use crate::client::Client;
@@ -41,16 +41,16 @@ pub(super) enum Phase {
 pub(super) type LaneKey = (Arc<str>, u32, Bytes);
 
 /// Identifies an event across deliveries: topic, topic id, partition and offset.
-type Place = (Arc<str>, Option<Arc<str>>, u32, i64);
+type EventKey = (Arc<str>, Option<Arc<str>>, u32, i64);
 
 /// The events in progress, each with its redeliveries. A partition that is lost and regained
 /// redelivers events that are still being handled.
-pub(super) type AtHand = Mutex<HashMap<Place, Vec<Delivery>>>;
+pub(super) type EventsInProgress = Mutex<HashMap<EventKey, Vec<Delivery>>>;
 
 /// An event in progress, with its permit.
 pub(super) struct Job {
     delivery: Delivery,
-    place: Place,
+    event_key: EventKey,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -64,44 +64,44 @@ pub(super) struct KeyedExecutor<S> {
     pub(super) retry: RetryPolicy,
     pub(super) failures_max: u32,
     pub(super) inbox: Option<Arc<dyn Inbox>>,
-    pub(super) graveyard: Producer,
+    pub(super) dead_letter_producer: Producer,
     pub(super) breaker: Option<Arc<CircuitBreaker>>,
     /// Limits the handlers that run concurrently.
     pub(super) running: Arc<Semaphore>,
     /// Limits the events in progress, including those that are waiting.
-    pub(super) at_hand: Arc<Semaphore>,
-    pub(super) at_hand_max: u32,
+    pub(super) in_progress: Arc<Semaphore>,
+    pub(super) in_progress_max: u32,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) stats: Mutex<WorkerStats>,
     pub(super) error: Mutex<Option<WorkerError>>,
     pub(super) lanes: Mutex<HashMap<LaneKey, VecDeque<Job>>>,
-    pub(super) events: AtHand,
-    pub(super) witness: Witness,
+    pub(super) events: EventsInProgress,
+    pub(super) attribution: FailureAttribution,
     /// The timeout of one attempt.
     pub(super) handling_max: Duration,
 }
 
 /// Fails the worker if one of its tasks is dropped before it finishes.
-pub(super) struct LastWord<S: Send + Sync + 'static> {
-    lanes: Arc<KeyedExecutor<S>>,
-    is_asked: bool,
+pub(super) struct ExitGuard<S: Send + Sync + 'static> {
+    executor: Arc<KeyedExecutor<S>>,
+    is_finished: bool,
 }
 
-impl<S: Send + Sync + 'static> LastWord<S> {
-    pub(super) fn new(lanes: &Arc<KeyedExecutor<S>>) -> Self {
-        Self { lanes: Arc::clone(lanes), is_asked: false }
+impl<S: Send + Sync + 'static> ExitGuard<S> {
+    pub(super) fn new(executor: &Arc<KeyedExecutor<S>>) -> Self {
+        Self { executor: Arc::clone(executor), is_finished: false }
     }
 
     /// Marks the task as finished normally.
-    pub(super) fn keep(mut self) {
-        self.is_asked = true;
+    pub(super) fn disarm(mut self) {
+        self.is_finished = true;
     }
 }
 
-impl<S: Send + Sync + 'static> Drop for LastWord<S> {
+impl<S: Send + Sync + 'static> Drop for ExitGuard<S> {
     fn drop(&mut self) {
-        if !self.is_asked {
-            self.lanes.fail(WorkerError::Ended);
+        if !self.is_finished {
+            self.executor.fail(WorkerError::Ended);
         }
     }
 }
@@ -131,14 +131,14 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     /// Waits for a permit for one more event. No events are accepted while the breaker blocks
     /// calls.
-    pub(super) async fn place(&self) -> OwnedSemaphorePermit {
+    pub(super) async fn reserve(&self) -> OwnedSemaphorePermit {
         if let Some(breaker) = &self.breaker {
             let env = &self.client.shared.env;
             // Only the wait matters, so the breaker's permit is dropped.
-            drop(breaker.pass(|| env.now()).await);
+            drop(breaker.permit(|| env.now()).await);
         }
-        let place = Arc::clone(&self.at_hand).acquire_owned().await;
-        place.expect("the semaphore is never closed")
+        let permit = Arc::clone(&self.in_progress).acquire_owned().await;
+        permit.expect("the semaphore is never closed")
     }
 
     /// Returns whether any event is in progress, or the breaker has paused consumption.
@@ -149,31 +149,31 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     /// Completes when no event is in progress.
     pub(super) async fn drained(&self) {
-        let all = self.at_hand.acquire_many(self.at_hand_max).await;
+        let all = self.in_progress.acquire_many(self.in_progress_max).await;
         drop(all.expect("the semaphore is never closed"));
     }
 
     /// Starts handling an event, or queues it in its key's lane.
     pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery, permit: OwnedSemaphorePermit) {
-        if !self.routes.handle(&delivery) || is_for_another(&delivery, &self.group) {
+        if !self.routes.handle(&delivery) || is_for_another_group(&delivery, &self.group) {
             self.stats.lock().skipped += 1;
             delivery.ack();
             return;
         }
         let key = delivery.key.clone();
         let topic = delivery.topic.clone();
-        let place = (topic, delivery.topic_id(), delivery.partition, delivery.offset);
+        let event_key = (topic, delivery.topic_id(), delivery.partition, delivery.offset);
         let mut events = self.events.lock();
-        if let Some(again) = events.get_mut(&place) {
+        if let Some(redeliveries) = events.get_mut(&event_key) {
             // A redelivery of an event in progress is acknowledged together with the original.
-            return again.push(delivery);
+            return redeliveries.push(delivery);
         }
-        events.insert(place.clone(), Vec::new());
+        events.insert(event_key.clone(), Vec::new());
         drop(events);
-        let job = Job { delivery, place, _permit: permit };
+        let job = Job { delivery, event_key, _permit: permit };
         // Without a key there is no order to keep.
         let Some(key) = key else {
-            return self.start(move |lanes| async move { lanes.work(job).await });
+            return self.start(move |executor| async move { executor.work(job).await });
         };
         let key = (job.delivery.topic.clone(), job.delivery.partition, key);
         let mut table = self.lanes.lock();
@@ -183,7 +183,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         }
         table.insert(key.clone(), VecDeque::new());
         drop(table);
-        self.start(move |lanes| async move { lanes.run_lane(key, job).await });
+        self.start(move |executor| async move { executor.run_lane(key, job).await });
     }
 
     fn start<W, F>(self: &Arc<Self>, work: W)
@@ -191,10 +191,10 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         W: FnOnce(Arc<Self>) -> F + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let (lanes, last_word) = (Arc::clone(self), LastWord::new(self));
+        let (executor, guard) = (Arc::clone(self), ExitGuard::new(self));
         self.client.shared.env.spawn(Task::WorkerLane, async move {
-            lanes.until_abandoned(work(Arc::clone(&lanes))).await;
-            last_word.keep();
+            executor.until_abandoned(work(Arc::clone(&executor))).await;
+            guard.disarm();
         });
     }
 
@@ -223,8 +223,8 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     /// Acknowledges every delivery of a finished event.
     fn settle(&self, job: Job) {
-        let again = self.events.lock().remove(&job.place);
-        again.into_iter().flatten().for_each(Delivery::ack);
+        let redeliveries = self.events.lock().remove(&job.event_key);
+        redeliveries.into_iter().flatten().for_each(Delivery::ack);
         job.delivery.ack();
     }
 
@@ -232,10 +232,10 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     /// owner will receive.
     pub(super) fn is_lost(&self, job: &Job) -> bool {
         let mut events = self.events.lock();
-        let again = events.get(&job.place).into_iter().flatten();
-        let is_lost = !again.chain([&job.delivery]).any(Delivery::is_held);
+        let redeliveries = events.get(&job.event_key).into_iter().flatten();
+        let is_lost = !redeliveries.chain([&job.delivery]).any(Delivery::is_held);
         if is_lost {
-            events.remove(&job.place);
+            events.remove(&job.event_key);
         }
         is_lost
     }
@@ -244,14 +244,14 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     async fn work(self: &Arc<Self>, job: Job) {
         let event = Arc::new(job.delivery.event().clone());
         let id = self.inbox.as_ref().and_then(|_| EventId::of(&event));
-        let mut tries = Tries::new(&self.witness);
-        let grave = loop {
+        let mut history = Attempts::new(&self.attribution);
+        let dead_letter_reason = loop {
             let (outcome, counts) = match self.is_known(id.as_ref()).await {
                 Ok(true) => {
                     self.stats.lock().duplicates += 1;
                     return self.settle(job);
                 }
-                Ok(false) => match self.attempt(&job, &event, &mut tries).await {
+                Ok(false) => match self.attempt(&job, &event, &mut history).await {
                     Some(outcome) => outcome,
                     None => return,
                 },
@@ -264,33 +264,34 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                     return self.settle(job);
                 }
                 Outcome::Fatal(why) => {
-                    return self.fail(WorkerError::Fatal { at: place_of(&event), why });
+                    return self.fail(WorkerError::Fatal { at: location_of(&event), why });
                 }
                 Outcome::DeadLetter(why) => break Some(why),
                 Outcome::RetryAfter(pause) => pause,
                 Outcome::Retry(why) => {
-                    tries.failures += u32::from(counts);
+                    history.failures += u32::from(counts);
                     tracing::warn!(
                         topic = %event.topic, partition = event.partition, offset = event.offset,
-                        attempts = tries.attempts, why, "an event could not be handled"
+                        attempts = history.attempts, why, "an event could not be handled"
                     );
-                    if tries.failures >= self.failures_max {
+                    if history.failures >= self.failures_max {
                         break Some(why);
                     }
-                    self.retry.backoff(tries.pauses.max(1), &self.client.shared.env)
+                    self.retry.backoff(history.backoff_steps.max(1), &self.client.shared.env)
                 }
             };
             self.stats.lock().retried += 1;
             self.wait(tokio::time::sleep(pause)).await;
         };
-        match grave {
+        match dead_letter_reason {
             None => {
                 self.remember(id.as_ref()).await;
                 self.stats.lock().done += 1;
             }
             Some(why) => {
-                if let Err(error) = self.send_to_dead_letter(&event, &why, tries.attempts).await {
-                    let (topic, at) = (self.graveyard.topic().to_owned(), place_of(&event));
+                if let Err(error) = self.send_to_dead_letter(&event, &why, history.attempts).await {
+                    let (topic, at) =
+                        (self.dead_letter_producer.topic().to_owned(), location_of(&event));
                     let error = Box::new(error);
                     return self.fail(WorkerError::NotBuried { topic, at, error });
                 }
@@ -309,18 +310,18 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     ) -> Result<(), SendError> {
         let mut failures = 0;
         loop {
-            let burying = send_to_dead_letter(
+            let publishing = send_to_dead_letter(
                 &self.client,
-                &self.graveyard,
+                &self.dead_letter_producer,
                 &self.group,
                 event,
                 why,
                 attempts,
             );
-            match burying.await {
+            match publishing.await {
                 Ok(()) => return Ok(()),
-                Err(Unburied::Never(error)) => return Err(error),
-                Err(Unburied::YetToCome(error)) => {
+                Err(DeadLetterError::Permanent(error)) => return Err(error),
+                Err(DeadLetterError::Retriable(error)) => {
                     failures += 1;
                     self.pause_after(failures, "publishing a dead letter", &error).await;
                 }
@@ -333,7 +334,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     async fn remember(&self, id: Option<&EventId>) {
         let (Some(inbox), Some(id)) = (&self.inbox, id) else { return };
         let mut failures = 0;
-        while let Err(error) = unless_it_panics(|| inbox.remember(id)).await {
+        while let Err(error) = catch_panic(|| inbox.remember(id)).await {
             failures += 1;
             self.pause_after(failures, "recording an event in the inbox", &error).await;
         }
@@ -341,7 +342,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     async fn is_known(&self, id: Option<&EventId>) -> Result<bool, String> {
         let (Some(inbox), Some(id)) = (&self.inbox, id) else { return Ok(false) };
-        let known = unless_it_panics(|| inbox.contains(id)).await;
+        let known = catch_panic(|| inbox.contains(id)).await;
         known.map_err(|error| format!("the inbox: {error}"))
     }
 
@@ -366,7 +367,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 }
 
 /// Formats an event's location as `topic:partition@offset`.
-fn place_of(event: &Event) -> String {
+fn location_of(event: &Event) -> String {
     format!("{}:{}@{}", event.topic, event.partition, event.offset)
 }
 

@@ -82,8 +82,8 @@ pub use inbox::{EventId, Inbox, MemoryInbox};
 pub use outcome::Outcome;
 
 use handler::{Router, Routes};
-use lanes::{EXTENSION, KeyedExecutor, LastWord, Phase};
-use witness::Witness;
+use lanes::{EXTENSION, ExitGuard, KeyedExecutor, Phase};
+use witness::FailureAttribution;
 
 /// Customizes the worker's group members.
 type Membership = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
@@ -99,7 +99,7 @@ pub struct WorkerBuilder<S> {
     topics: Vec<String>,
     routes: Routes<S>,
     /// A configuration error, which `start` reports.
-    mistake: Option<String>,
+    config_error: Option<String>,
     layers: Vec<Wrap<S>>,
     concurrency: usize,
     retry: RetryPolicy,
@@ -119,8 +119,8 @@ const TOPIC_WAIT: Duration = Duration::from_secs(30);
 
 impl<S> std::fmt::Debug for WorkerBuilder<S> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut shown = formatter.debug_struct("WorkerBuilder");
-        shown.field("group", &self.group).field("topics", &self.topics).finish_non_exhaustive()
+        let mut debug = formatter.debug_struct("WorkerBuilder");
+        debug.field("group", &self.group).field("topics", &self.topics).finish_non_exhaustive()
     }
 }
 
@@ -138,7 +138,7 @@ impl Client {
             state: state.into(),
             topics: Vec::new(),
             routes: Routes::default(),
-            mistake: None,
+            config_error: None,
             layers: Vec::new(),
             concurrency: 16,
             retry: RetryPolicy {
@@ -172,7 +172,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         Fut: Future<Output: Into<Outcome>> + Send + 'static,
     {
         if !self.routes.add(handler) {
-            self.mistake = Some(format!("{} has two handlers; remove one", E::event_type()));
+            self.config_error = Some(format!("{} has two handlers; remove one", E::event_type()));
         }
         self
     }
@@ -288,23 +288,23 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     }
 
     fn check(&self) -> Result<(), WorkerError> {
-        let told = |why: &str| Err(WorkerError::Misconfigured { why: why.to_owned() });
-        if let Some(mistake) = &self.mistake {
-            return told(mistake);
+        let invalid = |why: &str| Err(WorkerError::Misconfigured { why: why.to_owned() });
+        if let Some(config_error) = &self.config_error {
+            return invalid(config_error);
         }
         if self.topics.is_empty() {
-            return told("there is no topic to read: call .topic(\"...\")");
+            return invalid("there is no topic to read: call .topic(\"...\")");
         }
         if self.routes.is_empty() {
-            return told("there is no handler: call .on(...)");
+            return invalid("there is no handler: call .on(...)");
         }
         if self.concurrency == 0 || self.failures_max == 0 {
-            return told("concurrency and failures_max must be at least 1");
+            return invalid("concurrency and failures_max must be at least 1");
         }
         let calls_min = self.breaker.map_or(0, |policy| policy.calls_min);
         if self.failures_max <= calls_min {
             let failures_max = self.failures_max;
-            return told(&format!(
+            return invalid(&format!(
                 "with failures_max {failures_max} an event is dead-lettered before the breaker can open after {calls_min} calls: \
                  set failures_max above the breaker's calls_min"
             ));
@@ -316,10 +316,10 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     pub async fn start(self) -> Result<Worker, WorkerError> {
         self.check()?;
         let env = self.client.shared.env.clone();
-        let graveyard_topic =
+        let dead_letter_topic =
             self.dead_letter.unwrap_or_else(|| format!("{}.dead-letter", self.group));
-        dead_letter::ensure(&self.client, &graveyard_topic).await.map_err(|error| {
-            let (topic, error) = (graveyard_topic.clone(), Box::new(error));
+        dead_letter::ensure(&self.client, &dead_letter_topic).await.map_err(|error| {
+            let (topic, error) = (dead_letter_topic.clone(), Box::new(error));
             WorkerError::DeadLetterTopic { topic, error }
         })?;
         let routes = Arc::new(self.routes);
@@ -329,12 +329,12 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         for layer in self.layers {
             service = layer(service);
         }
-        let at_hand_max = self.concurrency.saturating_mul(2).min(Semaphore::MAX_PERMITS);
-        let at_hand_max = u32::try_from(at_hand_max).unwrap_or(u32::MAX);
+        let in_progress_max = self.concurrency.saturating_mul(2).min(Semaphore::MAX_PERMITS);
+        let in_progress_max = u32::try_from(in_progress_max).unwrap_or(u32::MAX);
         let (phase, _) = watch::channel(Phase::Running);
         let breaker = self.breaker.map(|policy| Arc::new(CircuitBreaker::new(policy, env.now())));
-        let lanes = Arc::new(KeyedExecutor {
-            graveyard: self.client.producer(graveyard_topic).build(),
+        let executor = Arc::new(KeyedExecutor {
+            dead_letter_producer: self.client.producer(dead_letter_topic).build(),
             client: self.client.clone(),
             group: self.group.clone(),
             state: self.state,
@@ -345,14 +345,14 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             inbox: self.inbox,
             breaker,
             running: Arc::new(Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS))),
-            at_hand: Arc::new(Semaphore::new(at_hand_max as usize)),
-            at_hand_max,
+            in_progress: Arc::new(Semaphore::new(in_progress_max as usize)),
+            in_progress_max,
             phase,
             stats: Mutex::default(),
             error: Mutex::default(),
             lanes: Mutex::default(),
             events: Mutex::default(),
-            witness: Witness::default(),
+            attribution: FailureAttribution::default(),
             handling_max: self.handling_max,
         });
         let mut readers = Vec::new();
@@ -362,48 +362,48 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             let subscribed = (self.membership)(member).explicit_acks().subscribe().await;
             // On an error, the subscriptions that have already started are dropped.
             let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
-            if let Some(breaker) = &lanes.breaker {
+            if let Some(breaker) = &executor.breaker {
                 events.pauses_with(breaker.watch());
             }
             readers.push(events);
         }
-        let read = |events| env.spawn(Task::WorkerReader, read(Arc::clone(&lanes), events));
+        let read = |events| env.spawn(Task::WorkerReader, read(Arc::clone(&executor), events));
         let tasks = readers.into_iter().map(read).collect();
-        Ok(Worker { hands: lanes, tasks })
+        Ok(Worker { control: executor, tasks })
     }
 }
 
 /// Consumes one topic until the worker stops, then waits for the events in progress, commits and
 /// leaves the group.
-async fn read<S: Send + Sync + 'static>(lanes: Arc<KeyedExecutor<S>>, mut events: GroupEvents) {
-    let last_word = LastWord::new(&lanes);
-    let mut sign = Sign::new(&lanes);
-    let mut place = None;
+async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut events: GroupEvents) {
+    let guard = ExitGuard::new(&executor);
+    let mut keep_alive = KeepAlive::new(&executor);
+    let mut reserved = None;
     let ended = loop {
-        let held = match place.take() {
-            Some(held) => held,
+        let permit = match reserved.take() {
+            Some(permit) => permit,
             None => tokio::select! {
-                held = lanes.place() => held,
-                () = lanes.reached(Phase::Draining) => break None,
-                () = sign.is_due() => {
-                    sign.give(&events);
+                permit = executor.reserve() => permit,
+                () = executor.reached(Phase::Draining) => break None,
+                () = keep_alive.is_due() => {
+                    keep_alive.extend(&events);
                     continue;
                 }
             },
         };
         let next = tokio::select! {
             next = events.next() => next,
-            () = lanes.reached(Phase::Draining) => break None,
-            () = sign.is_due() => {
-                sign.give(&events);
-                place = Some(held);
+            () = executor.reached(Phase::Draining) => break None,
+            () = keep_alive.is_due() => {
+                keep_alive.extend(&events);
+                reserved = Some(permit);
                 continue;
             }
         };
         match next {
             Some(Ok(delivery)) => {
-                lanes.dispatch(delivery, held);
-                sign.give_if_old(&events);
+                executor.dispatch(delivery, permit);
+                keep_alive.extend_if_stale(&events);
             }
             Some(Err(error @ (ConsumeError::Fenced { .. } | ConsumeError::Stopped { .. }))) => {
                 break Some(WorkerError::Consume(Box::new(error)));
@@ -413,58 +413,58 @@ async fn read<S: Send + Sync + 'static>(lanes: Arc<KeyedExecutor<S>>, mut events
         }
     };
     if let Some(error) = ended {
-        lanes.fail(error);
+        executor.fail(error);
     }
     loop {
         tokio::select! {
-            () = lanes.drained() => break,
-            () = lanes.reached(Phase::Abandoned) => break,
-            () = sign.is_due() => sign.give(&events),
+            () = executor.drained() => break,
+            () = executor.reached(Phase::Abandoned) => break,
+            () = keep_alive.is_due() => keep_alive.extend(&events),
         }
     }
     events.close().await;
-    last_word.keep();
+    guard.disarm();
 }
 
 /// Extends the group's progress timeout while the worker is busy, because handlers and retries may
 /// take longer.
-struct Sign<'a, S> {
-    lanes: &'a KeyedExecutor<S>,
+struct KeepAlive<'a, S> {
+    executor: &'a KeyedExecutor<S>,
     ticks: tokio::time::Interval,
-    given: Option<tokio::time::Instant>,
+    extended_at: Option<tokio::time::Instant>,
 }
 
-impl<'a, S: Send + Sync + 'static> Sign<'a, S> {
+impl<'a, S: Send + Sync + 'static> KeepAlive<'a, S> {
     /// A quarter of the extension.
     const INTERVAL: Duration = Duration::from_secs(EXTENSION.as_secs() / 4);
 
-    fn new(lanes: &'a KeyedExecutor<S>) -> Self {
-        Self { lanes, ticks: tokio::time::interval(Self::INTERVAL), given: None }
+    fn new(executor: &'a KeyedExecutor<S>) -> Self {
+        Self { executor, ticks: tokio::time::interval(Self::INTERVAL), extended_at: None }
     }
 
     async fn is_due(&mut self) {
         self.ticks.tick().await;
     }
 
-    fn give(&mut self, events: &GroupEvents) {
-        if self.lanes.is_busy() {
-            self.given = Some(self.lanes.client.shared.env.now());
+    fn extend(&mut self, events: &GroupEvents) {
+        if self.executor.is_busy() {
+            self.extended_at = Some(self.executor.client.shared.env.now());
             events.extend(EXTENSION);
         }
     }
 
     /// Extends the timeout unless that was done recently. The first event after an idle period
     /// cannot wait for the next tick, because the progress timeout may be shorter.
-    fn give_if_old(&mut self, events: &GroupEvents) {
-        let now = self.lanes.client.shared.env.now();
-        if self.given.is_none_or(|given| now - given >= Self::INTERVAL) {
-            self.give(events);
+    fn extend_if_stale(&mut self, events: &GroupEvents) {
+        let now = self.executor.client.shared.env.now();
+        if self.extended_at.is_none_or(|extended_at| now - extended_at >= Self::INTERVAL) {
+            self.extend(events);
         }
     }
 }
 
 /// A worker's controls, with its state type erased.
-trait Hands: Send + Sync {
+trait WorkerControl: Send + Sync {
     fn enter(&self, phase: Phase);
     fn stats(&self) -> WorkerStats;
     fn breaker(&self) -> Option<watch::Receiver<BreakerState>>;
@@ -472,15 +472,15 @@ trait Hands: Send + Sync {
     fn take_error(&self) -> Option<WorkerError>;
 }
 
-impl<S: Send + Sync + 'static> Hands for KeyedExecutor<S> {
+impl<S: Send + Sync + 'static> WorkerControl for KeyedExecutor<S> {
     fn enter(&self, phase: Phase) {
         KeyedExecutor::enter(self, phase);
     }
 
     fn stats(&self) -> WorkerStats {
         let mut stats = *self.stats.lock();
-        let free = u32::try_from(self.at_hand.available_permits()).unwrap_or(0);
-        stats.at_hand = self.at_hand_max.saturating_sub(free);
+        let free = u32::try_from(self.in_progress.available_permits()).unwrap_or(0);
+        stats.at_hand = self.in_progress_max.saturating_sub(free);
         stats
     }
 
@@ -500,7 +500,7 @@ impl<S: Send + Sync + 'static> Hands for KeyedExecutor<S> {
 /// A running worker. Dropping it cancels the handlers and leaves the group; unfinished events are
 /// redelivered.
 pub struct Worker {
-    hands: Arc<dyn Hands>,
+    control: Arc<dyn WorkerControl>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -512,19 +512,19 @@ impl std::fmt::Debug for Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.hands.enter(Phase::Abandoned);
+        self.control.enter(Phase::Abandoned);
     }
 }
 
 impl Worker {
     /// Returns the worker's statistics.
     pub fn stats(&self) -> WorkerStats {
-        self.hands.stats()
+        self.control.stats()
     }
 
     /// Subscribes to the circuit breaker's state. Returns `None` if the breaker is disabled.
     pub fn breaker(&self) -> Option<watch::Receiver<BreakerState>> {
-        self.hands.breaker()
+        self.control.breaker()
     }
 
     /// Completes when an error has stopped the worker. [`Worker::shutdown`] returns the error.
@@ -532,7 +532,7 @@ impl Worker {
     /// The causes are: a handler returned [`Outcome::Fatal`], another process fenced the member, an
     /// event could be neither handled nor dead-lettered, or the runtime shut down.
     pub async fn failed(&self) {
-        let mut phases = self.hands.phases();
+        let mut phases = self.control.phases();
         // The sender lives as long as `self`.
         _ = phases.wait_for(|phase| *phase == Phase::Abandoned).await;
     }
@@ -540,15 +540,15 @@ impl Worker {
     /// Shuts down gracefully: stops consuming, lets handlers finish for up to `drain`, commits and
     /// leaves the group. Events that are still unfinished are redelivered later.
     pub async fn shutdown(mut self, drain: Duration) -> Result<(), WorkerError> {
-        self.hands.enter(Phase::Draining);
+        self.control.enter(Phase::Draining);
         let tasks = std::mem::take(&mut self.tasks);
         let mut ending = futures::future::join_all(tasks);
         if tokio::time::timeout(drain, &mut ending).await.is_err() {
-            self.hands.enter(Phase::Abandoned);
+            self.control.enter(Phase::Abandoned);
             // Leaving the group has its own timeout.
             ending.await;
         }
-        self.hands.take_error().map_or(Ok(()), Err)
+        self.control.take_error().map_or(Ok(()), Err)
     }
 
     /// Runs until `signal` completes or the worker fails, then calls [`Worker::shutdown`].

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// Tracks which events are failing. Events that succeed take no lock.
 #[derive(Debug, Default)]
-pub(super) struct Witness {
+pub(super) struct FailureAttribution {
     /// A logical clock.
     now: AtomicU64,
     /// When an event last succeeded.
@@ -24,16 +24,16 @@ pub(super) struct Witness {
 
 /// The failure state of one event in progress.
 #[derive(Debug)]
-pub(super) struct Suspect<'a> {
+pub(super) struct TrackedEvent<'a> {
     /// When it first failed.
     since: Option<u64>,
-    witness: &'a Witness,
+    attribution: &'a FailureAttribution,
 }
 
-impl Witness {
+impl FailureAttribution {
     /// Starts tracking an event.
-    pub(super) fn suspect(&self) -> Suspect<'_> {
-        Suspect { since: None, witness: self }
+    pub(super) fn track(&self) -> TrackedEvent<'_> {
+        TrackedEvent { since: None, attribution: self }
     }
 
     fn next(&self) -> u64 {
@@ -41,25 +41,25 @@ impl Witness {
     }
 }
 
-impl Suspect<'_> {
+impl TrackedEvent<'_> {
     /// Records that the event was handled.
     pub(super) fn handled(&self) {
-        self.witness.handled.fetch_max(self.witness.next(), SeqCst);
+        self.attribution.handled.fetch_max(self.attribution.next(), SeqCst);
     }
 
     /// Records a failure. Returns true if the event is at fault.
     pub(super) fn failed(&mut self) -> bool {
-        let mut failing = self.witness.failing.lock();
-        let since = *self.since.get_or_insert_with(|| self.witness.next());
+        let mut failing = self.attribution.failing.lock();
+        let since = *self.since.get_or_insert_with(|| self.attribution.next());
         failing.insert(since);
-        failing.len() == 1 || self.witness.handled.load(SeqCst) > since
+        failing.len() == 1 || self.attribution.handled.load(SeqCst) > since
     }
 }
 
-impl Drop for Suspect<'_> {
+impl Drop for TrackedEvent<'_> {
     fn drop(&mut self) {
         if let Some(since) = self.since {
-            self.witness.failing.lock().remove(&since);
+            self.attribution.failing.lock().remove(&since);
         }
     }
 }
@@ -69,25 +69,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_event_that_fails_alone_or_among_others_that_do_not_is_at_fault() {
-        let witness = Witness::default();
-        let mut bad = witness.suspect();
+    fn event_that_fails_alone_or_among_successes_is_at_fault() {
+        let attribution = FailureAttribution::default();
+        let mut bad = attribution.track();
         assert!(bad.failed() && bad.failed());
-        let good = witness.suspect();
+        let good = attribution.track();
         good.handled();
         assert!(bad.failed());
     }
 
     #[test]
     fn events_that_fail_together_are_not_at_fault_until_another_is_handled() {
-        let witness = Witness::default();
-        let (mut one, mut two) = (witness.suspect(), witness.suspect());
+        let attribution = FailureAttribution::default();
+        let (mut one, mut two) = (attribution.track(), attribution.track());
         assert!(one.failed(), "it is the only one yet");
         assert!(!two.failed() && !one.failed());
-        witness.suspect().handled();
+        attribution.track().handled();
         assert!(two.failed() && one.failed());
         drop(two);
-        let mut three = witness.suspect();
+        let mut three = attribution.track();
         assert!(!three.failed(), "nothing was handled since");
         drop(one);
         assert!(three.failed(), "it is alone now");

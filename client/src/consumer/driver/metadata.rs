@@ -7,20 +7,20 @@ use tonic::Code;
 
 use super::Driver;
 use crate::consumer::cursor::Cursor;
-use crate::consumer::queue::Place;
+use crate::consumer::queue::ReadState;
 use crate::error::{Refusal, reason};
 use crate::metadata::TopicView;
 use crate::refresher::MetadataUpdate;
 use crate::types::Start;
 
 impl Driver {
-    pub(super) fn on_metadata(&mut self, answer: Result<Arc<TopicView>, Refusal>) {
-        match self.refresher.judge(answer) {
-            MetadataUpdate::View(view) => self.learn(&view),
+    pub(super) fn on_metadata(&mut self, result: Result<Arc<TopicView>, Refusal>) {
+        match self.refresher.classify(result) {
+            MetadataUpdate::View(view) => self.apply_metadata(&view),
             MetadataUpdate::Gone(refusal) => self.end_all(&refusal, &BTreeSet::new()),
-            MetadataUpdate::Obstacle(refusal) => {
+            MetadataUpdate::Failed(refusal) => {
                 for cursor in self.cursors.values_mut().filter(|cursor| cursor.stream.is_none()) {
-                    cursor.obstacle = Some(refusal.clone());
+                    cursor.last_error = Some(refusal.clone());
                 }
             }
         }
@@ -28,8 +28,8 @@ impl Driver {
 
     /// Ends every partition that is not in `but`.
     fn end_all(&mut self, refusal: &Refusal, but: &BTreeSet<u32>) {
-        if self.is_for_the_group(refusal) {
-            self.refresher.want();
+        if self.is_handled_by_coordinator(refusal) {
+            self.refresher.request_refresh();
             return;
         }
         let is_alive = |(number, cursor): &(&u32, &Cursor)| !cursor.ended && !but.contains(number);
@@ -41,8 +41,8 @@ impl Driver {
     }
 
     /// Applies the topic's current partitions and leaders.
-    pub(super) fn learn(&mut self, view: &TopicView) {
-        self.refresher.knows(view);
+    pub(super) fn apply_metadata(&mut self, view: &TopicView) {
+        self.refresher.mark_seen(view);
         let revived = std::mem::take(&mut self.revived);
         if view.id != self.topic_id {
             let topic = &self.settings.topic;
@@ -68,15 +68,17 @@ impl Driver {
                 self.cursors.entry(number).or_insert_with(|| Cursor::new(Start::Earliest, now));
             }
         }
-        let mut places = self.places.lock();
+        let mut read_states = self.read_states.lock();
         for (number, cursor) in &self.cursors {
             let position = match cursor.next {
                 Start::Offset(offset) => Some(offset),
                 Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
             };
-            places.entry(*number).or_insert_with(|| Place { position, ..Place::default() });
+            read_states
+                .entry(*number)
+                .or_insert_with(|| ReadState { position, ..ReadState::default() });
         }
-        drop(places);
+        drop(read_states);
         self.leaders.resize(view.leaders.len().max(self.leaders.len()), None);
         for ((slot, new), number) in self.leaders.iter_mut().zip(&view.leaders).zip(0..) {
             let stale = match (&slot, new) {
@@ -87,16 +89,16 @@ impl Driver {
                 continue;
             }
             slot.clone_from(new);
-            self.refresher.was_new();
+            self.refresher.reset_backoff();
             let Some(cursor) = self.cursors.get_mut(&number) else { continue };
             // The backoff does not apply to a new leader.
             cursor.retry_at = None;
-            if cursor.near.is_some() {
+            if cursor.rack_replica.is_some() {
                 continue;
             }
-            let line = cursor.stream.and_then(|stream| self.lines.get(&stream));
-            if let (Some(line), Some(leader)) = (line, new)
-                && line.address != leader.address
+            let broker = cursor.stream.and_then(|stream| self.streams.get(&stream));
+            if let (Some(broker), Some(leader)) = (broker, new)
+                && broker.address != leader.address
             {
                 // The old leader may not know that it was deposed, and would just go silent.
                 cursor.detach(now, None);

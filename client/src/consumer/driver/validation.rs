@@ -51,8 +51,8 @@ impl Driver {
             }
             return;
         };
-        if let Some(line) = cursor.stream.and_then(|stream| self.lines.get(&stream)) {
-            line.stop(&self.settings.topic, partition);
+        if let Some(broker) = cursor.stream.and_then(|stream| self.streams.get(&stream)) {
+            broker.stop(&self.settings.topic, partition);
         }
         cursor.detach(self.client.shared.env.now(), None);
         self.validations.last_id += 1;
@@ -82,7 +82,7 @@ impl Driver {
             let topic = self.settings.topic.clone();
             let error = ConsumeError::Truncated { topic, partition, position, truncated_to };
             let generation = cursor.generation;
-            _ = self.items.send(Item::Trouble { partition, generation, ends: false, error });
+            _ = self.items.send(Item::Error { partition, generation, ends: false, error });
             return;
         }
         match (trigger, found) {
@@ -104,7 +104,7 @@ impl Driver {
             // The lookup failed, or a deposed leader served it. The same batch triggers another.
             (Trigger::Epoch(_), found) => {
                 if let Err(AdminError::Refused(refusal)) = found {
-                    cursor.obstacle = Some(refusal);
+                    cursor.last_error = Some(refusal);
                 }
                 cursor.retry_at = Some(cursor.backoff.failed(&shared.config.retry, &shared.env));
             }

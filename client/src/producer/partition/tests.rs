@@ -8,10 +8,10 @@ use crate::env::Env;
 use crate::record::Acks;
 
 const IDENTITY: Identity = Identity { producer_id: 7, epoch: 0 };
-const PATIENCE: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A batch's id, and either success or its error reason and whether it may have been written.
-type Told = (u64, Result<(), (String, bool)>);
+type BatchResult = (u64, Result<(), (String, bool)>);
 
 /// A partition, with helpers that play the driver and the leader.
 struct Bench {
@@ -42,11 +42,11 @@ impl Bench {
             id,
             completion: Arc::default(),
             cost: 1,
-            deadline: self.now + PATIENCE,
+            deadline: self.now + DELIVERY_TIMEOUT,
             record_count: records,
             batch: builder.build().unwrap(),
             sent: None,
-            doubt: false,
+            is_in_doubt: false,
             sequence_refused: false,
             outcome: None,
             last: None,
@@ -90,13 +90,13 @@ impl Bench {
     }
 
     /// Returns the batches resolved since the last call.
-    fn resolved(&mut self) -> Vec<Told> {
-        let told = |outcome: Outcome| match outcome {
+    fn resolved(&mut self) -> Vec<BatchResult> {
+        let summarize = |outcome: Outcome| match outcome {
             Ok(_) => Ok(()),
             Err(error) => Err((error.reason().to_owned(), error.may_have_been_written())),
         };
         let resolved = self.partition.take_resolved().into_iter();
-        resolved.map(|resolved| (resolved.id, told(resolved.outcome))).collect()
+        resolved.map(|resolved| (resolved.id, summarize(resolved.outcome))).collect()
     }
 }
 
@@ -119,7 +119,7 @@ fn sequences_follow_one_another_and_five_batches_are_in_flight_at_most() {
 }
 
 #[test]
-fn batches_resolve_from_the_front_whatever_order_answers_come_in() {
+fn batches_resolve_in_order_whatever_the_order_of_responses() {
     let mut bench = Bench::new(true);
     (0..3).for_each(|_| _ = bench.send_new(1));
     bench.ack(2);
@@ -130,7 +130,7 @@ fn batches_resolve_from_the_front_whatever_order_answers_come_in() {
 }
 
 #[test]
-fn after_a_failure_nothing_is_sent_until_all_answers_are_in_and_then_all_in_order() {
+fn recovery_waits_for_all_responses_and_resends_in_order() {
     let mut bench = Bench::new(true);
     (0..3).for_each(|_| _ = bench.send_new(2));
     bench.fail(0, reason::OVERLOADED);
@@ -145,7 +145,7 @@ fn after_a_failure_nothing_is_sent_until_all_answers_are_in_and_then_all_in_orde
 }
 
 #[test]
-fn a_batch_refused_for_good_leaves_no_gap_for_those_behind_it() {
+fn batches_after_a_permanent_failure_move_to_the_next_epoch() {
     let mut bench = Bench::new(true);
     (0..3).for_each(|_| _ = bench.send_new(2));
     bench.fail(0, reason::INVALID_BATCH);
@@ -158,7 +158,7 @@ fn a_batch_refused_for_good_leaves_no_gap_for_those_behind_it() {
 }
 
 #[test]
-fn batches_before_a_gap_go_on_under_the_old_epoch_and_those_behind_it_wait() {
+fn batches_before_a_gap_retry_in_the_old_epoch_while_later_ones_wait() {
     let mut bench = Bench::new(true);
     (0..3).for_each(|_| _ = bench.send_new(1));
     bench.fail_unknown(0);
@@ -180,7 +180,7 @@ fn a_lost_stream_puts_only_its_own_batches_in_doubt() {
     (0..2).for_each(|_| _ = bench.send_new(1));
     assert!(!bench.partition.on_stream_lost(9, &Refusal::connection("another")));
     assert!(bench.partition.on_stream_lost(1, &Refusal::connection("broken")));
-    assert!(bench.partition.pending.iter().all(|pending| pending.doubt));
+    assert!(bench.partition.pending.iter().all(|pending| pending.is_in_doubt));
     bench.partition.end_recovery().unwrap();
     assert_eq!(bench.send_unsent(), [(2, 0, 0), (3, 0, 1)]);
     bench.ack(2);
@@ -189,13 +189,13 @@ fn a_lost_stream_puts_only_its_own_batches_in_doubt() {
 }
 
 #[test]
-fn a_batch_given_up_in_doubt_takes_those_in_doubt_behind_it_along() {
+fn expired_batch_in_doubt_fails_later_batches_in_doubt() {
     let mut bench = Bench::new(true);
     (0..2).for_each(|_| _ = bench.send_new(1));
     bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
-    bench.partition.pending[1].deadline += PATIENCE;
-    let late = bench.now + PATIENCE;
-    assert!(bench.partition.expire(late, PATIENCE));
+    bench.partition.pending[1].deadline += DELIVERY_TIMEOUT;
+    let late = bench.now + DELIVERY_TIMEOUT;
+    assert!(bench.partition.expire(late, DELIVERY_TIMEOUT));
     assert_eq!(bench.resolved(), [(0, failed(reason::OUTCOME_UNKNOWN, true))]);
     bench.partition.end_recovery().unwrap();
     assert_eq!(bench.resolved(), [(1, failed(reason::CONNECTION, true))]);
@@ -237,7 +237,7 @@ fn a_broken_sequence_in_doubt_is_tried_again_and_then_fails_rather_than_duplicat
 }
 
 #[test]
-fn what_stands_before_an_acknowledged_batch_is_not_put_behind_it() {
+fn batch_before_an_acknowledged_one_is_not_resent_after_it() {
     let mut bench = Bench::new(true);
     (0..3).for_each(|_| _ = bench.send_new(1));
     bench.fail(0, reason::OUT_OF_ORDER_SEQUENCE);
@@ -275,19 +275,22 @@ fn without_idempotence_one_batch_is_in_flight_and_an_unknown_outcome_ends_it() {
 }
 
 #[test]
-fn deadlines_are_the_earlier_of_the_delivery_and_the_try() {
+fn deadline_is_the_earlier_of_the_delivery_and_attempt_timeouts() {
     let mut bench = Bench::new(true);
     bench.send_new(1);
-    let try_max = Duration::from_secs(10);
-    assert_eq!(bench.partition.next_deadline(try_max), Some(bench.now + try_max));
-    assert_eq!(bench.partition.stalled_stream(bench.now, try_max), None);
-    assert_eq!(bench.partition.stalled_stream(bench.now + try_max, try_max), Some(1));
+    let attempt_timeout = Duration::from_secs(10);
+    assert_eq!(bench.partition.next_deadline(attempt_timeout), Some(bench.now + attempt_timeout));
+    assert_eq!(bench.partition.stalled_stream(bench.now, attempt_timeout), None);
+    assert_eq!(
+        bench.partition.stalled_stream(bench.now + attempt_timeout, attempt_timeout),
+        Some(1)
+    );
     bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
-    assert_eq!(bench.partition.next_deadline(try_max), Some(bench.now + PATIENCE));
+    assert_eq!(bench.partition.next_deadline(attempt_timeout), Some(bench.now + DELIVERY_TIMEOUT));
 }
 
 #[test]
-fn epochs_that_are_used_up_are_an_error_not_a_wrap() {
+fn exhausted_epochs_fail_instead_of_wrapping() {
     let mut bench = Bench::new(true);
     bench.send_new(1);
     bench.partition.identity = Some(Identity { producer_id: 7, epoch: i16::MAX });

@@ -1,6 +1,4 @@
-//! A thread that works slowly beside the workers, and can be told to end.
-//!
-//! Owns: starting it, its pauses, and ending it. Never: what it does.
+//! A background thread with interruptible sleeps and a stop signal.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -10,19 +8,19 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::env;
 
-/// The thread, from outside. It runs once it is started, and at most once.
+/// A handle to a background thread, which is started at most once.
 #[derive(Debug, Default)]
 pub(super) struct Background {
     stopping: Stopping,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The thread's end of it.
+/// The stop signal, as seen by the thread.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stopping(Arc<(Mutex<bool>, Condvar)>);
 
 impl Background {
-    /// Starts the thread; `body` must end soon after [`Stopping::within`] says so.
+    /// Starts the thread. `body` must return soon after [`StopSignal::wait`] returns true.
     pub(super) fn start(
         &self,
         name: &str,
@@ -33,7 +31,7 @@ impl Background {
         Ok(())
     }
 
-    /// Ends the thread and waits for that.
+    /// Signals the thread to stop and joins it.
     pub(super) fn stop(&self) {
         let (stopping, told) = &*self.stopping.0;
         *stopping.lock() = true;
@@ -47,7 +45,7 @@ impl Background {
 }
 
 impl Stopping {
-    /// Waits; true if the thread should end.
+    /// Sleeps for up to `pause`. Returns true if the thread should stop.
     pub(super) fn within(&self, pause: Duration) -> bool {
         let (stopping, told) = &*self.0;
         let mut stopping = stopping.lock();

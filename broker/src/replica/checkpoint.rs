@@ -1,9 +1,9 @@
-//! The small files beside a replica's log: its identity and applied control state, and checkpoints of derived state.
+//! The small files next to a replica's log: the `replica` file (identity and applied control state)
+//! and checkpoints of derived state.
 //!
-//! Owns: their names, formats and the order in which they are written and removed. Never: what the state means.
-//!
-//! A checkpoint only under-claims: its entry is durable before it is written, it is durable itself before the log begins behind it, and it
-//! is removed before the log is truncated below it.
+//! A checkpoint never claims more than the log holds. Its entry is durable before it is written,
+//! and it is durable itself before the log start moves past that entry. A checkpoint whose entry
+//! was truncated is recognized by its term and ignored.
 
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
@@ -30,9 +30,9 @@ const CHECKPOINT_PREFIX: &str = "checkpoint-";
 pub(crate) struct SmallFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// By applied index: the newest state that clones of this have stored.
+    /// The newest state stored by any clone, ordered by applied index.
     stored: Arc<Newest>,
-    /// Held by who writes a checkpoint that may be there already.
+    /// Serializes the writing of checkpoints that may already exist.
     leaving: Arc<Mutex<()>>,
 }
 
@@ -49,17 +49,18 @@ impl SmallFiles {
         &self.disk
     }
 
-    /// The file `replica`, or `None` where no replica was ever created completely.
+    /// Loads the `replica` file. Returns `None` if the replica was never fully created.
     pub(crate) fn load_state(&self) -> Result<Option<ReplicaState>, StorageError> {
         self.load(STATE_FILE, STATE_MAGIC)
     }
 
-    /// Durable when it returns, or a newer one is: that of old segments is stored beside the thread that applies entries.
+    /// Stores the state durably, unless a newer one is already stored. Segment discards store it
+    /// concurrently with the thread that applies entries.
     pub(crate) fn store_state(&self, state: &ReplicaState) -> Result<(), StorageError> {
         self.stage_state(state)?.store(&*self.disk)
     }
 
-    /// The same in steps, so that many replicas share the waits for the disk.
+    /// Writes the state without an fsync, so that many replicas can share one.
     pub(crate) fn stage_state(
         &self,
         state: &ReplicaState,
@@ -70,7 +71,7 @@ impl SmallFiles {
         })
     }
 
-    /// Durable when it returns.
+    /// Stores a checkpoint durably.
     pub(crate) fn store_checkpoint(
         &self,
         checkpoint: &ReplicaCheckpoint,
@@ -79,14 +80,17 @@ impl SmallFiles {
         write_small_file(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &checkpoint.encode_to_vec())
     }
 
-    /// Writes a checkpoint that a power loss may take away or tear, which costs the next start the reading of more of the log. Not if its
-    /// entry has been cut from the log since, and not if it is there: it may be durable by now, and the log begin right behind it.
+    /// Writes a checkpoint without an fsync. If a power loss drops or tears it, the next start just
+    /// replays more of the log.
+    ///
+    /// Does nothing if its entry has been truncated, or if it already exists: the existing file may
+    /// be durable, and the log start may depend on it.
     pub(crate) fn leave_checkpoint_of(
         &self,
         log: &LogReader,
         checkpoint: &ReplicaCheckpoint,
     ) -> Result<(), StorageError> {
-        // One thread at a time finds that it is not there.
+        // Make the existence check and the write atomic.
         let _writing = self.leaving.lock();
         let (index, term) = (checkpoint.index, checkpoint.term);
         if log.term(index) != Some(term)
@@ -99,7 +103,7 @@ impl SmallFiles {
         StagedFile::write(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &body)?.place(&*self.disk)
     }
 
-    /// The file of a checkpoint, for who syncs it.
+    /// Opens a checkpoint's file so that the caller can fsync it.
     pub(crate) fn checkpoint_file(&self, index: u64) -> Result<Arc<dyn DiskFile>, StorageError> {
         let path = self.dir.join(checkpoint_name(index));
         self.disk.open(&path, 0).map_err(self.failed("open", &path))
@@ -116,8 +120,8 @@ impl SmallFiles {
         Ok(found)
     }
 
-    /// One checkpoint; `None` if it is missing or damaged: it is derived, an older one does as well. One that a newer release wrote
-    /// is neither.
+    /// Loads a checkpoint. Returns `None` if it is missing or corrupt, since an older one can be
+    /// used instead. A checkpoint from a newer release is an error.
     pub(crate) fn load_checkpoint(
         &self,
         index: u64,
@@ -131,8 +135,9 @@ impl SmallFiles {
         }
     }
 
-    /// The newest checkpoint within `indexes` that `fits`. Without one nobody knows what holds before entry `before + 1`, the log's first:
-    /// that is damage.
+    /// Returns the newest checkpoint in `indexes` that satisfies `fits`. If there is none, the
+    /// state before the log's first entry (`before + 1`) is unknown, which is reported as
+    /// corruption.
     pub(crate) fn newest_checkpoint(
         &self,
         indexes: RangeInclusive<u64>,
@@ -148,7 +153,8 @@ impl SmallFiles {
         Err(StorageError::Corrupt { path: self.dir.clone(), index: before, detail })
     }
 
-    /// Removes the checkpoints that `condemned` picks. After a crash they may be there again: [`Self::sync_names`].
+    /// Removes the selected checkpoints. A crash may bring them back until [`Self::sync_dir`] is
+    /// called.
     pub(crate) fn remove_checkpoints(
         &self,
         condemned: impl Fn(u64) -> bool,
@@ -156,7 +162,7 @@ impl SmallFiles {
         for index in self.checkpoints()?.into_iter().filter(|index| condemned(*index)) {
             let path = self.dir.join(checkpoint_name(index));
             match self.disk.remove_file(&path) {
-                // Somebody else was faster.
+                // Another thread removed it first.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 outcome => outcome.map_err(self.failed("remove", &path))?,
             }
@@ -164,7 +170,7 @@ impl SmallFiles {
         Ok(())
     }
 
-    /// Makes durable which files there are.
+    /// Fsyncs the directory.
     pub(crate) fn sync_names(&self) -> Result<(), StorageError> {
         self.disk.sync_dir(&self.dir).map_err(self.failed("sync", &self.dir))
     }
@@ -217,7 +223,8 @@ mod tests {
         log.append(&meta, &[]).unwrap();
     }
 
-    /// A checkpoint waited for a slow disk while its entry was cut and the log came to begin behind the one in its place.
+    /// While a checkpoint waited for a slow disk, its entry was replaced and the log start moved
+    /// past the replacement.
     #[test]
     fn a_checkpoint_of_an_entry_that_was_cut_does_not_replace_that_of_the_entry_in_its_place() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
@@ -240,7 +247,7 @@ mod tests {
         assert_eq!(files.load_checkpoint(7).unwrap().unwrap().term, 7);
     }
 
-    /// The log began behind its entry before the thread that writes checkpoints came to it.
+    /// The log start moved past the entry before the background thread got to its checkpoint.
     #[test]
     fn a_checkpoint_that_is_durable_is_not_written_again_without_a_sync() {
         for seed in 0..20 {

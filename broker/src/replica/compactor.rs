@@ -1,11 +1,12 @@
-//! Compaction: of each key only the last record stays, and a tombstone until its time has come.
+//! Log compaction: keeps only the last record of each key, and tombstones until they expire.
 //!
-//! Owns: when a partition is compacted, what stays, and the pace. One thread for a node; it reads sealed, committed and durable
-//! segments, writes new ones beside the log and hands them to the replica's worker, which puts them in place. Never: changes
-//! what readers see, or knows topics.
+//! One thread per node reads sealed, committed and durable segments, writes new ones next to the
+//! log, and passes them to the replica's worker to install. The thread itself never changes what
+//! readers see.
 //!
-//! A pass reads the keys of what was not looked at before (from `cleaned_to` on) until the key map is full, then copies all there is
-//! without what those keys supersede. Batches that keep all their records are copied byte for byte.
+//! A pass collects the keys from `cleaned_to` onwards until the key map is full, then copies all
+//! records that those keys do not supersede. Batches that keep all their records are copied byte
+//! for byte.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,16 +27,16 @@ use super::wall_clock::WallClock;
 use crate::env::Clock;
 use crate::metrics::Metrics;
 
-/// Read at once.
+/// Bytes per read.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// The least work that is followed by a rest. Shorter sleeps would mostly be timer slack.
+/// Minimum working time between sleeps. Shorter sleeps would mostly be timer slack.
 const WORK_MIN: Duration = Duration::from_millis(2);
 
-/// What a node's compactor works with.
+/// The configuration of a node's compactor.
 #[derive(Clone, Debug)]
 pub(super) struct CompactorConfig {
-    /// How often it looks for partitions that are due.
+    /// Interval between checks for partitions to compact.
     pub(super) check: Duration,
     /// Memory for the keys of one pass, in bytes.
     pub(super) map_bytes_max: u64,
@@ -45,7 +46,8 @@ pub(super) struct CompactorConfig {
     pub(super) metrics: Arc<Metrics>,
 }
 
-/// The thread's body. `replicas` lists what is in service, `None` once there is no engine any more.
+/// Runs the compactor thread. `replicas` returns the replicas in service, or `None` once the engine
+/// is gone.
 pub(super) fn run(
     config: &CompactorConfig,
     replicas: impl Fn() -> Option<Vec<PartitionHandle>>,
@@ -68,7 +70,7 @@ pub(super) fn run(
     }
 }
 
-/// Why a pass came to nothing.
+/// Why a compaction pass failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PassError {
     #[error(transparent)]
@@ -79,7 +81,7 @@ pub(super) enum PassError {
     Stopped,
 }
 
-/// Compacts a replica if it is due, and has the result put into place.
+/// Compacts a replica if it is due, and has its worker install the result.
 fn look(
     replica: &PartitionHandle,
     config: &CompactorConfig,
@@ -91,12 +93,12 @@ fn look(
         return Ok(());
     }
     let reader = &replica.shared.reader;
-    // Read before the segments: what is settled is not cut any more.
+    // Read this before the segments: entries up to it can no longer be truncated.
     let settled = replica.shared.settled_index();
     let log = reader.log.segments();
     let sealed = &log[..log.len().saturating_sub(1)];
-    // A snapshot may replace all of this meanwhile: then what is staged here does not fit any more and is dropped.
-    // Tombstones go by their age: while the clock is in doubt, nothing is compacted.
+    // A snapshot may replace the log concurrently, in which case the staged result is dropped.
+    // Tombstones expire by age, so skip compaction while the clock is not trusted.
     let Some(now_ms) = config.wall_clock.now_ms() else { return Ok(()) };
     let is_ripe = |segment: &SegmentInfo| {
         let age_ms = now_ms.saturating_sub(segment.last_append_time_ms);
@@ -114,7 +116,7 @@ fn look(
     let (group, cleaned_to) = (replica.shared.group, staged.manifest().cleaned_to);
     let (done, installed) = oneshot::channel();
     replica.inbox.push(Input::Compacted { group, staged, done });
-    // An answer that never comes means that the replica is gone.
+    // A dropped sender means that the replica was removed.
     if installed.blocking_recv().unwrap_or(false) {
         tracing::debug!(group, cleaned_to, ?report, "compacted");
         config.metrics.compacted(report.bytes_read, report.bytes_written, report.records_dropped);
@@ -122,7 +124,7 @@ fn look(
     Ok(())
 }
 
-/// Leaves the machine to others for as long as it was used.
+/// Limits compaction to half of one thread's time by sleeping as long as it has worked.
 struct Pace<'a> {
     config: &'a CompactorConfig,
     stopping: &'a Stopping,
@@ -143,7 +145,7 @@ impl Pace<'_> {
     }
 }
 
-/// What a pass did.
+/// Statistics of one pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Report {
     pub(super) bytes_read: u64,
@@ -156,17 +158,18 @@ pub(super) struct Report {
 pub(super) struct Plan<'a> {
     /// Segments of the log that may be compacted.
     sealed: &'a [SegmentInfo],
-    /// Where the compacted part ends now.
+    /// The current end of the compacted part.
     end_offset: u64,
     cleaned_to: u64,
-    /// What is below is not there any more.
+    /// The log start offset. Records below it are dropped.
     log_start: u64,
     now_ms: i64,
 }
 
 impl<'a> Plan<'a> {
-    /// A pass over the compacted part and these segments, if it is worth it: when at least half of the bytes have not been
-    /// looked at, or are below the start of the log, or tombstones may go.
+    /// Plans a pass over the compacted part and `sealed`. Returns `None` unless at least half of
+    /// the bytes are dirty, at least half are below the log start offset, or tombstones have
+    /// expired.
     pub(super) fn make(
         reader: &PartitionReader,
         sealed: &'a [SegmentInfo],
@@ -176,7 +179,7 @@ impl<'a> Plan<'a> {
         let manifest = reader.compacted.manifest();
         let end_offset = manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset);
         let cleaned_to = manifest.as_ref().map_or(0, |manifest| manifest.cleaned_to);
-        // Those that a compaction has taken over already are on their way out of the log.
+        // Skip segments that are already compacted and about to leave the log.
         let passed = sealed.partition_point(|segment| segment.end_offset <= end_offset);
         let sealed = &sealed[passed..];
         let of_log: u64 = sealed.iter().map(|segment| segment.bytes).sum();
@@ -196,7 +199,7 @@ impl<'a> Plan<'a> {
         due.then_some(Self { sealed, end_offset, cleaned_to, log_start, now_ms })
     }
 
-    /// Stages the new compacted part. `rest` is called between steps.
+    /// Stages the new compacted part, calling `rest` between steps.
     pub(super) fn carry_out(
         &self,
         reader: &PartitionReader,
@@ -205,13 +208,13 @@ impl<'a> Plan<'a> {
         secret: [u64; 2],
         rest: &mut dyn FnMut() -> Result<(), PassError>,
     ) -> Result<(StagedCompaction, Report), PassError> {
-        // Begun first, so that a replacement from here on is noticed when this is installed.
+        // Create the writer first, so that installation detects any replacement from now on.
         let mut writer = reader.compacted.writer(settings.segment_bytes);
         let mut report = Report::default();
         let last = self.sealed.last().map_or(self.end_offset, |segment| segment.end_offset);
         let mut map = KeyMap::new(last - self.cleaned_to, map_bytes_max, secret);
         let cleaned_to = self.fill(reader, &mut map, last, &mut report, rest)?;
-        // No further into the log than the keys are known.
+        // Include only the segments whose keys were at least partly collected.
         let taken = self.sealed.partition_point(|segment| segment.base_offset < cleaned_to);
         let end = match taken.checked_sub(1).and_then(|at| self.sealed.get(at)) {
             Some(segment) => segment_end(reader, segment)?,
@@ -247,7 +250,8 @@ impl<'a> Plan<'a> {
         Ok((writer.finish(end, cleaned_to, cleaning.next_horizon_ms)?, report))
     }
 
-    /// Notes the keys from `cleaned_to` up to `to`, or up to where the map is full; returns the offset it came to.
+    /// Collects the keys from `cleaned_to` up to `to`, or until the map is full. Returns the offset
+    /// reached.
     fn fill(
         &self,
         reader: &PartitionReader,
@@ -285,7 +289,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// A step of compressed batches can expand to gigabytes, so each of them is paced by itself.
+/// Throttles after every compressed batch, because one read of them can expand to gigabytes.
 fn rest_if_compressed(
     entry: &StoredEntry,
     rest: &mut dyn FnMut() -> Result<(), PassError>,
@@ -296,7 +300,7 @@ fn rest_if_compressed(
     }
 }
 
-/// What the log begins with behind a segment.
+/// Returns the log start that would follow `segment`.
 fn segment_end(
     reader: &PartitionReader,
     segment: &SegmentInfo,
@@ -309,7 +313,7 @@ fn segment_end(
     }))
 }
 
-/// The log was replaced while it was looked at.
+/// Returns the error for a log that was replaced during the pass.
 fn moved(reader: &PartitionReader) -> PassError {
     StorageError::Compacted { first_index: reader.log.first_index() }.into()
 }
@@ -327,22 +331,23 @@ fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
     u64::try_from(record.offset).unwrap_or(entry.base_offset)
 }
 
-/// Decides what stays.
+/// Decides which records to keep.
 struct Cleaning<'a> {
     map: &'a KeyMap,
-    /// Nothing is known of the keys from here on.
+    /// Keys at or after this offset were not collected.
     cleaned_to: u64,
-    /// The record before it stays whatever it is: whoever reads up to the end finds one there.
+    /// The record just before this offset is always kept, so that a consumer reading to the end
+    /// finds one.
     end_offset: u64,
     now_ms: i64,
-    /// For tombstones that get theirs now.
+    /// The delete horizon for tombstones that do not have one yet.
     delete_horizon_ms: i64,
-    /// The first one of all that stay.
+    /// The earliest delete horizon among the tombstones that are kept.
     next_horizon_ms: i64,
 }
 
 impl Cleaning<'_> {
-    /// What is left of a batch.
+    /// Returns the batch without its obsolete records, or `None` if none remain.
     fn clean(
         &mut self,
         mut entry: StoredEntry,
@@ -378,13 +383,14 @@ impl Cleaning<'_> {
     }
 
     fn stays(&self, offset: u64, record: CompactRecord<'_>, expired: bool) -> bool {
-        // A record without a key, from before the topic needed them, is superseded by nothing.
+        // A keyless record predates compaction on this topic, and is never superseded.
         let Some(key) = record.key else { return true };
         if offset >= self.cleaned_to {
             return true;
         }
         let superseded = self.map.get(key).is_some_and(|last| last > offset);
-        // Older records of its key went with the pass that looked at the tombstone, or go with this one.
+        // Older records with this key were dropped by the pass that first saw the tombstone, or are
+        // dropped by this one.
         let goes = expired && record.is_tombstone && offset + 1 < self.end_offset;
         !superseded && !goes
     }

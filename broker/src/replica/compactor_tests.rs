@@ -1,4 +1,4 @@
-//! Passes over a log of real batches: what stays, what goes, and with how little memory.
+//! Tests of compaction passes over real batches, including with a small key map.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -44,7 +44,7 @@ impl Partition {
         PartitionReader { log: self.log.reader(), compacted: self.part.reader() }
     }
 
-    /// Appends a batch whose records have their keys and values, all of the same time.
+    /// Appends a batch of keys and values that share one timestamp.
     fn append(&mut self, codec: Compression, timestamp_ms: i64, records: Records<'_>) {
         let mut builder = BatchBuilder::new(codec);
         for (key, value) in records {
@@ -128,7 +128,7 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
         let stays = |offset, time, key: &str, value: &str| {
             (offset, time, key.to_owned(), Some(value.to_owned()))
         };
-        // The active segment is not looked at: what it supersedes stays for now.
+        // The active segment is not scanned, so the records that it supersedes remain.
         let expected = [
             stays(2, 10, "c", "1"),
             stays(4, 20, "d", "1"),
@@ -239,7 +239,7 @@ fn a_map_of_few_keys_needs_more_passes_and_comes_to_the_same() {
         assert_eq!(live(&partition).len(), expected.len());
     }
     assert!(passes > 3, "{passes}");
-    // What is left unclean is less than half, and no reason for another pass.
+    // Less than half is still dirty, which does not trigger another pass.
     let (offsets, manifest) = (partition.offsets(), partition.part.manifest().unwrap());
     assert!(expected.iter().all(|offset| offsets.contains(offset)));
     let clean = |offsets: &[u64]| offsets.iter().filter(|o| **o < manifest.cleaned_to).count();
@@ -266,7 +266,7 @@ fn what_is_below_the_start_of_the_log_goes_once_it_is_half_of_all() {
     partition.pass(100);
     assert_eq!(partition.offsets(), [0, 1, 2, 3]);
     let bytes = partition.part.manifest().unwrap().bytes();
-    // Nothing new has come: only age or size has taken them.
+    // No new records: only retention has moved the log start.
     partition.log_start = 2;
     assert!(!partition.is_due(100), "the file that they are in holds others, too");
     partition.log_start = 4;

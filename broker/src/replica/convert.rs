@@ -1,7 +1,8 @@
-//! Raft messages between the raft crate's types and our wire types, field by field, payloads shared.
+//! Converts Raft messages between the raft crate's types and our wire types, without copying
+//! payloads.
 //!
-//! Owns: the checks that keep a malformed or foreign message out of the raft crate, which panics on some of them. Never: parses
-//! bytes with rust-protobuf (RUSTSEC-2024-0437).
+//! It also rejects malformed or unexpected messages, some of which would make the raft crate panic.
+//! It never parses bytes with rust-protobuf (RUSTSEC-2024-0437).
 
 use highwater_proto::internal::{
     RaftConfState, RaftEntry, RaftMessage, RaftSnapshot, RaftSnapshotMetadata,
@@ -12,15 +13,15 @@ use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot}
 
 use super::envelope::{self, EntryKind};
 
-/// Entries of one message; far above what `max_size_per_msg` allows with the smallest entries.
+/// Maximum entries per message, far above what `max_size_per_msg` allows for the smallest entries.
 const ENTRIES_MAX: usize = 1 << 17;
 
-/// Terms and indexes from here on are made up: at one more each nanosecond, it takes a century to get there. Raft adds to them without a
-/// look at overflow.
+/// Larger terms and indexes must be forged: at one increment per nanosecond, reaching this takes a
+/// century. The raft crate does not check for overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// The types that peers exchange. Local types and forwarded proposals are never taken from the network: a forwarded batch
-/// would get its offsets from the wrong node.
+/// The message types accepted from peers. Local types and forwarded proposals are excluded: a
+/// forwarded batch would get its offsets from the wrong node.
 pub(super) const FROM_PEERS: [MessageType; 10] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -39,7 +40,7 @@ pub(super) const FROM_PEERS: [MessageType; 10] = [
 #[error("raft message refused: {0}")]
 pub(crate) struct RefusedMessage(String);
 
-/// What one replica sends to another, in wire form.
+/// Converts a message to its wire form.
 pub(crate) fn to_wire(mut message: Message) -> RaftMessage {
     let snapshot = message.has_snapshot().then(|| message.take_snapshot());
     let Message {
@@ -78,10 +79,12 @@ pub(crate) fn to_wire(mut message: Message) -> RaftMessage {
     }
 }
 
-/// Checks a message from a peer and turns it into raft's type. The checks that need the replica's state are the core's.
+/// Validates a peer's message and converts it to raft's type. The core performs the checks that
+/// need the replica's state.
 pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
     let msg_type = message_type(wire.msg_type)?;
-    // Raft takes a message without a term for one of its own and skips every check; our logs have no entry of term 0.
+    // Raft treats a message with term 0 as local and skips all checks. Our logs have no entries of
+    // term 0.
     if wire.term == 0 || (msg_type == MessageType::MsgAppend && wire.log_term == 0) {
         return Err(RefusedMessage(format!("{msg_type:?} without a term")));
     }
@@ -180,7 +183,7 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, RefusedMessage> {
     let described =
         envelope::describe(&entry, 0).map_err(|error| RefusedMessage(error.to_string()))?;
     if described.meta.kind == EntryKind::Batch as u8 {
-        // The network's own checksums are weak; what is appended here may one day be the only copy.
+        // Network checksums are weak, and this replica may one day hold the only copy.
         batch::check_stored(&entry.data, &batch::BatchLimits::default())
             .map_err(|error| RefusedMessage(format!("entry {}: {error}", entry.index)))?;
     }
@@ -242,7 +245,7 @@ pub(crate) fn members_from_wire(wire: &RaftConfState) -> ConfState {
         ..ConfState::default()
     }
 }
-/// A manifest as a snapshot carries it.
+/// Converts a manifest to the form used in snapshots.
 pub(crate) fn manifest_to_wire(manifest: &CompactedManifest) -> internal::CompactedManifest {
     let segment = |segment: &CompactedSegment| internal::CompactedSegment {
         file: segment.file,
@@ -264,7 +267,7 @@ pub(crate) fn manifest_to_wire(manifest: &CompactedManifest) -> internal::Compac
     }
 }
 
-/// The way back. Whether it makes sense is for [`CompactedManifest::is_sound`] to say.
+/// Converts a manifest from a snapshot. Validate the result with [`CompactedManifest::is_sound`].
 pub(crate) fn manifest_from_wire(wire: &internal::CompactedManifest) -> CompactedManifest {
     let segment = |segment: &internal::CompactedSegment| CompactedSegment {
         file: segment.file,

@@ -1,12 +1,14 @@
-//! The consensus core of one replica: raft over one segment log.
+//! The consensus core of one replica: Raft over a segment log.
 //!
-//! Owns: the order of things: what is appended before what is sent, what is durable before what is promised, which
-//! offsets a batch gets, who is told what. Synchronous: messages, ticks and proposals go in, [`Effects`] come out. Never: a
-//! clock, a socket, a thread or an await; it runs in a plain `#[test]` and in the simulator.
+//! The core enforces ordering: what is appended before a message is sent, what is durable before it
+//! is acknowledged, and which offsets a batch gets. It is synchronous: messages, ticks and
+//! proposals go in, and [`Effects`] come out. It uses no clock, socket, thread or `await`, so it
+//! runs in a plain `#[test]` and in the simulator.
 //!
-//! `core/propose.rs` takes proposals; `core/ready.rs` handles raft's Ready; `core/reads.rs` proves that it leads;
-//! `core/quiesce.rs` lets groups sleep; `core/discard.rs` lets old segments go;
-//! `core/open.rs` creates and recovers; this file is what drivers call.
+//! This file has the entry points for drivers (the worker, the simulator, tests). In `core/`,
+//! `propose.rs` accepts proposals, `ready.rs` handles raft's `Ready`, `reads.rs` confirms
+//! leadership, `quiesce.rs` puts idle groups to sleep, `discard.rs` drops old segments, and
+//! `open.rs` creates and recovers a replica.
 
 mod discard;
 #[cfg(test)]
@@ -72,56 +74,58 @@ use super::partition_reader::PartitionReader;
 use super::raft_log::{RaftLog, decode_snapshot};
 use crate::error::BrokerError;
 
-/// Bytes that may be proposed and not yet committed, per group. More than publishers have in flight and unanswered on a node, so that
-/// none is refused while the group can commit. Asserted against the batch limit below.
+/// Maximum proposed but uncommitted bytes per group. It exceeds what producers can have in flight
+/// on a node, so no batch is rejected while the group can commit.
 pub(crate) const UNCOMMITTED_BYTES_MAX: u64 = 512 << 20;
-/// Uncommitted bytes from which on every batch is answered when it is committed, whatever acks were asked for. So who publishes
-/// with less than `quorum-fsync` gets ahead of the disks by this much and then goes at their pace.
+/// Above this many uncommitted bytes, every batch is acknowledged only on commit, regardless of its
+/// acks. A producer with weaker acks than `quorum-fsync` can thus run this far ahead of the disks,
+/// and is then limited to their speed.
 pub(crate) const AHEAD_BYTES_MAX: u64 = 32 << 20;
-/// Entries that one append message carries, in bytes; an entry larger than this travels alone.
+/// Maximum entry bytes per append message. A larger entry is sent alone.
 pub(crate) const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Append messages in flight per peer and group.
 pub(crate) const MESSAGES_IN_FLIGHT_MAX: usize = 16;
-/// Longest wait for a leader whose connection broke, beyond the shortest election timeout.
+/// Maximum ticks to wait before campaigning once the connection to the leader has broken.
 const LOST_LEADER_TICKS_MAX: usize = 4;
 /// Largest command for a state machine.
 const COMMAND_BYTES_MAX: usize = 1 << 20;
-/// Committed bytes that one Ready hands over.
+/// Maximum bytes of committed entries per `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
 const _: () = assert!(highwater_proto::batch::BATCH_BYTES_MAX as u64 <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MESSAGE_BYTES_MAX <= UNCOMMITTED_BYTES_MAX);
 
-/// What a group's committed commands drive: the metadata group has one, partitions have none.
+/// A replicated state machine. The metadata group has one; partitions do not.
 pub trait StateMachine: Send {
     /// Applies a committed command. Must depend on nothing but the state and the command.
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
-    /// Replaces the state by an image that was taken after the command at `index`.
+    /// Replaces the state with a snapshot taken after the command at `index`.
     fn restore(&mut self, index: u64, image: &Bytes) -> Result<(), String>;
-    /// The whole state.
+    /// Returns a snapshot of the whole state.
     fn image(&self) -> Bytes;
 }
 
-/// What a call asks its driver to do, in this order: persist (in the background), send, answer.
+/// Work that the driver must do after calling the core, in this order: start persisting, send
+/// messages, respond to clients.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    /// To make durable; then call [`Core::persisted`]. A later one covers all earlier ones.
+    /// State to fsync before calling [`Core::persisted`]. A later request covers all earlier ones.
     pub(crate) persist: Option<Persist>,
-    /// Derived state to write down at leisure.
+    /// Checkpoints of derived state to write in the background.
     pub(crate) checkpoints: Vec<ReplicaCheckpoint>,
-    /// To make durable at leisure; then call [`Core::discard`].
+    /// State to store in the background before calling [`Core::discard`].
     pub(crate) discard: Option<Box<Discard>>,
-    /// Whose files are to be removed at leisure.
+    /// Segments whose files can be removed in the background.
     pub(crate) discarded: Vec<Discarded>,
-    /// To send now.
+    /// Raft messages to send immediately.
     pub(crate) messages: Vec<Outbound>,
-    /// To send now: appended, not yet synced.
+    /// Acknowledgements of entries that are appended but not yet fsynced, to send immediately.
     pub(crate) appended: Vec<AppendedAck>,
-    /// To send now: about sleeping.
+    /// Quiescence messages to send immediately.
     pub(crate) quiesces: Vec<Quiesce>,
-    /// To tell publishers.
+    /// Responses to clients, by request token.
     pub(crate) answers: Vec<(u64, Result<Answer, BrokerError>)>,
-    /// Bytes and entries appended, for the figures.
+    /// Bytes appended, for metrics.
     pub(crate) appended_bytes: u64,
     pub(crate) appended_entries: u64,
 }
@@ -130,30 +134,32 @@ pub(crate) struct Effects {
 #[derive(Debug)]
 pub(crate) struct Outbound {
     pub(crate) message: Message,
-    /// A publisher waits for `quorum`: the receiver should say as soon as it has appended.
+    /// A producer is waiting with `acks=quorum`, so the receiver should acknowledge as soon as it
+    /// has appended.
     pub(crate) wants_appended: bool,
 }
 
-/// What must become durable.
+/// A request to make the log and the hard state durable.
 #[derive(Debug)]
 pub(crate) struct Persist {
-    /// Hand it back to [`Core::persisted`].
+    /// The `Ready` number to pass back to [`Core::persisted`].
     pub(crate) number: u64,
-    /// The log's files.
+    /// The log files to fsync.
     pub(crate) point: SyncPoint,
-    /// To be put into the journal, and synced no later than the log.
+    /// Hard state to write to the journal. It must be fsynced no later than the log.
     pub(crate) hard_state: Option<HardState>,
 }
 
-/// What readers and routers see of a replica.
+/// The state of a replica that is published to readers and request routing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Visible {
     pub(crate) is_leader: bool,
-    /// In service, so that what is committed can be read here.
+    /// The replica is in service, so committed records can be read from it.
     pub(crate) serves: bool,
-    /// The leader has committed an entry of its own term: its high watermark is not behind what others have seen.
+    /// The leader has committed an entry in its own term, so its high watermark is at least that of
+    /// any earlier leader.
     pub(crate) is_settled: bool,
-    /// On the leader: a change of members is in the log, and not applied yet.
+    /// On the leader: a membership change is in the log but not yet applied.
     pub(crate) is_changing_members: bool,
     /// Replica id of the leader; 0 if none is known.
     pub(crate) leader: u64,
@@ -168,99 +174,103 @@ pub(crate) struct Visible {
 /// Why a replica is out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantine {
-    /// For people.
+    /// A human-readable reason.
     pub why: String,
-    /// What is on disk is damaged: entries of other replicas may mend it.
+    /// The data on disk is corrupt, and may be repairable from other replicas.
     pub is_damage: bool,
 }
 
-/// A Ready whose state is being made durable, with the messages that wait for it.
+/// A `Ready` that is being persisted, with the messages to send once it is durable.
 struct Unpersisted {
     number: u64,
-    /// The term in which it is.
+    /// The current term at the time of the `Ready`.
     term: u64,
     messages: Vec<Message>,
 }
 
-/// An append after which a leader wants to hear at once.
+/// A leader's request for an acknowledgement as soon as its entries are appended.
 struct AppendedAsk {
     leader_term: u64,
-    /// The last entry it would leave in the log, and that entry's term: if both match, so does everything before.
+    /// The last index of the append message. If the log has `entry_term` at this index, all earlier
+    /// entries match too.
     index: u64,
     entry_term: u64,
 }
 
-/// One replica.
+/// The Raft state and log of one replica.
 ///
 /// Invariants:
-/// - Entries are appended to `log` before raft learns of it, and answered or promised only as durable as they are.
-/// - `log_start <= high_watermark <= log_end`; the high watermark is the end of the last committed entry here.
-/// - Between calls every entry that raft knows is in `log`.
+/// - Entries are in `log` before raft is notified of the append, and no acknowledgement claims more
+///   durability than they have.
+/// - `log_start <= high_watermark <= log_end`. The high watermark is the end offset of the last
+///   committed entry on this replica.
+/// - Between calls, every entry known to raft is in `log`.
 pub(crate) struct Core {
     group: u64,
     replica: u64,
     raw: RawNode<RaftLog>,
     log: Log,
-    /// What lies below the log, in a partition that is compacted.
+    /// The compacted segments that precede the log, in a compacted partition.
     compacted: Compacted,
-    /// The files of the snapshot that is being stepped.
+    /// The fetched segments of the snapshot that is currently being stepped.
     received: Option<StagedCompaction>,
     files: SmallFiles,
     reserve: Arc<DiskReserve>,
-    /// As the file `replica` holds it.
+    /// The state that is stored in the `replica` file.
     state: ReplicaState,
-    /// What follows from all that is in the log.
+    /// State derived from all entries in the log, committed or not.
     derived: PartitionState,
-    /// What follows from what is committed, in the metadata group.
+    /// State derived from the committed entries. Only the metadata group has one.
     machine: Option<Box<dyn StateMachine>>,
     unpersisted: VecDeque<Unpersisted>,
-    /// The term that is durable.
+    /// The highest term that is durable.
     durable_term: u64,
-    /// The hard state as last handed to the journal.
+    /// The hard state last submitted to the journal.
     saved: HardState,
     /// End offsets of appended entries above `committed`, by index.
     ends: VecDeque<(u64, u64)>,
     committed: u64,
     high_watermark: u64,
     waiters: Waiters,
-    /// On the leader, in `role_term`: what followers have appended, not yet synced, by replica.
+    /// On the leader: the last index that each follower has appended (not necessarily fsynced) in
+    /// the current term.
     appended: BTreeMap<u64, u64>,
-    /// As a follower: the leader wants to hear when this is appended.
+    /// On a follower: the leader's pending request for an early acknowledgement.
     wants_appended: Option<AppendedAsk>,
     role_term: (StateRole, u64),
     random: SmallRng,
     election_ticks: usize,
     timeout_ticks: usize,
-    /// Ticks for which a preferred leader without a leader still campaigns early.
+    /// Remaining ticks during which a new group's preferred leader campaigns early.
     birth_ticks: u32,
-    /// The commit index at the last two heartbeats, for `in_sync`.
+    /// The commit index at the last two samples, one election timeout apart, for `in_sync`.
     committed_before: [u64; 2],
     ticks: u64,
     elections: u64,
-    /// The file `replica` is behind `state`.
+    /// `state` is newer than the `replica` file.
     state_unsaved: bool,
-    /// The applied index that the file `replica` holds.
+    /// The applied index stored in the `replica` file.
     stored_applied: u64,
-    /// Old segments are about to go; where the log began when that was begun.
+    /// While a discard is in progress: the log's first index when it started.
     discarding: Option<u64>,
     broken: Option<Quarantine>,
-    /// Nodes of replicas that are no members as far as is known here, and have written.
+    /// The nodes of replicas that have sent messages but are not known members, by replica ID.
     strangers: BTreeMap<u64, u64>,
-    /// Nobody has asked for the members since they changed.
+    /// The membership has changed since the last `take_changed_members`.
     members_changed: bool,
     quiescence: Quiescence,
     reads: Reads,
-    /// What all nodes of the cluster understand.
+    /// The feature level that all nodes of the cluster support.
     feature_level: u32,
 }
 
 impl Core {
-    /// All nodes understand what belongs to this level.
+    /// Sets the feature level that all nodes support.
     pub(crate) fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
     }
 
-    /// Enters service: the first call after `create` or `open`.
+    /// Puts the replica into service. Must be the first call after `create` or `open`.
     pub(crate) fn begin(&mut self, effects: &mut Effects) {
         if self.birth_ticks > 0 {
             self.campaign();
@@ -268,7 +278,7 @@ impl Core {
         self.settle(effects);
     }
 
-    /// Lets a tick's worth of time pass. `live` are the other nodes that are reachable.
+    /// Advances time by one tick. `live` holds the other nodes that are reachable.
     pub(crate) fn tick(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         if self.broken.is_some() || self.is_asleep() {
             return;
@@ -281,7 +291,7 @@ impl Core {
             self.committed_before = [self.committed_before[1], self.committed];
         }
         if self.committed_before[0] == 0 && self.raw.raft.commit_to_current_term() {
-            // From here on it knows what there is, and who has it.
+            // The first commit in this term gives the leader a baseline to compare followers with.
             self.committed_before = [self.committed; 2];
         }
         if !self.must_not_campaign() {
@@ -291,8 +301,8 @@ impl Core {
         self.settle(effects);
     }
 
-    /// A preferred leader of a new group does not wait for a full election timeout, and tries again while its peers are
-    /// still creating their replicas.
+    /// Lets a new group's preferred leader campaign without waiting for an election timeout. It
+    /// retries because its peers may still be creating their replicas.
     fn campaign_at_birth(&mut self) {
         if self.birth_ticks == 0 {
             return;
@@ -305,8 +315,11 @@ impl Core {
         }
     }
 
-    /// A replica that is the only voter wins as soon as it stands for election, and the crate panics if it wins with entries that
-    /// are not durable yet: it waits for its disk. Others wait by themselves, for votes that leave after a sync.
+    /// Returns whether this is a sole voter whose log is not yet durable.
+    ///
+    /// A sole voter wins as soon as it campaigns, and the raft crate panics if it wins with
+    /// unpersisted entries. With several voters this cannot happen, because vote messages are only
+    /// sent after an fsync.
     fn must_not_campaign(&self) -> bool {
         let raft = &self.raw.raft;
         let members = &self.raw.store().members;
@@ -317,7 +330,7 @@ impl Core {
 
     fn campaign(&mut self) {
         if !self.raw.raft.promotable() || self.must_not_campaign() {
-            // One that knows no members yet would be elected by nobody at all.
+            // A replica that knows no members yet would win with an empty quorum.
             return;
         }
         if let Err(error) = self.raw.campaign() {
@@ -325,7 +338,8 @@ impl Core {
         }
     }
 
-    /// The compacted segments that a message needs before it can be stepped: those of a snapshot that this replica lacks.
+    /// Returns the compacted segments to fetch before `message` can be stepped, if it is a snapshot
+    /// that this replica needs.
     pub(crate) fn files_wanted(&self, message: &Message) -> Option<CompactedManifest> {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return None;
@@ -340,7 +354,8 @@ impl Core {
         checkpoint.compacted.map(|manifest| convert::manifest_from_wire(&manifest))
     }
 
-    /// Takes a message from a peer. What would make the raft crate panic is refused here, with the reason.
+    /// Steps a message from a peer. Rejects, with a reason, messages that would make the raft crate
+    /// panic.
     pub(crate) fn step(
         &mut self,
         message: Message,
@@ -350,7 +365,8 @@ impl Core {
         self.take(message, wants_appended, None, effects)
     }
 
-    /// The same for a snapshot whose compacted segments, which [`Core::files_wanted`] named, are here.
+    /// Steps a snapshot message after the segments listed by [`Core::files_wanted`] have been
+    /// fetched.
     pub(crate) fn step_snapshot(
         &mut self,
         message: Message,
@@ -381,12 +397,13 @@ impl Core {
             return Err(why);
         }
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
-            // That may be of a heartbeat before the group fell asleep.
+            // A heartbeat response may predate the group's sleep, so only other messages wake it.
             self.wake(effects);
         }
         let appends = message.get_msg_type() == MessageType::MsgAppend;
         if appends && !message.entries.is_empty() {
-            // A full disk is found out here, where the message can still be dropped: the leader sends it again.
+            // Detect a full disk now, while the message can still be dropped. The leader will
+            // resend it.
             let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
             let brings_batches = message.entries.iter().any(envelope::is_batch);
             let room_for = match brings_batches {
@@ -410,12 +427,13 @@ impl Core {
         }
         self.received = received;
         self.settle(effects);
-        // If raft had no use for the snapshot, nobody has one for these.
+        // Drop the fetched segments if raft ignored the snapshot.
         self.received = None;
         Ok(())
     }
 
-    /// Refuses what the crate would panic on; finds out when this replica has lost what it promised to hold.
+    /// Rejects messages that would make the raft crate panic. Quarantines the replica if the
+    /// message shows that it has lost entries that it acknowledged.
     fn check_message(&mut self, message: &Message) -> Result<(), String> {
         let raft_log = &self.raw.raft.raft_log;
         let last_index = raft_log.last_index();
@@ -481,7 +499,7 @@ impl Core {
         Ok(())
     }
 
-    /// A follower has appended, not yet synced.
+    /// Records that a follower has appended entries, which it may not have fsynced yet.
     pub(crate) fn peer_appended(&mut self, ack: &AppendedAck, effects: &mut Effects) {
         let in_term = self.is_leader() && ack.term == self.raw.raft.term;
         if in_term && ack.index <= self.log.last_index() {
@@ -491,7 +509,7 @@ impl Core {
         }
     }
 
-    /// Everything up to this [`Persist`] is durable.
+    /// Notifies the core that everything up to the [`Persist`] with this number is durable.
     pub(crate) fn persisted(&mut self, number: u64, point: &SyncPoint, effects: &mut Effects) {
         if self.broken.is_some() {
             return;
@@ -506,20 +524,23 @@ impl Core {
         self.settle(effects);
     }
 
-    /// The last message to this replica may not have arrived.
+    /// Notifies raft that the last message to `replica` may have been lost.
     pub(crate) fn peer_unreachable(&mut self, replica: u64) {
         if self.broken.is_none() {
             self.raw.report_unreachable(replica);
         }
     }
 
-    /// The connection to `node` broke. If this replica's leader is there it is most likely gone: the election timeout ends
-    /// within a few ticks, unless a message of the leader comes before. Others see the same, so that a majority agrees to an election.
+    /// Handles a broken connection to `node`.
+    ///
+    /// If the leader is on that node, it has probably failed, so the election timeout is cut to a
+    /// few ticks unless a message from the leader arrives first. The other followers do the same,
+    /// so a majority is ready to vote.
     pub(crate) fn leader_lost(&mut self, node: u64, effects: &mut Effects) {
         let follows = self.raw.raft.state == StateRole::Follower && self.broken.is_none();
         if follows && self.leader_node() == Some(node) {
             self.wake(effects);
-            // Not all at once: whoever is first should win.
+            // Randomize the timeout to avoid a split vote.
             let ticks_max = LOST_LEADER_TICKS_MAX.min(self.election_ticks - 1);
             self.timeout_ticks = self.election_ticks + self.random.random_range(1..=ticks_max);
             self.raw.raft.set_randomized_election_timeout(self.timeout_ticks);
@@ -528,7 +549,7 @@ impl Core {
         }
     }
 
-    /// Starts handing leadership over; answers with the replica chosen, or `None` if no other is fit.
+    /// Starts a leadership transfer. Returns the target replica, or `None` if none is eligible.
     pub(crate) fn transfer_leadership(
         &mut self,
         to: Option<u64>,
@@ -558,7 +579,7 @@ impl Core {
         Some(best)
     }
 
-    /// Answers everyone who still waits: the replica is about to go.
+    /// Fails all pending requests before the replica is removed.
     pub(crate) fn abandon(&mut self, effects: &mut Effects) {
         self.wake_others(effects);
         self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
@@ -567,12 +588,13 @@ impl Core {
         self.refuse_reads(effects);
     }
 
-    /// Takes this replica out of service: it neither votes nor acknowledges any more, and says why. Its data stays.
+    /// Takes this replica out of service: it stops voting and acknowledging, and reports `why`. Its
+    /// data is kept.
     pub(crate) fn quarantine(&mut self, why: String) {
         self.take_out(Quarantine { why, is_damage: false });
     }
 
-    /// The same, because what is on disk turned out to be damaged.
+    /// Quarantines the replica because its data on disk is corrupt.
     pub(crate) fn damaged(&mut self, why: String, effects: &mut Effects) {
         self.take_out(Quarantine { why, is_damage: true });
         self.settle(effects);
@@ -586,14 +608,15 @@ impl Core {
         }
     }
 
-    /// After raft's state may have changed: handle what is ready, follow the commit, notice changes of role.
+    /// Processes pending `Ready`s, the commit index and role changes. Call it whenever raft's state
+    /// may have changed.
     fn settle(&mut self, effects: &mut Effects) {
         self.follow_role(effects);
         self.handle_ready(effects);
         self.follow_role(effects);
         if self.broken.is_some() {
             self.wake_others(effects);
-            // What they wait for is in the log, and may well be committed by the next leader.
+            // These entries are in the log, and the next leader may still commit them.
             self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
                 why: "the replica was quarantined before the batch was committed",
             });
@@ -601,7 +624,7 @@ impl Core {
         }
     }
 
-    /// Quarantines the replica if raft met something unreadable in the log.
+    /// Quarantines the replica if raft failed to read the log.
     fn notice_damage(&mut self) {
         let damage = self.raw.store().damage.borrow_mut().take();
         if let Some(damage) = damage {
@@ -610,8 +633,9 @@ impl Core {
         }
     }
 
-    /// Notices elections: waiters of a lost leadership are told, and a fresh election timeout is drawn from our seed (the
-    /// crate draws its own from a generator that no seed reaches).
+    /// Handles a change of role or term: fails a former leader's pending requests and draws a new
+    /// election timeout. The timeout comes from our seed because the raft crate's generator cannot
+    /// be seeded.
     fn follow_role(&mut self, effects: &mut Effects) {
         let now = (self.raw.raft.state, self.raw.raft.term);
         if now != self.role_term {
@@ -626,7 +650,7 @@ impl Core {
                 self.elections += 1;
             }
             self.appended.clear();
-            // No follower has answered a new leader yet: followers count as in sync until it knows better.
+            // No follower has responded to a new leader yet, so all start out as in sync.
             self.committed_before = [0; 2];
             self.timeout_ticks =
                 self.random.random_range(self.election_ticks..2 * self.election_ticks);
@@ -634,7 +658,7 @@ impl Core {
         self.raw.raft.set_randomized_election_timeout(self.timeout_ticks);
     }
 
-    /// Answers `quorum` waiters whose entries a majority has appended.
+    /// Acknowledges the `acks=quorum` batches that a majority has appended.
     fn answer_quorum(&mut self, effects: &mut Effects) {
         if !self.is_leader() || !self.waiters.has_quorum_waiters() {
             return;
@@ -658,12 +682,13 @@ impl Core {
             indexes.get(indexes.len() / 2).copied().unwrap_or(u64::MAX)
         };
         let members = &self.raw.store().members;
-        // Both halves of a joint configuration must agree; without one the outgoing half is empty and always does.
+        // A joint configuration needs a majority of both halves. An empty outgoing half yields
+        // `u64::MAX`.
         let index = reached(&members.voters).min(reached(&members.voters_outgoing));
         self.waiters.answer_quorum(index, effects);
     }
 
-    // What drivers and tests look at.
+    // Accessors for drivers and tests.
 
     pub(crate) fn group(&self) -> u64 {
         self.group
@@ -677,7 +702,7 @@ impl Core {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Node of the leader, as far as known.
+    /// Returns the leader's node, if known.
     pub(crate) fn leader_node(&self) -> Option<u64> {
         self.node_of(self.raw.raft.leader_id)
     }
@@ -686,7 +711,7 @@ impl Core {
         &self.state.nodes
     }
 
-    /// What the journal knows this replica's hard state by.
+    /// Returns the key of this replica's hard state in the journal.
     pub(crate) fn journal_key(&self) -> u64 {
         journal_key(&self.state)
     }
@@ -704,7 +729,7 @@ impl Core {
         self.broken.as_ref()
     }
 
-    /// Elections started so far.
+    /// Returns the number of elections that this replica has started.
     pub(crate) fn elections(&self) -> u64 {
         self.elections
     }
@@ -713,12 +738,13 @@ impl Core {
         self.log.reader()
     }
 
-    /// Reads what users read, compacted or not.
+    /// Returns a reader over both the compacted segments and the log.
     pub(crate) fn partition_reader(&self) -> PartitionReader {
         PartitionReader { log: self.log.reader(), compacted: self.compacted.reader() }
     }
 
-    /// The last entry that is applied and durable here: up to it nothing is ever truncated.
+    /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
+    /// it.
     pub(crate) fn settled_index(&self) -> u64 {
         self.raw.raft.raft_log.applied.min(self.log.durable_index())
     }
@@ -744,13 +770,13 @@ impl Core {
     }
 }
 
-/// What the journal knows a replica's hard state by: a replica that joined later never inherits votes and terms of one that was here
-/// before it.
+/// Returns the key of a replica's hard state in the journal. A replica that joined later has its
+/// own key, so it never inherits the term and vote of a predecessor on this node.
 pub(crate) fn journal_key(state: &ReplicaState) -> u64 {
     if state.joined { joined_key(state.replica_id) } else { state.group_id }
 }
 
-/// The key of a replica that joined a group that existed.
+/// Returns the journal key of a replica that joined an existing group.
 pub(crate) fn joined_key(replica: u64) -> u64 {
     replica | 1 << 63
 }

@@ -1,7 +1,7 @@
-//! Creating many replicas behind a few syncs: a topic may have thousands of partitions.
+//! Creates many replicas with a few shared syncs, since a topic may have thousands of partitions.
 //!
-//! Owns: the directories under names that count for nothing, until all of them are durable. Never: puts a replica into service
-//! before that.
+//! The directories have staging names, and no replica enters service, until all of them are
+//! durable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,13 +13,14 @@ use super::engine::Engine;
 use super::options::{NewReplica, ReplicaError};
 use super::staging::{STAGING_PREFIX, clear, io};
 
-/// From so many on they are created together.
+/// Minimum number of replicas to create as a batch.
 const TOGETHER_MIN: usize = 4;
-/// So many are created together at most: the first are in service while the rest are made.
+/// Maximum batch size, so that the first replicas are in service while the rest are created.
 const TOGETHER_MAX: usize = 1_000;
 
 impl Engine {
-    /// Creates replicas of partitions and puts them into service; returns what could not be created.
+    /// Creates partition replicas and puts them into service. Returns the groups that failed, with
+    /// their errors.
     pub fn create_many(&self, news: Vec<NewReplica>) -> Vec<(u64, ReplicaError)> {
         let mut failures = Vec::new();
         let mut news = news.into_iter().peekable();
@@ -43,7 +44,8 @@ impl Engine {
         failures
     }
 
-    /// Creates all or none; returns those that must be created one by one because the disk cannot sync a tree.
+    /// Creates a batch of replicas. If the disk cannot sync a directory tree, returns them to be
+    /// created individually.
     fn create_together(
         &self,
         news: Vec<NewReplica>,
@@ -65,7 +67,7 @@ impl Engine {
             }
         }
         let ids = |staged: &[NewReplica]| staged.iter().map(|new| new.group).collect();
-        // They must be whole on disk before they have names that count.
+        // The directories must be durable before they get their final names.
         let settled = SyncedTree::below(&**disk, &groups).map_err(|error| (ids(&staged), error))?;
         if !settled.covers(&groups) {
             for new in &staged {

@@ -1,8 +1,8 @@
-//! Messages that say nothing but how far a group is committed, kept back for a moment.
+//! Briefly delays append messages that carry only a new commit index.
 //!
-//! Owns: which of them wait, and since when. While records keep coming, the next entries say the same, so each record costs a
-//! leader and its followers one round of messages instead of two. Never: keeps back what somebody waits for; a follower that
-//! learns a little later what is committed only shows it a little later.
+//! Under load the next entries carry the commit index anyway, so each record costs one round of
+//! messages instead of two. Messages that a client waits for are never delayed. The only effect is
+//! that a follower exposes committed records slightly later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use raft::eraftpb::MessageType;
 
 use super::core::Outbound;
 
-/// How long a commit is kept back at the most.
+/// Maximum delay of a commit message.
 const HOLD: Duration = Duration::from_millis(10);
 
-/// See the module.
+/// The delayed commit messages of one worker.
 #[derive(Debug, Default)]
 pub(super) struct DelayedCommits {
     /// The latest one by group and replica.
     messages: BTreeMap<(u64, u64), Outbound>,
-    /// When the first of them came; `None` if there are none.
+    /// When the oldest message was queued, or `None` if there are none.
     since: Option<Duration>,
 }
 
 impl DelayedCommits {
-    /// Answers with the message if it goes out now.
+    /// Returns the message if it must be sent now, and otherwise queues it.
     pub(super) fn pass(
         &mut self,
         group: u64,
@@ -37,7 +37,7 @@ impl DelayedCommits {
         }
         let key = (group, message.to);
         if outbound.wants_appended || !message.entries.is_empty() {
-            // It carries a commit too, and no older one.
+            // This message's commit index is at least as new as the queued one.
             self.messages.remove(&key);
             return Some(outbound);
         }
@@ -46,12 +46,12 @@ impl DelayedCommits {
         None
     }
 
-    /// When those that wait are to go out.
+    /// Returns when the queued messages are due.
     pub(super) fn due_at(&self) -> Option<Duration> {
         self.since.map(|since| since + HOLD)
     }
 
-    /// Those that have waited long enough, with their groups.
+    /// Takes all queued messages, with their groups, if they are due.
     pub(super) fn take_due(&mut self, now: Duration) -> Vec<(u64, Outbound)> {
         if self.due_at().is_none_or(|due_at| due_at > now) {
             return Vec::new();

@@ -1,7 +1,7 @@
-//! What a node has on disk of a group: whose it is, setting it aside, removing it.
+//! Inspects, sets aside and removes replica directories and their records in the hard-state
+//! journal.
 //!
-//! Owns: the directories of replicas as a whole and what the hard-state journal holds of them. Never: decides that data may go; whoever
-//! calls has read that in committed metadata.
+//! This module never decides that data may be deleted. Callers act on committed metadata.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use super::checkpoint::SmallFiles;
 use super::core::{joined_key, journal_key};
 use super::engine::{Engine, NewReplica, ReplicaError};
 
-/// Where directories go that are not used any more and that nobody has said may be deleted.
+/// The directory for replicas that are no longer used but whose deletion was not authorized.
 pub(super) const SET_ASIDE: &str = "set-aside";
 
 impl Engine {
-    /// The topic of a group that is on disk here.
+    /// Returns the topic ID of a group that is stored on this node.
     pub fn topic_of(&self, group: u64) -> Result<Option<String>, StorageError> {
         Ok(self.state_of(group)?.map(|state| state.topic_id))
     }
 
-    /// The nodes that hold replicas of a group, as far as its directory here says so.
+    /// Returns the nodes that hold a group's replicas, according to its local directory.
     pub(crate) fn nodes_of(&self, group: u64) -> Result<Vec<u64>, StorageError> {
         let state = self.state_of(group)?;
         Ok(state.map(|state| state.nodes.into_values().collect()).unwrap_or_default())
     }
 
-    /// Which replica of a group is in service, or on disk, here.
+    /// Returns the ID of a group's local replica, whether in service or only on disk.
     pub(crate) fn replica_of(&self, group: u64) -> Result<Option<u64>, StorageError> {
         if let Some(handle) = self.get(group) {
             return Ok(Some(handle.replica_id()));
@@ -36,7 +36,7 @@ impl Engine {
         Ok(self.state_of(group)?.map(|state| state.replica_id))
     }
 
-    /// Whether the directory of a group holds an older replica than the one that belongs here.
+    /// Returns whether a group's directory holds an older replica than the assigned one.
     pub(crate) fn is_superseded(&self, group: u64, assigned: u64) -> bool {
         if let Some(handle) = self.get(group) {
             return handle.replica_id() < assigned;
@@ -46,24 +46,26 @@ impl Engine {
         }
         match self.state_of(group) {
             Ok(Some(state)) => state.replica_id < assigned,
-            // Created in part: it never promised anything, and creating it again clears it away.
+            // Partially created: it never voted or acknowledged, and creating the replica clears
+            // it.
             Ok(None) => false,
-            // Nobody can read whose it is. It is the assigned one's only if that one has ever been in service.
+            // The replica ID is unreadable. It can be the assigned replica only if that has ever
+            // been in service.
             Err(error) if error.is_corrupt() => {
                 self.inner.journal.lock().get(joined_key(assigned)).is_none()
             }
-            // Another process may: one of a newer release, or on a disk that works.
+            // A newer release, or a working disk, may still be able to read it.
             Err(_) => false,
         }
     }
 
-    /// Whether there is no directory of a group.
+    /// Returns whether a group has no directory on this node.
     pub(crate) fn has_nothing_of(&self, group: u64) -> bool {
         !self.disk().exists(&self.group_dir(group))
     }
 
-    /// Takes a replica out of service and moves its directory to `set-aside/GROUP-REPLICA`, where nothing uses it any more. Its votes
-    /// are forgotten: the replica will never speak again.
+    /// Takes a replica out of service and moves its directory to `set-aside/GROUP-REPLICA`. Its
+    /// hard state is deleted, because the replica will never run again.
     pub(crate) async fn set_aside(&self, group: u64) -> Result<PathBuf, StorageError> {
         self.take_out(group).await;
         let state = self.state_of(group).ok().flatten();
@@ -95,8 +97,8 @@ impl Engine {
         Ok(to)
     }
 
-    /// Takes a replica out of service and deletes its data. Only for a replica that its group has given up: a committed command
-    /// deleted its topic, or took it from the members.
+    /// Takes a replica out of service and deletes its data. Call this only after a committed
+    /// command has deleted its topic or removed it from the group.
     pub async fn remove(&self, group: u64) -> Result<(), StorageError> {
         self.take_out(group).await;
         let state = self.state_of(group).ok().flatten();
@@ -113,14 +115,14 @@ impl Engine {
         self.inner.journal.lock().remove(state.map_or(group, journal_key))
     }
 
-    /// What the journal holds of the replica that is on disk.
+    /// Returns the journal's record of the replica on disk.
     pub(super) fn saved(&self, group: u64) -> Result<Saved, StorageError> {
         let key = self.state_of(group)?.map_or(group, |state| journal_key(&state));
         Ok(self.inner.journal.lock().saved(key))
     }
 
-    /// Refuses to begin a replica anew that has been in service: the journal remembers terms and votes of it, and begun anew it
-    /// would forget what it promised.
+    /// Rejects recreating a replica that the journal shows to have been in service. It would forget
+    /// its votes and acknowledgements.
     pub(super) fn check_is_new(&self, new: &NewReplica) -> Result<(), ReplicaError> {
         let mut journal = self.inner.journal.lock();
         let was_founder = journal.get(new.group).is_some();
@@ -137,7 +139,7 @@ impl Engine {
             )));
         }
         if was_founder {
-            // Of a replica that this one comes in place of.
+            // The record belongs to the replica that this one replaces.
             journal.remove(new.group)?;
         }
         Ok(())

@@ -1,6 +1,4 @@
-//! A core with what its worker keeps beside it.
-//!
-//! Owns: how a replica looks when a worker gets it. Never: drives it.
+//! A core together with the per-replica state of the worker that drives it.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -14,30 +12,31 @@ use super::published::Shared;
 use super::retention::Ahead;
 use crate::locks::{Ordered, Rank};
 
-/// A core with what the worker keeps beside it.
+/// A core and its worker's bookkeeping.
 pub(crate) struct Replica {
     pub(crate) core: Core,
     pub(crate) shared: Arc<Shared>,
     pub(crate) settings: PartitionSettings,
     pub(crate) effects: Effects,
     pub(crate) proposals: Vec<Proposal>,
-    /// Who asks for a proof that it leads: those of one burst share it.
+    /// Tokens of this iteration's ReadIndex requests, which share one round.
     pub(crate) proofs: Vec<u64>,
     pub(crate) dirty: bool,
-    /// Its log has moved since the last note of how far it has come.
+    /// The log has advanced since its progress was last recorded in the journal.
     pub(crate) moved: bool,
     pub(crate) alarm: Alarm,
     /// The files of a snapshot are being fetched.
     pub(crate) pulling: bool,
     pub(crate) elections_counted: u64,
-    /// Where the active segment began at the last look at retention. When another one has begun there may be one too many.
+    /// The active segment's first index at the last retention check. Once a new segment starts, the
+    /// size limit may be exceeded.
     pub(crate) retained_at: u64,
-    /// Segments whose times are ahead of the clock.
+    /// Segments with timestamps in the future.
     pub(crate) ahead: Ahead,
 }
 
 impl Replica {
-    /// With what the node shows of it.
+    /// Wraps a core and creates the state that is shared with its handles.
     pub(super) fn new(core: Core, settings: PartitionSettings, node: u64) -> Self {
         let shared = Arc::new(Shared {
             group: core.group(),

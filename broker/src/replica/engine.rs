@@ -1,6 +1,7 @@
-//! All replicas of a node: opening, creating, removing, and the threads that drive them.
+//! Opens, creates and removes a node's replicas, and runs the threads that drive them.
 //!
-//! Owns: the workers, the syncers and the hard-state journal of one node. Never: topics' names or addresses of nodes.
+//! The engine owns the workers, the syncers and the hard-state journal. It knows neither topic
+//! names nor node addresses.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -45,20 +46,20 @@ pub use super::options::{
     NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError, SegmentTransfer,
 };
 
-/// Sealed segments that a node keeps open. Each takes a descriptor and a mapping, of which a process has some ten thousand,
-/// and every partition needs one of both for the segment it writes to.
+/// Maximum open sealed segments per node. Each uses a file descriptor and a mapping. A process has
+/// only tens of thousands of those, and every partition needs one of each for its active segment.
 const OPEN_SEALED_MAX: usize = 1024;
-/// A group sleeps after so many election timeouts in which nothing happened.
+/// Idle time after which a group sleeps, in election timeouts.
 const QUIET_TIMEOUTS: u32 = 4;
-/// How long the thread that settles the journal of appends takes to notice that the node stops.
+/// Interval at which the append journal's flush thread checks for shutdown.
 const SETTLE_PAUSE: Duration = Duration::from_millis(200);
 
-/// What an engine needs.
+/// The configuration of an [`Engine`].
 #[derive(Clone)]
 pub struct EngineConfig {
     /// The node's data directory.
     pub dir: PathBuf,
-    /// The node's id; 0 if it is to get one.
+    /// The node's ID, or 0 if it has not been assigned yet.
     pub node: u64,
     /// Length of a tick.
     pub tick: Duration,
@@ -66,41 +67,42 @@ pub struct EngineConfig {
     pub heartbeat_ticks: u32,
     /// Shortest election timeout in ticks.
     pub election_ticks: u32,
-    /// How often retention looks.
+    /// Interval between retention checks.
     pub retention_check: Duration,
-    /// Bytes a second at which sealed segments are read again in search of rot; 0 means never.
+    /// Rate at which sealed segments are scrubbed for corruption. 0 disables scrubbing.
     pub scrub_bytes_per_s: u64,
-    /// Disk space for files of dropped segments that wait to hold the next ones.
+    /// Disk space for files of dropped segments that are kept for reuse.
     pub spare_bytes: u64,
     /// Memory for the keys of one compaction, in bytes.
     pub compaction_map_bytes: u64,
-    /// Takes the transfers of compacted segments that snapshots call for.
+    /// Receives requests to fetch the compacted segments of a snapshot.
     pub pulls: mpsc::UnboundedSender<SegmentTransfer>,
     /// Worker threads.
     pub workers: usize,
-    /// So many threads of the runtime as there are workers may wait for a disk that is quick, at a time.
+    /// Whether runtime threads may fsync inline on a fast disk, at most one per worker at a time.
     pub may_wait: bool,
     /// Seeds election timeouts.
     pub seed: u64,
     /// The disk.
     pub disk: Arc<dyn Disk>,
-    /// Room for what must be written even on a full disk.
+    /// Reserved space for writes that must succeed on a full disk.
     pub reserve: Arc<DiskReserve>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Figures.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Where batches for other nodes go.
+    /// Sends message batches to other nodes.
     pub outbox: Arc<dyn PeerSender>,
     /// Called with the reason when the node must stop.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
-    /// Called with (group, node, term) when a replica here learns of another leader; node 0 when it knows none. Must be quick.
+    /// Called with (group, node, term) when a local replica observes a leader change. The node is 0
+    /// if the leader is unknown. Must not block.
     pub leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
 }
 
 struct WorkerThread {
     inbox: Arc<Inbox>,
-    /// How often it has ticked.
+    /// The worker's tick count.
     ticks: Arc<AtomicU64>,
     /// How many of its replicas were ever quarantined.
     quarantines: Arc<AtomicU64>,
@@ -110,13 +112,13 @@ struct WorkerThread {
 
 pub(super) struct Inner {
     pub(super) config: EngineConfig,
-    /// The node's id; 0 before it has one, and then it has no replicas.
+    /// The node's ID. It is 0 until assigned, and the node has no replicas until then.
     node: AtomicU64,
     feature_level: AtomicU32,
     workers: Vec<WorkerThread>,
     pub(super) journal: Arc<SharedJournal>,
     replicas: Ordered<RwLock<HashMap<u64, PartitionHandle>>>,
-    /// How often one went out of service.
+    /// How many times a replica was taken out of service.
     taken_out: AtomicU64,
     pulses: Arc<PeerHeartbeats>,
     wall_clock: Arc<WallClock>,
@@ -197,7 +199,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Starts what looks after sealed segments, and after the journal of appends.
+    /// Starts the threads that flush the append journal, scrub and compact.
     fn start_background(&self) -> std::io::Result<()> {
         let config = &self.inner.config;
         let (appends, fatal) = (self.inner.appends.clone(), Arc::clone(&config.fatal));
@@ -237,7 +239,7 @@ impl Engine {
         })
     }
 
-    /// The node has an id now. Before its first replica.
+    /// Sets the node's ID. Must be called before the first replica is added.
     pub fn set_node(&self, node: u64) {
         self.inner.node.store(node, Ordering::Release);
     }
@@ -259,13 +261,14 @@ impl Engine {
         Ok(groups)
     }
 
-    /// Makes everything that is on disk of all replicas durable in one step. Holds for those that are not in service, and is the
-    /// way to open thousands of them.
+    /// Makes all replica directories durable with one sync, so that thousands of replicas can be
+    /// opened quickly. The result is valid only for replicas that are not in service.
     pub fn settle(&self) -> Result<Arc<SyncedTree>, StorageError> {
         SyncedTree::below(&*self.inner.config.disk, &self.groups_dir()).map(Arc::new)
     }
 
-    /// Opens a replica that is on disk and puts it into service; `None` if the directory holds no complete replica.
+    /// Opens a replica that is on disk and puts it into service; `None` if the directory holds no
+    /// complete replica.
     pub fn open(
         &self,
         group: u64,
@@ -275,7 +278,8 @@ impl Engine {
         self.open_as(group, settings, machine, None)
     }
 
-    /// Opens a replica of a partition that was on disk before `settle` and has not been in service since.
+    /// Opens a replica of a partition that was on disk before `settle` and has not been in service
+    /// since.
     pub fn open_settled(
         &self,
         group: u64,
@@ -297,7 +301,7 @@ impl Engine {
         let config = CoreConfig { settled: settled.cloned(), ..config };
         let core = Core::open(config, saved).map_err(ReplicaError::from).inspect_err(|error| {
             if matches!(error, ReplicaError::Storage(error) if error.is_disk_full()) {
-                // Opening it again may have the room.
+                // Release the reserve so that a retry can succeed.
                 self.inner.config.reserve.release();
             }
         })?;
@@ -352,7 +356,8 @@ impl Engine {
         let inbox = Arc::clone(&self.worker(group).inbox);
         let decompressor = Arc::clone(&self.inner.decompressor);
         let handle = PartitionHandle { shared, inbox, decompressor };
-        // Nobody may look between the two: once the worker has it the replica may lead, and then it must be found.
+        // Hold the lock across both steps: once the worker has the replica, it may become leader,
+        // and lookups must then find it.
         let mut replicas = self.inner.replicas.write();
         handle.inbox.push(Input::Add(Box::new(replica)));
         replicas.insert(group, handle.clone());
@@ -364,7 +369,8 @@ impl Engine {
         self.inner.replicas.read().get(&group).cloned()
     }
 
-    /// Tells of many groups whether their replicas are in service here. None is added or taken out while this is held.
+    /// Returns a predicate for whether a group's replica is in service. It holds a read lock, so no
+    /// replica is added or removed while it lives.
     pub(crate) fn serves(&self) -> impl Fn(u64) -> bool + '_ {
         let replicas = self.inner.replicas.read();
         move |group| replicas.contains_key(&group)
@@ -388,7 +394,8 @@ impl Engine {
         all
     }
 
-    /// Those of them that are quarantined, and why. Asked for several times a second: as a rule none ever was, and nobody looks at them all.
+    /// Returns the quarantined replicas and the reasons. This is polled several times a second, so
+    /// it skips the scan if none was ever quarantined.
     pub(crate) fn quarantined(&self) -> Vec<(u64, Quarantine)> {
         if self.inner.workers.iter().all(|it| it.quarantines.load(Ordering::Relaxed) == 0) {
             return Vec::new();
@@ -397,7 +404,7 @@ impl Engine {
         replicas.iter().filter_map(|(id, handle)| Some((*id, handle.quarantined()?))).collect()
     }
 
-    /// All nodes of the cluster understand what belongs to this level: entries that need it may be written.
+    /// Sets the feature level that all nodes support, which allows entries that require it.
     pub(crate) fn set_feature_level(&self, level: u32) {
         if self.inner.feature_level.swap(level, Ordering::AcqRel) != level {
             for worker in &self.inner.workers {
@@ -406,12 +413,13 @@ impl Engine {
         }
     }
 
-    /// Applies other settings.
+    /// Updates a replica's settings.
     pub fn configure(&self, group: u64, settings: PartitionSettings) {
         self.worker(group).inbox.push(Input::Configure { group, settings });
     }
 
-    /// Takes a replica out of service; its data stays as it is, and nothing uses it any more.
+    /// Takes a replica out of service and waits until its files are no longer in use. Its data is
+    /// kept.
     pub(crate) async fn take_out(&self, group: u64) {
         let (done, removed) = oneshot::channel();
         self.inner.replicas.write().remove(&group);
@@ -420,12 +428,13 @@ impl Engine {
         let _ = removed.await;
     }
 
-    /// How often a replica went out of service here: while this stays, those that were in service still are.
+    /// Returns how many times a replica was taken out of service. While this is unchanged, all
+    /// replicas that were in service still are.
     pub(crate) fn taken_out(&self) -> u64 {
         self.inner.taken_out.load(Ordering::Relaxed)
     }
 
-    /// Looks through the log of a replica that is out of service for what is damaged. Blocks, for as long as reading it takes.
+    /// Scans the log of an out-of-service replica for corruption. Blocks while it reads the log.
     pub(crate) fn begin_repair(&self, group: u64) -> Result<Repair, ReplicaError> {
         let dir = self.group_dir(group);
         let files = SmallFiles::new(Arc::clone(&self.inner.config.disk), &dir);
@@ -434,12 +443,12 @@ impl Engine {
         };
         let floor = durable_floor(&self.saved(group)?, &state);
         let disk = &self.inner.config.disk;
-        // Other replicas have compacted on their own: none has the same files.
+        // Replicas compact independently, so compacted files cannot be repaired from a peer.
         Compacted::open(Arc::clone(disk), &dir, self.inner.open_sealed.clone())?.verify()?;
         Ok(Repair::begin(Arc::clone(disk), &dir, LogOptions::default(), floor)?)
     }
 
-    /// Takes what the replicas of a peer sent. Malformed messages are dropped and logged.
+    /// Delivers a peer's messages to the local replicas. Malformed messages are logged and dropped.
     pub fn deliver(&self, node: u64, batch: PeerBatch) {
         self.inner.pulses.heard(node, batch.beat);
         self.inner.wall_clock.heard(node, batch.clock_ms);
@@ -477,26 +486,28 @@ impl Engine {
         }
     }
 
-    /// How often each thread that drives replicas has ticked: one that does not any more does not keep its groups alive either.
+    /// Returns each worker's tick count. A worker whose count stalls is not keeping its groups
+    /// alive.
     pub fn ticks(&self) -> Vec<u64> {
         self.inner.workers.iter().map(|worker| worker.ticks.load(Ordering::Relaxed)).collect()
     }
 
-    /// Nothing sent to this node arrives.
+    /// Reports that messages to `node` are not being delivered.
     pub fn unreachable(&self, node: u64) {
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Unreachable { node });
         }
     }
 
-    /// The connection to this node broke: groups that it led need not wait for the whole election timeout.
+    /// Reports that the connection to `node` broke, so that the groups it led need not wait for a
+    /// full election timeout.
     pub fn broke(&self, node: u64) {
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Broke { node });
         }
     }
 
-    /// Ends all threads after a last sync. Appends that are not answered by now fail with an unknown outcome.
+    /// Stops all threads after a final sync. Pending appends fail with an unknown outcome.
     pub fn stop(&self) {
         self.inner.scrubber.stop();
         self.inner.compactor.stop();
@@ -504,7 +515,7 @@ impl Engine {
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Stop);
             let mut threads = worker.threads.lock();
-            // The worker first: it submits its last hard states before the syncer is told to end.
+            // Join the worker first: it submits its final hard states before the syncer stops.
             for (n, thread) in threads.drain(..).enumerate() {
                 if thread.join().is_err() {
                     tracing::error!("a thread of the engine panicked");
@@ -545,7 +556,7 @@ impl Engine {
     }
 }
 
-/// The disk with the journal that makes the appends of many partitions durable at once.
+/// Wraps the disk in the journal that makes appends to many partitions durable with one fsync.
 fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageError> {
     let open = || JournaledDisk::open(Arc::clone(&config.disk), &config.dir);
     open().or_else(|error| {
@@ -557,7 +568,7 @@ fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageEr
     })
 }
 
-/// A worker that has not begun, with the queue in front of it and its syncer.
+/// Creates a worker and its syncer, without starting their threads.
 pub(super) fn new_worker(
     config: &EngineConfig,
     journal: &Arc<SharedJournal>,
@@ -636,7 +647,7 @@ fn start_worker(
     Ok(WorkerThread { inbox, ticks, quarantines, syncer, threads: Mutex::new(threads) })
 }
 
-/// Starts a thread without which the node cannot go on.
+/// Starts a thread whose panic stops the node.
 fn start_thread(
     config: &EngineConfig,
     name: String,
@@ -646,7 +657,7 @@ fn start_thread(
     let message = format!("the thread {name} panicked; please report this bug");
     let started = env::spawn_thread(&name, move || {
         if catch_unwind(AssertUnwindSafe(body)).is_err() {
-            // What this thread held in memory cannot be trusted any more, and half a node helps nobody.
+            // The thread's in-memory state cannot be trusted, and the node cannot run without it.
             fatal(message);
         }
     });

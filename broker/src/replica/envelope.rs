@@ -1,9 +1,9 @@
-//! The envelope that goes with every entry, and the translation between raft's entries and stored frames.
+//! The envelope that accompanies each entry, and the conversion between Raft entries and stored
+//! frames.
 //!
-//! Owns: the meaning of `Entry.context` and of a frame's kind. Never: decides what to append.
-//!
-//! Layout of `Entry.context`, little endian, 20 bytes: version u8, kind u8, reserved u16 (0), append time i64 (ms since the
-//! Unix epoch), base offset u64. Entries that raft itself makes (a new leader's first) have no envelope and no data.
+//! The envelope is stored in `Entry.context` as 20 little-endian bytes: version u8, kind u8,
+//! reserved u16 (0), append time i64 (ms since the Unix epoch), base offset u64. Entries that raft
+//! itself creates (a new leader's first) have no envelope and no data.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_proto::batch::{self, BatchHeader};
@@ -13,11 +13,11 @@ use raft::eraftpb::{Entry, EntryType};
 const VERSION: u8 = 1;
 const ENVELOPE_BYTES: usize = 20;
 
-/// What an entry is; the number is the frame's kind on disk.
+/// The kind of an entry. The discriminant is the frame's kind on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum EntryKind {
-    /// A record batch: the only kind that takes offsets.
+    /// A record batch, the only kind that consumes offsets.
     Batch = 1,
     /// A new leader's first entry.
     NewLeader = 2,
@@ -41,8 +41,8 @@ impl EntryKind {
         })
     }
 
-    /// The cluster's feature level from which on such entries may be written: a node that does not know a kind refuses every message that
-    /// brings one, and falls behind.
+    /// Returns the cluster feature level that this kind requires. A node rejects every message that
+    /// contains an unknown kind, and would fall behind.
     pub(crate) fn needed_level(self) -> u32 {
         match self {
             Self::Batch
@@ -59,11 +59,11 @@ impl EntryKind {
 pub(crate) struct Envelope {
     pub(crate) kind: EntryKind,
     pub(crate) append_time_ms: i64,
-    /// Offset of the first record; of the next record for kinds that take none.
+    /// The offset of the first record, or of the next record for kinds without records.
     pub(crate) base_offset: u64,
 }
 
-/// An entry from a peer or from the log that is not what it claims.
+/// A malformed entry from a peer or from the log.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("entry {index} is malformed: {why}")]
 pub(crate) struct MalformedEntry {
@@ -106,16 +106,17 @@ impl Envelope {
     }
 }
 
-/// What storage needs to know of a raft entry.
+/// The metadata of a Raft entry that is needed to store it.
 pub(crate) struct Described {
     pub(crate) meta: EntryMeta,
-    /// `None` for entries that raft made.
+    /// `None` for entries that raft created.
     pub(crate) envelope: Option<Envelope>,
     /// Header of the batch, for [`EntryKind::Batch`].
     pub(crate) header: Option<BatchHeader>,
 }
 
-/// Reads envelope and batch header of an entry. `append_time_floor_ms` is used for entries that raft made.
+/// Parses an entry's envelope and batch header. Entries that raft created get
+/// `append_time_floor_ms` as their append time.
 pub(crate) fn describe(
     entry: &Entry,
     append_time_floor_ms: i64,
@@ -158,12 +159,12 @@ pub(crate) fn describe(
     Ok(Described { meta, envelope: Some(envelope), header })
 }
 
-/// Whether an entry holds a batch, as far as its envelope can be read.
+/// Returns whether an entry has a valid envelope of kind `Batch`.
 pub(crate) fn is_batch(entry: &Entry) -> bool {
     Envelope::decode(&entry.context).is_ok_and(|envelope| envelope.kind == EntryKind::Batch)
 }
 
-/// The raft entry of a stored frame: what [`describe`] would turn into the same frame again.
+/// Converts a stored frame to a Raft entry. This is the inverse of [`describe`].
 pub(crate) fn to_raft_entry(stored: &StoredEntry) -> Entry {
     let mut entry = Entry {
         term: stored.meta.term,
@@ -187,10 +188,11 @@ pub(crate) fn to_raft_entry(stored: &StoredEntry) -> Entry {
     entry
 }
 
-/// The first bytes of a batch with base offset and leader epoch stamped; the rest of the batch follows unchanged.
+/// The first bytes of a batch with base offset and leader epoch stamped; the rest of the batch
+/// follows unchanged.
 pub(crate) fn stamp(data: &[u8], base_offset: u64, term: u64) -> [u8; 16] {
     let base_offset = i64::try_from(base_offset).unwrap_or(i64::MAX);
-    // Kafka's field has 32 bits; a term beyond them keeps its low ones, and the frame holds all 64.
+    // Kafka's field is an `i32`, so it gets the term's low 31 bits. The frame stores all 64.
     let epoch = (term & 0x7fff_ffff) as i32;
     batch::stamped_prefix(data, base_offset, epoch)
 }

@@ -1,7 +1,9 @@
-//! The threads that write and remove small files beside the logs: checkpoints, new starts of logs, segments that are gone.
+//! Background threads for slow file work: writing checkpoints and log starts, and removing old
+//! segments.
 //!
-//! Owns: their order. A group's are done by one thread as they come. Never: anything that a publisher or a reader waits for. What waits is bounded
-//! by the replicas: each discards once at a time, and has one checkpoint for each segment that it has sealed.
+//! Each group's tasks run in order on one thread. Producers and readers never wait for them. The
+//! queues are bounded by the replicas: each has at most one discard in progress, and one checkpoint
+//! per sealed segment.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -16,57 +18,58 @@ use super::core::{Discard, Discarded};
 use super::input::{Input, MaySync, Queue};
 use crate::locks::Ordered;
 
-/// They mostly wait for the disk: removing a file may take it milliseconds.
+/// Number of threads. They mostly wait for the disk, since removing a file can take milliseconds.
 const THREADS: usize = 4;
-/// So many chores are taken together at most: each has a few files open, and whoever removes a replica waits for them.
+/// Limit on the tasks per batch. Each keeps a few files open, and removing a replica waits for the
+/// batch.
 const TOGETHER_MAX: usize = 32;
 
-/// The hard states of all replicas, as the workers, their syncers and these threads share it.
+/// The hard-state journal, shared by the workers, the syncers and the file threads.
 pub(crate) type SharedJournal = Ordered<Mutex<HardStateJournal>>;
 
-/// Something to do at leisure.
+/// A background file operation.
 #[derive(Debug)]
 pub(crate) enum FileTask {
-    /// Derived state as of an entry that is durable.
+    /// Write a checkpoint of a durable entry.
     Checkpoint(SmallFiles, LogReader, Box<ReplicaCheckpoint>),
-    /// What must be durable before segments of a group go; its worker is told.
+    /// Store the state needed to drop a group's segments, then notify its worker.
     Discard { group: u64, discard: Box<Discard>, worker: Arc<dyn Queue> },
-    /// How far replicas have come, by their keys in the journal: to be noted there.
+    /// Record the progress of replicas in the journal, by journal key.
     Note(Vec<(u64, Reached)>),
-    /// Files that nothing uses any more.
+    /// Remove files that are no longer used.
     Remove(Discarded),
-    /// Answered when all that came before is done.
+    /// Signal the sender once all earlier tasks are done.
     Say(oneshot::Sender<()>),
-    /// End the thread.
+    /// Stop the thread.
     Stop,
 }
 
-/// Where chores are left. Clones lead to the same threads.
+/// The queues of the file threads. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct FileTasks(Arc<[Sender<FileTask>]>);
 
 impl FileTasks {
-    /// The queues, and their ends: each for the [`run`] of a thread.
+    /// Creates the queues. Pass each receiver to [`run`] on its own thread.
     pub(crate) fn new() -> (Self, Vec<Receiver<FileTask>>) {
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..THREADS).map(|_| mpsc::channel()).unzip();
         (Self(senders.into()), receivers)
     }
 
-    /// Leaves something to do for a group. After the threads have ended it is not done: the next start finds what is left.
+    /// Queues a task for a group. After shutdown the task is dropped, and the next start cleans up.
     pub(crate) fn leave(&self, group: u64, chore: FileTask) {
         if let Some(thread) = usize::try_from(group).ok().and_then(|n| self.0.get(n % THREADS)) {
             let _ = thread.send(chore);
         }
     }
 
-    /// Ends the threads after what has been left.
+    /// Stops the threads once their queued tasks are done.
     pub(crate) fn stop(&self) {
         self.0.iter().for_each(|thread| drop(thread.send(FileTask::Stop)));
     }
 }
 
-/// The thread: runs until stopped. What waits is taken together, so that replicas that discard at the same time share the waits for the disk:
-/// one by one a busy node would fall behind, and its logs would grow.
+/// Runs a file thread until it is stopped. Queued tasks are batched so that concurrent discards
+/// share their fsyncs. Otherwise a busy node would fall behind and its logs would grow.
 pub(crate) fn run(
     chores: &Receiver<FileTask>,
     journal: &SharedJournal,
@@ -80,7 +83,7 @@ pub(crate) fn run(
     }
 }
 
-/// Does what was taken together. False if nothing follows.
+/// Runs a batch of tasks. Returns false if the thread must stop.
 pub(super) fn carry_out(
     chores: impl Iterator<Item = FileTask>,
     journal: &SharedJournal,
@@ -90,7 +93,8 @@ pub(super) fn carry_out(
     for chore in chores {
         match chore {
             FileTask::Checkpoint(files, log, checkpoint) => {
-                // Derived state: without it, an older one and more of the log do as well.
+                // A failure is harmless: recovery can use an older checkpoint and replay more of
+                // the log.
                 if let Err(error) = files.leave_checkpoint_of(&log, &checkpoint) {
                     tracing::warn!(%error, "a checkpoint could not be written");
                 }
@@ -117,12 +121,13 @@ pub(super) fn carry_out(
     true
 }
 
-/// Notes durably how far replicas have come. An error means that the node must stop: the next sync would say nothing of what was lost.
+/// Durably records the progress of replicas. On error the node must stop, because a later fsync
+/// would not report the lost writes.
 fn note(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<()> {
     let point = {
         let mut journal = journal.lock();
         if let Err(error) = journal.note(reached) {
-            // Nothing was noted, and nothing depends on it: the next look tries again.
+            // Nothing depends on this record, and the next interval retries.
             tracing::warn!(%error, "how far logs have come could not be noted");
         }
         journal.sync_point()
@@ -130,21 +135,21 @@ fn note(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<
     point.sync()
 }
 
-/// What replicas have to store before they discard segments, with their groups and workers. A replica waits for the outcome before it asks
-/// again, so that each is in here once.
+/// Pending discard requests with their groups and workers. A replica waits for the result before it
+/// sends another, so each appears once.
 #[derive(Default)]
 struct Discards(Vec<(u64, Arc<dyn Queue>, Discard)>);
 
 impl Discards {
     fn add(&mut self, group: u64, discard: Discard, worker: Arc<dyn Queue>) {
         if self.0.iter().any(|(other, ..)| *other == group) {
-            // Removed and created again meanwhile: one after the other.
+            // The replica was removed and recreated, so keep the two requests in order.
             self.store();
         }
         self.0.push((group, worker, discard));
     }
 
-    /// Stores all and tells their workers.
+    /// Stores all requests and sends the results to their workers.
     fn store(&mut self) {
         let split = |(group, worker, discard)| ((group, worker), discard);
         let (asked, discards): (Vec<_>, _) = self.0.drain(..).map(split).unzip();

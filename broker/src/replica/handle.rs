@@ -1,6 +1,5 @@
-//! Handles to a replica: enqueue appends, read what is committed.
-//!
-//! Owns: the types the layers above hold. Never: consensus; reading never enters the core.
+//! The handle through which upper layers append to a replica and read its committed records. Reads
+//! never enter the core.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -27,19 +26,19 @@ use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;
 
-/// Longest wait for the proof that a replica leads. One that does not any more finds out by itself within two election timeouts.
+/// Timeout for confirming leadership. A deposed leader steps down within two election timeouts.
 const PROOF_MAX: Duration = Duration::from_secs(3);
-/// Longest wait for a new leader to know what was committed before it.
+/// Timeout for a new leader to commit an entry in its own term.
 const SETTLED_MAX: Duration = Duration::from_secs(1);
 
-/// The answer to one append, in the future. Dropping it gives up the answer, not the append.
+/// A future for the result of an append. Dropping it does not cancel the append.
 #[derive(Debug)]
 pub struct AppendTicket {
     answer: oneshot::Receiver<Result<Answer, BrokerError>>,
 }
 
 impl AppendTicket {
-    /// Whether the answer is there already.
+    /// Returns whether the result is available.
     pub(crate) fn is_done(&self) -> bool {
         !self.answer.is_empty()
     }
@@ -58,7 +57,7 @@ impl Future for AppendTicket {
     }
 }
 
-/// What a replica knows of its partition. Complete only on the leader.
+/// A replica's view of its partition. Only the leader's is complete.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionStatus {
     /// Whether this replica leads.
@@ -67,7 +66,8 @@ pub struct PartitionStatus {
     pub leader_node: u64,
     /// The leader epoch.
     pub leader_epoch: u64,
-    /// Nodes whose replicas hold what was committed a moment ago (leader only). A node that has died since is still in it.
+    /// Nodes whose replicas have all entries up to a recent commit index (leader only). It may
+    /// include a node that has failed since.
     pub in_sync: Vec<u64>,
     /// Entries each follower still lacks, by node (leader only).
     pub lag_entries: Vec<(u64, u64)>,
@@ -83,17 +83,17 @@ pub struct PartitionStatus {
     pub quarantined: Option<Quarantine>,
 }
 
-/// Which replicas may answer who reads.
+/// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Only the one that leads.
+    /// Only the leader.
     Leader,
-    /// Any that is in service: what it knows to be committed. That it lags is no error; whatever is one is for the leader to judge, so
-    /// that all of them are `NotLeader`.
+    /// Any replica in service, up to its own high watermark. Lag is not an error. All errors are
+    /// reported as `NotLeader`, so that the leader decides on them.
     Replica,
 }
 
-/// A replica on this node, as the layers above see it. Cheap to clone.
+/// A handle to a local replica. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct PartitionHandle {
     pub(crate) shared: Arc<Shared>,
@@ -102,8 +102,8 @@ pub struct PartitionHandle {
 }
 
 impl PartitionHandle {
-    /// Puts a validated batch into the replica's queue; the order of calls is the order in the log. Fails at once when
-    /// this replica does not lead. The caller bounds the bytes in flight.
+    /// Queues a validated batch. Batches are appended in call order. Fails immediately if this
+    /// replica is not the leader. The caller must bound the bytes in flight.
     pub fn append(
         &self,
         batch: Bytes,
@@ -113,7 +113,8 @@ impl PartitionHandle {
         self.append_on(batch, header, acks, Conditions::default(), MaySync::Yes)
     }
 
-    /// The same, durable on a quorum, for a batch that is to be at a certain offset or not at all. Many come at once, and share their syncs.
+    /// Appends a batch with `quorum-fsync`, only if it gets base offset `at`. Such batches arrive
+    /// in bulk, so they share fsyncs instead of syncing inline.
     pub(crate) fn append_at(
         &self,
         batch: Bytes,
@@ -124,7 +125,8 @@ impl PartitionHandle {
         self.append_on(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::No)
     }
 
-    /// The same on conditions. `stay` says whether the caller has the time to sync.
+    /// Appends a batch if `conditions` hold. `may_sync` specifies whether the calling thread may
+    /// fsync inline.
     pub(crate) fn append_on(
         &self,
         batch: Bytes,
@@ -142,8 +144,8 @@ impl PartitionHandle {
         Ok(AppendTicket { answer: self.propose(body, stay) })
     }
 
-    /// The same, durable on a quorum, for a batch that is right only while this replica leads in `leader_epoch`: in another one it
-    /// is refused with `NotLeader`, as somebody else may have written in between.
+    /// Appends a batch with `quorum-fsync`, only while this replica leads in `leader_epoch`. In any
+    /// other epoch it fails with `NotLeader`, because another leader may have written in between.
     pub(crate) fn append_in_epoch(
         &self,
         batch: Bytes,
@@ -154,7 +156,7 @@ impl PartitionHandle {
         self.append_on(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::Yes)
     }
 
-    /// Proposes a command for the group's state machine; answers with its outcome once it is applied here.
+    /// Proposes a state machine command and returns its result once it is applied locally.
     pub(crate) async fn command(&self, command: Bytes) -> Result<Bytes, BrokerError> {
         match self.propose(ProposalBody::Command(command), MaySync::Yes).await {
             Ok(Ok(Answer::Applied(outcome))) => Ok(outcome),
@@ -191,12 +193,12 @@ impl PartitionHandle {
         self.shared.quarantined.get().cloned()
     }
 
-    /// Tells the replica that its log is damaged: it goes out of service until it is repaired.
+    /// Reports that the log is corrupt. The replica goes out of service until it is repaired.
     pub(crate) fn damaged(&self, why: String) {
         self.inbox.push(Input::Damaged { group: self.shared.group, why });
     }
 
-    /// What a failed read means for whoever asked, and for the replica.
+    /// Converts a read error for the client, and quarantines the replica if the log is corrupt.
     fn unreadable(&self, error: StorageError) -> BrokerError {
         if error.is_corrupt() {
             let why = format!("the log cannot be read: {error}");
@@ -206,13 +208,13 @@ impl PartitionHandle {
         BrokerError::Internal(error.to_string())
     }
 
-    /// The first entry that is kept.
+    /// Returns the index of the first retained entry.
     pub(crate) fn first_index(&self) -> u64 {
         self.shared.reader.log.first_index()
     }
 
-    /// Entries for a replica elsewhere that has lost them, about `bytes_max` of payload and at least one, and what this log says of
-    /// the end of what was asked for.
+    /// Reads entries to repair another replica: at least one, and about `bytes_max` of payload.
+    /// Also returns this log's commit index and its terms at the end of the range.
     pub(crate) fn entries(
         &self,
         first_index: u64,
@@ -220,7 +222,8 @@ impl PartitionHandle {
         bytes_max: u64,
     ) -> Result<(Vec<StoredEntry>, Origin), BrokerError> {
         self.check_in_service()?;
-        // Read before the entries, so that it never speaks of ones that replaced them.
+        // Read the commit index first, so that it cannot refer to entries that replaced the ones
+        // read.
         let committed = self.shared.visible.borrow().committed_index;
         let reader = &self.shared.reader.log;
         let last_index = reader.last_index();
@@ -237,7 +240,7 @@ impl PartitionHandle {
             end_term: reader.term(end_index),
             committed,
         };
-        // Unless a new leader replaced them meanwhile: then the term behind them says nothing about these.
+        // If a new leader replaced the entries in the meantime, `origin` does not describe them.
         match entries.last() {
             Some(last) if reader.term(last.meta.index) == Some(last.meta.term) => {
                 Ok((entries, origin))
@@ -271,8 +274,8 @@ impl PartitionHandle {
         self.shared.followers.lock().clone()
     }
 
-    /// On the leader: the next step from the members there are to `target` as voters and `following` as learners, replica ids with
-    /// their nodes.
+    /// On the leader: returns the next step towards a membership with the voters `target` and the
+    /// learners `following`. Both map replica IDs to nodes.
     pub fn step_towards(
         &self,
         target: &BTreeMap<u64, u64>,
@@ -281,7 +284,7 @@ impl PartitionHandle {
         self.members().step_towards(target, following, self.shared.replica, &self.followers())
     }
 
-    /// Changes the members; done once it is applied here.
+    /// Changes the membership, and returns once the change is applied locally.
     pub async fn change_members(&self, change: MembersChange) -> Result<(), BrokerError> {
         self.check_leads()?;
         match self.propose(ProposalBody::Members(change), MaySync::Yes).await {
@@ -290,8 +293,9 @@ impl PartitionHandle {
         }
     }
 
-    /// Proves that this replica still leads after this was called, and answers what it sees then: its high watermark is at least the
-    /// end of everything acknowledged (durable on a quorum) before. Fails with `NotLeader` if it does not lead any more.
+    /// Confirms leadership with a ReadIndex round and returns the replica's state. Its high
+    /// watermark covers every batch acknowledged as durable on a quorum before the call. Fails with
+    /// `NotLeader` if the replica was deposed.
     async fn prove_leadership(&self) -> Result<Visible, BrokerError> {
         self.check_leads()?;
         let (sender, answer) = oneshot::channel();
@@ -309,7 +313,8 @@ impl PartitionHandle {
         }
     }
 
-    /// The end of the partition: at least that of everything that was acknowledged (durable on a quorum) before this was called.
+    /// Returns the end of the partition, which covers every batch acknowledged as durable on a
+    /// quorum before the call.
     pub async fn end_offset(&self) -> Result<u64, BrokerError> {
         Ok(self.prove_leadership().await?.high_watermark)
     }
@@ -319,12 +324,13 @@ impl PartitionHandle {
         self.shared.visible.borrow().is_leader
     }
 
-    /// On the leader: whether other members are under way.
+    /// On the leader: returns whether a membership change is pending.
     pub(crate) fn is_changing_members(&self) -> bool {
         self.shared.visible.borrow().is_changing_members
     }
 
-    /// Whether this replica leads, and what its predecessors have written is committed and so no longer in question.
+    /// Returns whether this replica is the leader and has committed an entry in its own term, and
+    /// with it all earlier entries.
     pub fn is_settled(&self) -> bool {
         self.shared.visible.borrow().is_settled
     }
@@ -367,8 +373,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Waits until a leader's high watermark is not behind what others have seen, but not for long: one that was just elected knows in a
-    /// moment, and one without a majority never does.
+    /// Waits briefly for a new leader to commit in its own term, so that its high watermark is
+    /// current. The wait is bounded because a leader without a majority never does.
     pub(crate) async fn settled(&self) {
         let mut visible = self.shared.visible.subscribe();
         let settled = visible.wait_for(|now| now.is_settled || !now.is_leader);
@@ -392,8 +398,9 @@ impl PartitionHandle {
         }
     }
 
-    /// Fails with `NotLeader` when leadership moves, `OffsetOutOfRange` when
-    /// the offset is below the log's start or, on a leader that has just proved that it leads, above the log's end.
+    /// Waits until `offset` is readable on the leader. Fails with `NotLeader` if leadership moves,
+    /// and with `OffsetOutOfRange` if the offset is below the log start or beyond the log end of a
+    /// confirmed leader.
     async fn wait_readable_on_leader(&self, offset: u64) -> Result<(), BrokerError> {
         let mut visible = self.shared.visible.subscribe();
         loop {
@@ -414,8 +421,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Fails with `OffsetOutOfRange` for an offset that is above the log's end on a leader that has just proved that it leads: otherwise
-    /// others may have written more, and it is this replica that is behind.
+    /// Fails with `OffsetOutOfRange` if `offset` is beyond the log end. Confirms leadership first,
+    /// because a deposed leader may simply be behind.
     async fn check_within_end(&self, offset: u64, seen: &Visible) -> Result<(), BrokerError> {
         if !seen.is_settled || offset <= seen.log_end_offset {
             return Ok(());
@@ -427,9 +434,11 @@ impl PartitionHandle {
         Err(out_of_range(wire(offset), &proved))
     }
 
-    /// Reads whole stored batches from the one that contains `from` on (or the next one, where compaction left a gap), all below
-    /// the high watermark, about `bytes_max` in all and at least one; none if nothing is readable there yet. Payloads are slices
-    /// of the mapping, base offset and leader epoch stamped.
+    /// Reads whole batches below the high watermark, starting with the one that contains `from` (or
+    /// the next one after a compaction gap).
+    ///
+    /// Returns about `bytes_max` bytes and at least one batch, or none if nothing is readable yet.
+    /// Payloads are slices of the mapped file, with the base offset and leader epoch filled in.
     pub fn read(&self, from: u64, bytes_max: u64, source: Source) -> Result<Stored, BrokerError> {
         let visible = *self.shared.visible.borrow();
         let may_read = match source {
@@ -465,7 +474,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Part of a file of the compacted part, for another replica; `None` if it is not part of it any more.
+    /// Reads part of a compacted segment file for another replica. Returns `None` if the file has
+    /// been replaced.
     pub(crate) fn read_compacted(
         &self,
         file: u64,
@@ -477,7 +487,8 @@ impl PartitionHandle {
         read.map_err(|error| BrokerError::Internal(error.to_string()))
     }
 
-    /// The offset that a position means to a replica that need not lead. What only the leader can say fails with `NotLeader`.
+    /// Resolves a position to an offset on any replica. Fails with `NotLeader` if only the leader
+    /// can resolve it.
     pub fn resolve_here(&self, position: &v1::Position) -> Result<u64, BrokerError> {
         use v1::position::At;
         let visible = *self.shared.visible.borrow();
@@ -491,7 +502,7 @@ impl PartitionHandle {
         readable.ok_or_else(|| self.not_leader(&visible))
     }
 
-    /// The counters of its topic; `find` is asked for them the first time.
+    /// Returns the topic's traffic counters, calling `find` on first use.
     pub(crate) fn traffic(&self, find: impl FnOnce() -> Arc<TopicTraffic>) -> &TopicTraffic {
         self.shared.traffic.get_or_init(find)
     }
@@ -501,18 +512,19 @@ impl PartitionHandle {
         &self.decompressor
     }
 
-    /// The group.
+    /// Returns the Raft group's ID.
     pub fn group(&self) -> u64 {
         self.shared.group
     }
 
-    /// Whether this replica knows who leads: it is not cut off, as far as it knows.
+    /// Returns whether this replica knows of a leader, which suggests that it is not cut off.
     pub fn knows_leader(&self) -> bool {
         self.shared.visible.borrow().leader != 0
     }
 
-    /// The offset that a position means now. A position behind the last record by time means the high watermark. What depends on where
-    /// the partition ends waits for the proof that this replica leads.
+    /// Resolves a position to an offset on the leader. A timestamp after the last record resolves
+    /// to the high watermark. Positions that depend on the end of the partition wait for leadership
+    /// to be confirmed.
     pub async fn resolve(&self, position: &v1::Position) -> Result<u64, BrokerError> {
         use v1::position::At;
         let visible = *self.shared.visible.borrow();
@@ -536,7 +548,8 @@ impl PartitionHandle {
         }
     }
 
-    /// The first record whose time is at least this, with that time; `None` if there is none. Of the leader, once it has proved that it is.
+    /// Returns the offset and timestamp of the first record at or after `timestamp_ms`, if any.
+    /// Confirms leadership first.
     pub(crate) async fn record_at(
         &self,
         timestamp_ms: i64,
@@ -544,10 +557,11 @@ impl PartitionHandle {
         self.find_time(timestamp_ms, &self.prove_leadership().await?).await
     }
 
-    /// The record with the largest time, with that time.
+    /// Returns the offset and timestamp of the record with the largest timestamp.
     pub(crate) async fn newest_record(&self) -> Result<Option<(u64, i64)>, BrokerError> {
         let visible = self.prove_leadership().await?;
-        // There is a record at or behind `low`, and none behind `high`: the index answers each of some sixty questions at once.
+        // Binary search: some record has a timestamp of at least `low`, and none exceeds `high`.
+        // The index makes each of the roughly 60 lookups fast.
         let Some(mut found) = self.find_time(i64::MIN, &visible).await? else { return Ok(None) };
         let (mut low, mut high) = (found.1.max(0), i64::MAX);
         while low < high {
@@ -570,7 +584,7 @@ impl PartitionHandle {
         timestamp_ms: i64,
         visible: &Visible,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
-        // What is below the start of the log may still be on the disk, and is not there for anybody.
+        // Records below the log start offset may still be on disk, but must not be returned.
         let (start, end) = (visible.log_start_offset, visible.high_watermark);
         let mut from = start;
         loop {
@@ -586,7 +600,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Moves the start of the log up, replicated; answers with the new start once applied here.
+    /// Advances the log start offset on all replicas. Returns the new offset once it is applied
+    /// locally.
     pub async fn trim(&self, to_offset: u64) -> Result<u64, BrokerError> {
         self.check_leads()?;
         let mut visible = *self.shared.visible.borrow();
@@ -602,13 +617,14 @@ impl PartitionHandle {
         }
     }
 
-    /// Commits an entry that changes nothing: done only if this replica leads, and has applied all that was committed before.
+    /// Commits a no-op entry. Success shows that this replica is the leader and has applied all
+    /// earlier commits.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), BrokerError> {
         self.trim(self.log_start_offset()).await.map(drop)
     }
 
-    /// The state of the replica, which still led after this was called: its high watermark is at least the end of everything
-    /// acknowledged before.
+    /// Confirms leadership and returns the replica's status. Its high watermark covers every batch
+    /// acknowledged as durable on a quorum before the call.
     pub async fn proved_status(&self) -> Result<PartitionStatus, BrokerError> {
         self.prove_leadership().await?;
         Ok(self.status())
@@ -620,7 +636,8 @@ impl PartitionHandle {
         let members = self.members();
         let node_of = |replica: &u64| members.nodes.get(replica).copied();
         let mut in_sync = Vec::new();
-        // Of two replicas on one node the newer is about to replace the other.
+        // If a node has two replicas, the newer one is about to replace the other, so report that
+        // one.
         let mut lag_entries = BTreeMap::new();
         if visible.is_leader {
             in_sync.push(self.shared.node);
@@ -648,7 +665,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Starts handing leadership to the replica on `to_node` (0: the most caught-up one); answers with the node chosen.
+    /// Starts a leadership transfer to the replica on `to_node`, or to the most caught-up one if
+    /// that is 0. Returns the target node.
     pub async fn transfer_leadership(&self, to_node: u64) -> Result<u64, BrokerError> {
         self.check_leads()?;
         let to = match to_node {
@@ -676,12 +694,12 @@ impl PartitionHandle {
         )
     }
 
-    /// Starts handing leadership to another replica.
+    /// Starts a leadership transfer to `replica`.
     pub(crate) async fn transfer_to(&self, replica: u64) {
         let (sender, answer) = oneshot::channel();
         let to = Some(replica);
         self.inbox.push(Input::Transfer { group: self.shared.group, to, answer: sender });
-        // Whether it worked shows in who leads next.
+        // The caller learns the outcome from the next leader change.
         let _ = answer.await;
     }
 }
@@ -696,7 +714,8 @@ fn unexpected(
     }
 }
 
-/// An offset as the wire has it. Offsets are below `i64::MAX` by construction, those that clients ask for need not be.
+/// Converts an offset to its wire type, saturating. Real offsets are below `i64::MAX`, but
+/// requested ones may not be.
 fn wire(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
 }

@@ -1,6 +1,5 @@
-//! The queue in front of a worker.
-//!
-//! Owns: the bound on Raft traffic that waits for it, and on whose thread it is done. Never: what is done.
+//! A worker's input queue. It bounds the queued Raft traffic and decides which thread runs the
+//! worker.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -11,32 +10,34 @@ use super::input::{Input, LITTLE_BYTES, MaySync, Queue};
 use super::worker::{BurstResult, Worker};
 use crate::locks::{Ordered, Rank};
 
-/// Payload bytes of Raft messages that may wait in an inbox. Beyond it messages are dropped: raft sends them again.
+/// Maximum payload bytes of queued Raft messages. Further messages are dropped, and raft resends
+/// them.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
-/// Up to so many inputs are worked off by whoever brings them.
+/// Maximum number of inputs that the submitting thread processes inline.
 const LITTLE_INPUTS: usize = 64;
 
 #[derive(Debug, Default)]
 struct Waiting {
     inputs: Vec<Input>,
-    /// Payload of what waits.
+    /// Payload bytes of all queued inputs.
     bytes: usize,
-    /// The part of it that peers' messages carry.
+    /// Payload bytes of the queued peer messages.
     message_bytes: usize,
-    /// The worker has ended: whoever asks is told so by the answer's sender being dropped.
+    /// The worker has stopped. New inputs are dropped, which closes their response channels.
     closed: bool,
-    /// Something will be due sooner than the worker's thread thinks.
+    /// The worker's thread must recompute its deadline.
     woken: bool,
 }
 
-/// The queue in front of a worker, and the worker.
+/// A worker and its input queue.
 ///
-/// A worker has a thread, but waking a thread costs more than most of what it is asked to do. So whoever brings something small
-/// and finds the worker at rest does the work on the spot. Everybody takes all that waits: the order of inputs is kept, whoever works.
+/// The worker has a thread, but waking it costs more than most inputs do. So a thread that submits
+/// a small input to an idle worker runs the worker inline. Every iteration drains the whole queue,
+/// which preserves the order of inputs on any thread.
 pub(crate) struct Inbox {
     waiting: Ordered<Mutex<Waiting>>,
     arrived: Condvar,
-    /// Held by whoever works; `None` before the start and after the end.
+    /// Locked by the thread that runs the worker. `None` before the start and after shutdown.
     worker: Ordered<Mutex<Option<Worker>>>,
 }
 
@@ -57,12 +58,13 @@ impl std::fmt::Debug for Inbox {
 }
 
 impl Inbox {
-    /// Puts the worker behind the queue.
+    /// Attaches the worker to the queue.
     pub(crate) fn begin(&self, worker: Worker) {
         *self.worker.lock() = Some(worker);
     }
 
-    /// Adds messages from a peer as far as they fit, and does the same; answers how many were dropped.
+    /// Queues a peer's messages up to the size limit, and processes them inline if possible.
+    /// Returns the number dropped.
     pub(crate) fn push_messages(&self, inputs: impl IntoIterator<Item = Input>) -> usize {
         let mut dropped = 0;
         let mut waiting = self.waiting.lock();
@@ -95,7 +97,8 @@ impl Inbox {
         waiting.added(was_empty)
     }
 
-    /// Sees to it that somebody works. Who was not the first need not: the first has seen to it, and has not begun yet.
+    /// Runs the worker inline or wakes its thread. If the queue was not empty, an earlier caller
+    /// has already arranged an iteration that has yet to drain it.
     fn work_or_wake(&self, added: Added, stay: MaySync) {
         if !added.is_first {
             return;
@@ -116,7 +119,8 @@ impl Inbox {
         }
     }
 
-    /// The worker's thread: ticks, and does what others left. Until told to stop.
+    /// Runs the worker's thread until shutdown. It ticks, and processes the inputs that were not
+    /// handled inline.
     pub(crate) fn run(&self) {
         let mut timeout = Duration::ZERO;
         loop {
@@ -130,7 +134,7 @@ impl Inbox {
 
     fn burst(&self, slot: &mut Option<Worker>, stay: MaySync, ticks: bool) -> BurstResult {
         let Some(worker) = slot else { return BurstResult::Nothing };
-        // What a panic leaves behind cannot be trusted, and half a node helps nobody.
+        // The worker's state cannot be trusted after a panic, and the node cannot run without it.
         let outcome = catch_unwind(AssertUnwindSafe(|| worker.burst(stay, ticks)));
         let left = outcome.unwrap_or_else(|_| {
             (worker.fatal)("the replica worker panicked; please report this bug".to_owned());
@@ -143,7 +147,7 @@ impl Inbox {
         left
     }
 
-    /// Nobody takes anything any more.
+    /// Drops all queued and future inputs.
     fn close(&self) {
         let mut waiting = self.waiting.lock();
         waiting.closed = true;
@@ -190,12 +194,12 @@ impl Queue for Inbox {
     }
 }
 
-/// What the queue was like when something was added.
+/// The state of the queue when an input was added.
 #[derive(Clone, Copy, Debug, Default)]
 struct Added {
-    /// Nothing waited.
+    /// The queue was empty.
     is_first: bool,
-    /// All of it is done in less time than it takes to wake a thread.
+    /// Processing the queue takes less time than waking a thread.
     is_little: bool,
 }
 

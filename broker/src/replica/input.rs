@@ -1,6 +1,5 @@
-//! What can be asked of a worker, and the way to it.
-//!
-//! Owns: the questions. Never: who works, or when; [`Inbox`](super::inbox::Inbox) decides.
+//! The inputs of a worker, and the trait for submitting them. [`Inbox`](super::inbox::Inbox)
+//! decides when and on which thread they are processed.
 
 use std::fmt::Debug;
 
@@ -14,25 +13,25 @@ use super::driven::Replica;
 use super::options::PartitionSettings;
 use crate::error::BrokerError;
 
-/// Up to so many payload bytes are worked off by whoever brings them.
+/// Maximum payload bytes that the submitting thread processes inline.
 pub(super) const LITTLE_BYTES: usize = 64 << 10;
 
-/// The queue in front of a worker, for those who know nothing of the worker.
+/// A worker's input queue, for code that must not depend on the worker itself.
 pub(crate) trait Queue: Debug + Send + Sync {
     /// Adds an input. Proposals are bounded by their callers' in-flight limits.
     fn push(&self, input: Input);
-    /// Adds an input, and does what waits here and now if it is little and nobody is at it.
+    /// Adds an input, and processes the queue on this thread if it is small and the worker is idle.
     fn push_and_work(&self, input: Input, stay: MaySync);
-    /// Takes everything.
+    /// Drains the queue.
     fn take(&self, into: &mut Vec<Input>);
-    /// Has the worker's thread look again at what is due when.
+    /// Wakes the worker's thread so that it recomputes its deadline.
     fn wake(&self);
-    /// Whether nothing waits.
+    /// Returns whether the queue is empty.
     #[cfg(test)]
     fn is_empty(&self) -> bool;
 }
 
-/// A group up to a Ready whose state is durable.
+/// A group's sync point, and the number of the last `Ready` that it covers.
 #[derive(Debug)]
 pub(crate) struct Synced {
     pub(crate) group: u64,
@@ -43,65 +42,65 @@ pub(crate) struct Synced {
 /// Something for a worker to do.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// A message from a replica on this node.
+    /// A Raft message from a replica on `node`.
     Step { group: u64, node: u64, message: Message, wants_appended: bool },
     /// A follower has appended, not yet synced.
     PeerAppended {
         /// The node it came from.
         node: u64,
-        /// What it says.
+        /// The acknowledgement.
         ack: AppendedAck,
     },
-    /// What a replica says about sleeping.
+    /// A quiescence message from another replica.
     Quiesce {
         /// The node it came from.
         node: u64,
-        /// What it says.
+        /// The message.
         heard: Quiesce,
     },
-    /// Something to append.
+    /// A proposal to append.
     Propose { group: u64, body: ProposalBody, answer: oneshot::Sender<Result<Answer, BrokerError>> },
-    /// Prove that this replica leads; answered with what it sees then.
+    /// Confirm leadership, and respond with the replica's state.
     Prove { group: u64, answer: oneshot::Sender<Result<Answer, BrokerError>> },
     /// The syncer has made these durable.
     Synced(Vec<Synced>),
-    /// What must be durable before old segments go is, or could not be stored.
+    /// The result of storing a discard request.
     Discard { group: u64, stored: Result<Box<Discardable>, StorageError> },
     /// Drive this replica from now on.
     Add(Box<Replica>),
-    /// Its log was found to be damaged.
+    /// The replica's log is corrupt.
     Damaged { group: u64, why: String },
-    /// Stop driving a replica; answered when nothing of it is in use any more.
+    /// Stop driving a replica, and signal `done` once its files are no longer in use.
     Remove { group: u64, done: oneshot::Sender<()> },
-    /// All nodes of the cluster understand what belongs to this feature level.
+    /// All nodes of the cluster support this feature level.
     FeatureLevel(u32),
-    /// Other settings.
+    /// Update a replica's settings.
     Configure { group: u64, settings: PartitionSettings },
-    /// A new compacted part is staged: put it into place; answered with whether it was.
+    /// Install a staged compacted part, and respond with whether that succeeded.
     Compacted { group: u64, staged: StagedCompaction, done: oneshot::Sender<bool> },
-    /// The files of a snapshot are here, or could not be had.
+    /// The result of fetching a snapshot's compacted segments.
     Received { group: u64, message: Message, staged: Result<StagedCompaction, String> },
-    /// Hand over leadership; answered with the replica chosen.
+    /// Transfer leadership, and respond with the target replica.
     Transfer { group: u64, to: Option<u64>, answer: oneshot::Sender<Option<u64>> },
-    /// Nothing sent to this node arrives.
+    /// Messages to this node are not being delivered.
     Unreachable { node: u64 },
     /// The connection to this node broke.
     Broke { node: u64 },
-    /// End the thread.
+    /// Stop the worker.
     Stop,
 }
 
-/// Whether who brings an input may stay to sync what comes of it.
+/// Whether the thread that submits an input may also run the resulting fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MaySync {
-    /// It has other things to do.
+    /// The thread must not block.
     No,
-    /// It may wait for a quick disk.
+    /// The thread may block if the disk is fast.
     Yes,
 }
 
 impl Input {
-    /// Payload that it carries.
+    /// Returns the payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Step { message, .. } => {

@@ -1,7 +1,7 @@
-//! The last offset of each key, in memory that is fixed beforehand.
+//! A fixed-size map from keys to their last offsets, for compaction.
 //!
-//! Owns a table of hashes. Knows no batches. Two keys with the same 128-bit hash would pass for one: with a secret drawn for each
-//! run nobody can bring that about, and by chance it does not happen.
+//! It stores only 128-bit hashes, so colliding keys would be treated as one. Accidental collisions
+//! are negligible, and a per-pass secret prevents deliberate ones.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -26,14 +26,15 @@ pub(super) struct KeyMap {
 }
 
 impl KeyMap {
-    /// A map for up to `keys` keys, as far as that fits `bytes_max`; for one key at least.
+    /// Creates a map for up to `keys` keys, limited to `bytes_max` but with room for at least one.
     pub(super) fn new(keys: u64, bytes_max: u64, secret: [u64; 2]) -> Self {
         let slots = (keys.saturating_mul(4) / 3 + 2).min(bytes_max / SLOT_BYTES).max(2);
         let slots = usize::try_from(slots).unwrap_or(usize::MAX);
         Self { secret, slots: vec![FREE; slots], used: 0 }
     }
 
-    /// Notes the offset of a key, higher than any before. False if there is no room for another key.
+    /// Records a key's offset, which must exceed all earlier ones. Returns false if the key is new
+    /// and the map is full.
     pub(super) fn insert(&mut self, key: &[u8], offset: u64) -> bool {
         let hash = self.hash(key);
         let at = self.find(hash);
@@ -47,7 +48,7 @@ impl KeyMap {
         true
     }
 
-    /// The last offset noted for a key.
+    /// Returns the last offset recorded for a key.
     pub(super) fn get(&self, key: &[u8]) -> Option<u64> {
         let offset = self.slots[self.find(self.hash(key))].offset;
         (offset != u64::MAX).then_some(offset)

@@ -1,6 +1,4 @@
-//! Passes what the raft crate logs (through slog) on to `tracing`.
-//!
-//! Owns: the mapping of levels. Never: filters; the subscriber does.
+//! Forwards the raft crate's slog output to `tracing`. Filtering is left to the subscriber.
 
 /// A logger for raft nodes.
 pub(crate) fn logger() -> slog::Logger {
@@ -26,7 +24,8 @@ impl slog::Drain for ToTracing {
                 tracing::error!(target: "raft", "{}", text.0)
             }
             slog::Level::Warning => tracing::warn!(target: "raft", "{}", text.0),
-            // What raft calls information is one line for each election and message of it: detail, for us.
+            // Raft logs every election and its messages at info level, which is debug detail for
+            // us.
             slog::Level::Info => tracing::debug!(target: "raft", "{}", text.0),
             slog::Level::Debug | slog::Level::Trace => {
                 tracing::trace!(target: "raft", "{}", text.0)

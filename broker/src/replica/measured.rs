@@ -1,7 +1,8 @@
-//! The cores of one group without threads, clocks or sockets, so that the instructions of a proposal can be counted.
+//! Runs the cores of one group without threads, clocks or sockets, to count the instructions of a
+//! proposal.
 //!
-//! Owns: a disk folder and a journal for each replica, and the way of messages between them. Never: part of the broker; only
-//! `broker/src/bin/instructions.rs` uses it, through the feature `instructions`.
+//! This is not part of the broker. Only `broker/src/bin/instructions.rs` uses it, through the
+//! `instructions` feature.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -19,10 +20,10 @@ use super::partition_reader::PartitionReader;
 
 const GROUP: u64 = 7;
 const LEADER: u64 = 1;
-/// Ticks within which the first replica leads, or never does.
+/// Maximum ticks to wait for the first replica to become leader.
 const TICKS_MAX: usize = 1_000;
 
-/// Whatever goes wrong ends the measurement.
+/// A result whose error aborts the measurement.
 pub type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 struct Member {
@@ -30,8 +31,8 @@ struct Member {
     journal: HardStateJournal,
 }
 
-/// Replicas of one group on the disk, the first of which leads. A message arrives at once, and what must be durable is synced
-/// before the next step.
+/// The replicas of one group on a real disk, led by the first. Messages are delivered immediately,
+/// and each step is fsynced before the next.
 pub struct MeasuredGroup {
     members: BTreeMap<u64, Member>,
     proposals: u64,
@@ -40,7 +41,7 @@ pub struct MeasuredGroup {
 }
 
 impl MeasuredGroup {
-    /// So many replicas in `dir`, which must exist and be empty.
+    /// Creates `replicas` replicas in `dir`, which must exist and be empty.
     pub fn new(dir: &Path, replicas: u64) -> Outcome<Self> {
         let mut members = BTreeMap::new();
         for replica in 1..=replicas {
@@ -63,7 +64,8 @@ impl MeasuredGroup {
         Err("the first replica was not elected".into())
     }
 
-    /// Proposes a batch and carries out what follows until it is committed, applied and answered, durable on a majority.
+    /// Proposes a batch with `quorum-fsync`, and drives the group until it is committed, applied
+    /// and acknowledged.
     pub fn publish(&mut self, batch: &Bytes) -> Outcome<()> {
         let header = BatchHeader::read(batch)?;
         self.proposals += 1;
@@ -81,7 +83,8 @@ impl MeasuredGroup {
         Err(format!("proposal {} was not answered", self.proposals).into())
     }
 
-    /// Reads what is committed from an offset on, as a fetch does: payload bytes, and where to go on.
+    /// Reads committed batches starting at `from`, like a fetch. Returns the payload size and the
+    /// next offset.
     pub fn read(&self, from: u64, bytes_max: u64) -> Outcome<(usize, u64)> {
         let end = self.leader()?.visible().high_watermark;
         let stored = self.reader.read_offsets(from, end, bytes_max)?;
@@ -92,7 +95,7 @@ impl MeasuredGroup {
         Ok(&self.members.get(&LEADER).ok_or("the leader is gone")?.core)
     }
 
-    /// Calls a core, and then whoever hears of it.
+    /// Calls a core and delivers all resulting messages.
     fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) -> Outcome<()> {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).ok_or("no such replica")?.core, &mut effects);
@@ -109,7 +112,7 @@ impl MeasuredGroup {
         Ok(())
     }
 
-    /// Makes durable and counts answers; answers what is to be sent.
+    /// Persists state, counts responses, and returns the messages to send.
     fn carry_out(&mut self, replica: u64, mut effects: Effects) -> Outcome<Vec<Message>> {
         let Member { core, journal } = self.members.get_mut(&replica).ok_or("no such replica")?;
         while let Some(persist) = effects.persist.take() {

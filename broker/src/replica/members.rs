@@ -1,7 +1,8 @@
-//! Who belongs to a group, and the steps from one set of members to another.
+//! A Raft group's membership, and the steps from one membership to another.
 //!
-//! Owns: the shape of a membership change on its way (learners first, then a joint configuration, left explicitly), decided from
-//! nothing but what is committed, so that whoever leads next goes on where the last one stopped. Never: why a group moves.
+//! A change adds learners first, then enters a joint configuration, then leaves it explicitly. Each
+//! step depends only on the committed membership, so a new leader continues where the previous one
+//! stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ pub struct Members {
     pub voters: BTreeSet<u64>,
     /// The old half of a joint configuration; else empty.
     pub outgoing: BTreeSet<u64>,
-    /// Replicas that follow without a vote.
+    /// Replicas that receive the log but do not vote.
     pub learners: BTreeSet<u64>,
     /// Node of each member.
     pub nodes: BTreeMap<u64, u64>,
@@ -30,33 +31,34 @@ pub struct Members {
 pub struct Follower {
     /// Its id.
     pub replica: u64,
-    /// Entries it lacks.
+    /// Number of entries by which it trails the leader.
     pub lag_entries: u64,
-    /// It holds what was committed a moment ago; a new leader believes so until it knows better.
+    /// It has all entries up to a recent commit index. A new leader assumes this until it has
+    /// evidence.
     pub in_sync: bool,
-    /// The leader knows for sure that it holds what was committed a moment ago.
+    /// The leader has confirmed that it has all entries up to a recent commit index.
     pub caught_up: bool,
-    /// It has answered within the last election timeout.
+    /// It has responded within the last election timeout.
     pub is_active: bool,
 }
 
 impl Follower {
-    /// Whether the group may count on it from now on.
+    /// Returns whether the follower is caught up and active, so that a quorum can rely on it.
     fn is_fit(&self) -> bool {
         self.caught_up && self.is_active
     }
 }
 
-/// What a leader does next on the way to other members.
+/// The leader's next step in a membership change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Propose this.
+    /// Propose this change.
     Change(MembersChange),
     /// Wait for these replicas to catch up.
     Wait(Vec<u64>),
-    /// Hand leadership to this replica: the leader itself is to go.
+    /// Transfer leadership to this replica, because the leader is being removed.
     Transfer(u64),
-    /// The members are what they should be.
+    /// The target membership is reached.
     Done,
 }
 
@@ -71,7 +73,8 @@ impl Members {
         }
     }
 
-    /// Whether each half that votes has a majority of replicas that live and hold all that is committed, as `is_complete` says.
+    /// Returns whether each half of the configuration has a majority of voters that satisfy
+    /// `is_complete`: alive and holding all committed entries.
     pub(crate) fn has_complete_majority(&self, is_complete: impl Fn(u64) -> bool) -> bool {
         let halves = [&self.voters, &self.outgoing].into_iter().filter(|half| !half.is_empty());
         halves.into_iter().all(|half| {
@@ -80,10 +83,11 @@ impl Members {
         })
     }
 
-    /// The next step towards `target`, the voters that are wanted, and `following`, the learners (replica ids with their nodes).
-    /// `leader` is the replica that leads, `followers` what it knows of the others.
+    /// Returns the next step towards the voters `target` and the learners `following`, which both
+    /// map replica IDs to nodes. `followers` is the view that `leader` has of the other replicas.
     ///
-    /// No step takes the group its majority of living, complete replicas: rather it waits, so that the target can still be changed.
+    /// No step leaves the group without a majority of live, caught-up voters. It waits instead, so
+    /// that the target can still be changed.
     pub fn step_towards(
         &self,
         target: &BTreeMap<u64, u64>,
@@ -124,19 +128,20 @@ impl Members {
         Step::Change(MembersChange { transition, changes, nodes: BTreeMap::new() })
     }
 
-    /// Out of a joint configuration.
+    /// Returns the next step for leaving a joint configuration.
     fn leave_joint(&self, leader: u64, is_fit: impl Fn(&u64) -> bool) -> Step {
         if self.voters.contains(&leader) {
             return Step::Change(MembersChange::default());
         }
-        // A leader that leaves with the old half would go on as one that belongs to nothing.
+        // A leader that is only in the outgoing half must transfer leadership first, or it would
+        // lead a group that it has left.
         match self.voters.iter().find(|id| is_fit(id)) {
             Some(heir) => Step::Transfer(*heir),
             None => Step::Wait(self.voters.iter().copied().collect()),
         }
     }
 
-    /// Takes away a learner that nobody wants, or adds one that is missing.
+    /// Returns a step that removes an unwanted learner or adds a missing one.
     fn learners_step(
         &self,
         target: &BTreeMap<u64, u64>,
@@ -151,8 +156,11 @@ impl Members {
         Some(Step::Change(one(ConfChangeType::AddLearnerNode, *id, Some(*node))))
     }
 
-    /// Who is to vote next: the target once all that is new in it has caught up. Until then those that have take the places of voters that
-    /// are to go and are dead, for the others may be waiting for just that. The error names those that are waited for.
+    /// Returns the next set of voters, or the replicas to wait for as the error.
+    ///
+    /// This is the target once all its new replicas have caught up. Until then, caught-up replicas
+    /// replace departing voters that are down, because the remaining new replicas may be waiting
+    /// for that.
     fn next_voters(
         &self,
         target: &BTreeMap<u64, u64>,
@@ -181,12 +189,13 @@ fn single(change_type: ConfChangeType, replica_id: u64) -> MemberChange {
     MemberChange { change_type: change_type as i32, replica_id }
 }
 
-/// Whether a change takes its replica out.
+/// Returns whether a change removes its replica.
 pub(super) fn removes(change: &MemberChange) -> bool {
     change.change_type == ConfChangeType::RemoveNode as i32
 }
 
-/// One learner more or less: no vote changes, so no joint configuration is needed.
+/// Builds a change that adds or removes one learner. The voters stay the same, so it needs no joint
+/// configuration.
 fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersChange {
     MembersChange {
         transition: ConfChangeTransition::Auto as i32,
@@ -195,12 +204,14 @@ fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersC
     }
 }
 
-/// The change as raft takes it. Field by field: rust-protobuf never parses what may come from the network.
+/// Validates a change and converts it to raft's type field by field, so that rust-protobuf never
+/// parses network input.
 #[expect(clippy::needless_update, reason = "the original of this type has more fields")]
 pub(super) fn to_raft(change: &MembersChange) -> Result<ConfChangeV2, String> {
     let transition = match change.transition {
         0 => ConfChangeTransition::Auto,
-        // An implicit one would be left by whoever leads then, and would stick if nobody does.
+        // Implicit transitions are not used: the leader at the time leaves them automatically, so
+        // the group would get stuck if there is none.
         2 => ConfChangeTransition::Explicit,
         other => return Err(format!("transition {other} is not one that is used here")),
     };
@@ -293,7 +304,8 @@ mod tests {
         let dead = |replica| Follower { is_active: false, ..follower(replica, true) };
         let group = members(&[1, 2, 3], &[], &[]);
         let none = target(&[]);
-        // Replica 3 has all there was when its node died: with 1 and 3 alone nothing could be committed, nor taken back.
+        // Replica 3 was caught up when its node died. With only 1 and 3, nothing could be
+        // committed, not even a rollback.
         let followers = [follower(2, true), dead(3)];
         let step = group.step_towards(&target(&[1, 3]), &none, 1, &followers);
         assert_eq!(step, Step::Wait(vec![3]));
@@ -303,7 +315,8 @@ mod tests {
 
     #[test]
     fn who_has_caught_up_takes_a_dead_voters_place_though_others_are_still_awaited() {
-        // 11 comes in the place of 1 on the same node, which waits until the group can do without 1: and that is only so without 3.
+        // 11 replaces 1 on the same node. That node waits until the group can spare 1, which
+        // requires replacing 3 first.
         let group = members(&[1, 2, 3], &[], &[11, 14]);
         let dead = Follower { is_active: false, ..follower(3, true) };
         let followers = [follower(1, true), dead, follower(11, false), follower(14, true)];

@@ -1,20 +1,23 @@
-//! One partition's replica: the consensus core, the worker threads that drive many cores, and the handles through which
-//! the rest of the broker appends and reads.
+//! Partition replicas: the consensus core, the workers that drive many cores, and the handles
+//! through which the rest of the broker appends and reads.
 //!
-//! Owns: the raft crate (only here), producer states, checkpoints, the order of append, sync, send. Never: gRPC, topics'
-//! names.
+//! This module encapsulates the raft crate, producer states, checkpoints, and the order of append,
+//! fsync and send. It knows neither gRPC nor topic names.
 //!
 //! # Locks
 //!
-//! A worker is locked by whoever works: its own thread, or one that brings it something small. So a thread that holds any lock must not give a
-//! worker something to do, unless that lock comes before the worker's in `crate::locks::Rank`:
+//! A worker is locked by the thread that runs it: its own, or one that submits a small input. So a
+//! thread must not submit input while it holds a lock, unless that lock precedes the worker's in
+//! `crate::locks::Rank`:
 //!
 //! ```text
-//! replicas out of service > the engine's replicas > a worker > the journal of hard states > what waits for a sync > how long syncs take
+//! out-of-service replicas > engine's replicas > worker > hard-state journal
+//!     > pending syncs > recent sync latency
 //! ```
 //!
-//! What a worker publishes, its queue, heartbeats and known leaders are leaves: held for a moment, and never two of them together. Debug builds
-//! stop at the first lock that is taken out of order.
+//! A worker's published state, its queue, heartbeats and known leaders are leaf locks: held
+//! briefly, and never two at a time. Debug builds panic on the first lock that is taken out of
+//! order.
 
 mod background;
 mod checkpoint;

@@ -1,6 +1,5 @@
-//! What is said of replicas before there are any: their settings, and how a node's workers reach others.
-//!
-//! Owns: plain types and two seams. Never: a replica.
+//! Replica settings, creation parameters, and the interfaces through which workers reach other
+//! nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,47 +9,47 @@ use highwater_storage::{CompactedReceiver, LogOptions, StagedCompaction, Storage
 
 use super::core::{NewCore, OpenError};
 
-/// Where batches for other nodes go. Never blocks; false when the batch was dropped.
+/// Sends message batches to other nodes.
 pub trait PeerSender: Send + Sync + 'static {
-    /// Queues a batch for a node.
+    /// Queues a batch for a node without blocking. Returns false if the batch was dropped.
     fn send(&self, node: u64, batch: PeerBatch) -> bool;
 }
 
-/// Compacted segments to be fetched from the node that sent a snapshot, before that is installed. At most one for a group at
-/// any time; `done` is called in any case.
+/// A request to fetch a snapshot's compacted segments from its sender, before the snapshot is
+/// installed. A group has at most one in progress. `done` must always be called.
 pub struct SegmentTransfer {
     /// The group.
     pub group: u64,
     /// The node that has the segments.
     pub from_node: u64,
-    /// Says what is wanted, and takes it.
+    /// Lists the required files and receives their contents.
     pub receiver: CompactedReceiver,
-    /// Takes what was received, or why it was not.
+    /// Called with the fetched segments, or with the reason for the failure.
     pub done: Box<dyn FnOnce(Result<StagedCompaction, String>) + Send>,
 }
 
-/// The name that [`PeerSender`] had. A second import, since there is no alias for a trait.
+/// The former name of [`PeerSender`]. It is a re-export because traits cannot be aliased.
 pub use self::PeerSender as Outbox;
-/// The name that [`SegmentTransfer`] had.
+/// The former name of [`SegmentTransfer`].
 #[deprecated(note = "it is called SegmentTransfer")]
 pub type Pull = SegmentTransfer;
 
-/// What a topic's configuration means for a partition. `None` is "no limit".
+/// The topic settings that apply to a partition. `None` means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionSettings {
-    /// Age after which records may go, in milliseconds of append time.
+    /// Age after which records may be deleted, in milliseconds of append time.
     pub retention_ms: Option<i64>,
-    /// Size of the log above which the oldest segments go.
+    /// Log size above which the oldest segments are deleted.
     pub retention_bytes: Option<u64>,
     /// Size at which a segment is rolled.
     pub segment_bytes: u64,
     /// Age at which a segment is rolled, in milliseconds.
     pub segment_ms: Option<i64>,
-    /// Of each key only the last record is kept.
+    /// Whether to keep only the last record of each key.
     pub compact: bool,
     /// How long a compacted partition keeps tombstones, in milliseconds.
     pub delete_retention_ms: i64,
-    /// Age from which on records may be compacted, in milliseconds of append time.
+    /// Minimum age before records may be compacted, in milliseconds of append time.
     pub min_compaction_lag_ms: i64,
 }
 
@@ -79,15 +78,16 @@ pub struct NewReplica {
     pub topic_id: String,
     /// Its partition's number.
     pub partition: u32,
-    /// All voters of the group with their nodes. None, and no learners either: it joins a group that exists.
+    /// The initial voters and their nodes. If this and `learners` are empty, the replica joins an
+    /// existing group.
     pub voters: BTreeMap<u64, u64>,
-    /// Replicas that follow without a vote, with their nodes.
+    /// The initial learners and their nodes.
     pub learners: BTreeMap<u64, u64>,
-    /// First image of the state machine; empty for partitions.
+    /// The state machine's initial snapshot. Empty for partitions.
     pub image: Bytes,
-    /// It should lead first.
+    /// Whether this replica should be the first leader.
     pub preferred: bool,
-    /// It belonged to its group when that was founded, even if it comes later.
+    /// Whether the replica is one of the group's initial members, even if it is created later.
     pub is_founding: bool,
     /// Its settings.
     pub settings: PartitionSettings,
@@ -111,10 +111,10 @@ impl From<NewReplica> for NewCore {
 /// Why a replica is not in service.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaError {
-    /// The log or a file beside it cannot be used.
+    /// The log or one of its metadata files cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The replica's state does not make sense.
+    /// The replica's state is invalid.
     #[error("{0}")]
     State(String),
 }

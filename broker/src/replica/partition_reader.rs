@@ -1,10 +1,9 @@
-//! One partition's records, wherever they are: in the compacted part below, in the dense log above.
-//!
-//! Owns the seam between the two, which moves up while readers read. Never: writes, or decides what is readable.
+//! Reads a partition's records from the compacted part and the log that follows it. The boundary
+//! between the two can advance during a read.
 
 use highwater_storage::{CompactedReader, LogReader, StorageError, StoredEntry};
 
-/// A read that finds its entries moved to the compacted part looks again so many times.
+/// Maximum attempts of a read whose entries keep moving to the compacted part.
 const LOOKS_MAX: usize = 10;
 
 /// Reads a partition. Cheap to clone.
@@ -14,18 +13,19 @@ pub(crate) struct PartitionReader {
     pub(crate) compacted: CompactedReader,
 }
 
-/// What one read found.
+/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Stored {
     /// Whole stored batches, in order. Compaction leaves gaps between them.
     pub entries: Vec<StoredEntry>,
-    /// Where to go on: behind the last of them. Without any, behind the gap that the read began in; or where it began.
+    /// The offset at which to continue, after the last batch. If there are no batches, it is the
+    /// end of the gap in which the read started, or else the requested offset.
     pub next_offset: u64,
 }
 
 impl PartitionReader {
-    /// The batches that hold offsets from `from` on, or the next ones behind a gap, and end at or below `to`: as many as
-    /// hold at most `bytes_max` bytes together, and at least one if there is any.
+    /// Reads batches from offset `from` (or after the gap that contains it) that end at or before
+    /// `to`. Returns at most `bytes_max` bytes, but at least one batch if there is any.
     pub(crate) fn read_offsets(
         &self,
         from: u64,
@@ -47,7 +47,7 @@ impl PartitionReader {
             looks += 1;
             match self.log.read_offsets(from.max(end), to, bytes_max) {
                 Ok(entries) => return Ok(stored(entries, from.max(end))),
-                // A compaction has moved the seam meanwhile.
+                // A compaction moved the boundary in the meantime.
                 Err(StorageError::Compacted { .. })
                     if looks < LOOKS_MAX && self.compacted.end_offset() > end => {}
                 Err(error) => return Err(error),
@@ -55,7 +55,8 @@ impl PartitionReader {
         }
     }
 
-    /// The first batch whose greatest create time is at least `timestamp_ms` and that ends behind `from`, at or below `to`.
+    /// Returns the first batch whose maximum timestamp is at least `timestamp_ms`, and that ends
+    /// after `from` and at or before `to`.
     pub(crate) fn entry_at_time(
         &self,
         timestamp_ms: i64,
@@ -70,7 +71,8 @@ impl PartitionReader {
             }
             looks += 1;
             let outcome = self.log.entry_at_time_from(timestamp_ms, from, to);
-            // What a compaction moved meanwhile was in neither.
+            // Retry if a compaction moved the boundary, because both lookups may have missed the
+            // moved entries.
             if self.compacted.end_offset() == end || looks == LOOKS_MAX {
                 return outcome;
             }

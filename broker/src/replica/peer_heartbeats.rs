@@ -1,7 +1,7 @@
-//! Which nodes are reachable: what many groups at once sleep by.
+//! Tracks node liveness, which sleeping groups rely on instead of Raft heartbeats.
 //!
-//! Owns: counts of what arrived from each node, and a worker's view of how long ago that was. Never: a clock; a worker asks once a
-//! tick, so that time in which it could not look is not held against anybody.
+//! This module counts what arrives from each node and uses no clock. A worker samples the counts
+//! once per tick, so a stall of the worker is not mistaken for a peer's silence.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,17 @@ use parking_lot::Mutex;
 
 use crate::locks::{Ordered, Rank};
 
-/// How much arrived.
+/// Counts of what was received from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Heard {
     batches: u64,
-    /// Of them with the word that all is well with the groups there.
+    /// Batches with a heartbeat, which signals that the node's workers are healthy.
     beats: u64,
-    /// Changes when the node starts again.
+    /// Identifies the node's process, and changes on restart.
     start: u64,
 }
 
-/// What arrived from each node.
+/// Counts of what was received, by node.
 #[derive(Debug)]
 pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, Heard>>>);
 
@@ -31,7 +31,8 @@ impl Default for PeerHeartbeats {
 }
 
 impl PeerHeartbeats {
-    /// Something came from a node; with a beat, which is the same from its start to its end, or with none (0).
+    /// Records a batch from `node`. `beat` identifies the sender's process, or is 0 if the batch
+    /// has no heartbeat.
     pub(super) fn heard(&self, node: u64, beat: u64) {
         let mut nodes = self.0.lock();
         let heard = nodes.entry(node).or_default();
@@ -50,19 +51,19 @@ struct Pulse {
     ticks_without_beat: u32,
 }
 
-/// Of a node that has never sent a heartbeat.
+/// The state of a node that has never sent a heartbeat.
 const NEVER: Pulse = Pulse {
     last: Heard { batches: 0, beats: 0, start: 0 },
     ticks_without_batch: u32::MAX,
     ticks_without_beat: u32::MAX,
 };
 
-/// What changed about a node.
+/// A change in a node's liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// No beat for an election timeout, or it has started again since.
+    /// The node sent no heartbeat for an election timeout, or has restarted.
     Silent(u64),
-    /// A beat after such a time.
+    /// A silent node sent a heartbeat.
     Back(u64),
 }
 
@@ -79,7 +80,7 @@ impl Liveness {
         &self.live
     }
 
-    /// Looks once a tick.
+    /// Samples the counts and returns the changes. Call it once per tick.
     pub(super) fn tick(&mut self, nodes: &PeerHeartbeats, election_ticks: u32) -> Vec<Change> {
         let mut changes = Vec::new();
         for (node, heard) in nodes.0.lock().iter() {
@@ -122,7 +123,7 @@ mod tests {
         nodes.heard(2, 7);
         assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
         assert!(watch.live().contains(&2));
-        // It lives, and one of its threads does not.
+        // The node still sends batches, but one of its workers is stuck.
         for tick in 1..=5 {
             nodes.heard(2, 0);
             let expected = if tick == 3 { vec![Change::Silent(2)] } else { vec![] };
@@ -136,7 +137,7 @@ mod tests {
         nodes.heard(2, 7);
         assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
         assert!(watch.live().contains(&2));
-        // So quick that nobody missed it.
+        // The node restarts within one timeout.
         nodes.heard(2, 8);
         assert_eq!(watch.tick(&nodes, 3), [Change::Silent(2), Change::Back(2)]);
         nodes.heard(2, 8);

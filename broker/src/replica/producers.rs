@@ -1,8 +1,7 @@
-//! What a partition remembers of its idempotent producers, so that a batch sent twice is written once.
+//! Tracks the sequence numbers and epochs of a partition's idempotent producers, so that a retried
+//! batch is written once.
 //!
-//! Owns: the rules of sequences and epochs. Never: files (see `checkpoint`) or the log.
-//!
-//! The state is a function of the log alone: every replica that has applied the same entries holds the same state.
+//! The state depends only on the log: replicas with the same entries have the same state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,22 +10,25 @@ use highwater_proto::internal::{ProducedBatch, ProducerImage};
 
 use crate::error::BrokerError;
 
-/// Batches remembered of each producer: how many it may have in flight.
+/// Batches remembered per producer, which is also how many it may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
-/// Producers remembered of each partition; the one that was silent longest is forgotten first.
+/// Maximum producers per partition. The least recently active one is evicted first.
 pub(crate) const PRODUCERS_MAX: usize = 10_000;
 
 /// Producers by id.
 ///
-/// Invariants: each producer's remembered batches follow one another in sequence, index and offset; there is at least one.
+/// Invariants: each producer's remembered batches follow one another in sequence, index and offset;
+/// there is at least one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Producers {
     by_id: BTreeMap<i64, Producer>,
-    /// Producers with batches that are proposed but not yet in the log, as they will be. Empty between bursts.
+    /// Producer states that include proposed batches not yet in the log. Empty between calls to
+    /// `Core::propose`.
     staged: BTreeMap<i64, Producer>,
-    /// Index of each producer's last batch, to find the one that was silent longest.
+    /// Producers by the index of their last batch, for eviction.
     by_last_index: BTreeMap<u64, i64>,
-    /// Ids are issued in roughly ascending order, so a new producer's id is above this one.
+    /// The highest evicted ID. IDs are issued in roughly ascending order, so a new producer's is
+    /// higher.
     evicted_id_max: Option<i64>,
 }
 
@@ -48,7 +50,8 @@ pub(crate) struct Produced {
 }
 
 impl Producers {
-    /// What to do with a batch: `None` to append it, or the original of which it is a duplicate.
+    /// Validates a batch's epoch and sequence. Returns the original if it is a duplicate, or `None`
+    /// if it should be appended.
     pub(crate) fn check(&self, header: &BatchHeader) -> Result<Option<Produced>, BrokerError> {
         let producer_id = header.producer_id;
         let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
@@ -90,7 +93,7 @@ impl Producers {
         Ok(None)
     }
 
-    /// Takes a proposed batch into account for the checks of those behind it, until [`Producers::unstage`].
+    /// Includes a proposed batch in the checks of later ones, until [`Producers::unstage`].
     pub(crate) fn stage(&mut self, header: &BatchHeader, produced: Produced) {
         if header.is_idempotent() {
             let id = header.producer_id;
@@ -101,12 +104,12 @@ impl Producers {
         }
     }
 
-    /// Forgets what was staged: the batches are in the log now, and recorded, or were dropped.
+    /// Clears the staged batches, which by now have been either recorded or dropped.
     pub(crate) fn unstage(&mut self) {
         self.staged.clear();
     }
 
-    /// Remembers a batch that is in the log. Batches without a producer leave no trace.
+    /// Records a batch that is in the log. Ignores non-idempotent batches.
     pub(crate) fn record(&mut self, header: &BatchHeader, produced: Produced) {
         if !header.is_idempotent() {
             return;
@@ -119,7 +122,8 @@ impl Producers {
         producer.push(header.producer_epoch, produced);
         self.by_last_index.insert(produced.index, id);
         if self.by_id.len() >= PRODUCERS_MAX {
-            // Present once the table is full, which tells a checkpoint from one of an older release.
+            // Set this once the table is full, to distinguish our checkpoints from those of older
+            // releases.
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {

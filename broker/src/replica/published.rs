@@ -1,4 +1,5 @@
-//! What a worker publishes of one replica. Owns: the place. Never: waits for the worker.
+//! The per-replica state that a worker publishes, which handles read without waiting for the
+//! worker.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,7 +14,7 @@ use super::partition_reader::PartitionReader;
 use crate::locks::Ordered;
 use crate::metrics::TopicTraffic;
 
-/// What a worker publishes of one replica.
+/// The state shared between a replica's worker and its handles.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) group: u64,
@@ -29,12 +30,13 @@ pub(crate) struct Shared {
     /// Refreshed a few times a second.
     pub(crate) followers: Ordered<Mutex<Vec<Follower>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,
-    /// Looked up once: whoever publishes and reads must not wait for a lock to be counted.
+    /// Cached, so that counting produce and fetch traffic takes no lock.
     pub(crate) traffic: OnceLock<Arc<TopicTraffic>>,
 }
 
 impl Shared {
-    /// The last entry that is applied and durable here: up to it nothing is ever truncated.
+    /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
+    /// it.
     pub(crate) fn settled_index(&self) -> u64 {
         self.settled.load(Ordering::Acquire)
     }

@@ -1,6 +1,5 @@
-//! The segment log as the raft crate sees it.
-//!
-//! Owns: the crate's `Storage` trait. Never: writes; the core appends to the log and this only reads.
+//! Implements the raft crate's `Storage` trait over the segment log. It only reads; the core does
+//! the appending.
 
 use std::cell::RefCell;
 
@@ -14,20 +13,20 @@ use raft::{GetEntriesContext, RaftState};
 use super::convert;
 use super::envelope::{EntryKind, to_raft_entry};
 
-/// Entries of a fetch that names no limit.
+/// Maximum bytes of entries per read.
 const FETCH_BYTES_MAX: u64 = 8 << 20;
 
-/// What raft reads. The core keeps its fields up to date.
+/// Raft's read-only view of a replica's storage. The core keeps its fields up to date.
 pub(crate) struct RaftLog {
     pub(crate) reader: LogReader,
     pub(crate) compacted: CompactedReader,
     pub(crate) members: ConfState,
-    /// As of the start, for `initial_state` only.
+    /// The hard state at startup, used only by `initial_state`.
     pub(crate) hard_state: HardState,
-    /// What a follower that is behind the log's start gets.
+    /// The snapshot for followers that are behind the log start.
     pub(crate) snapshot: ReplicaCheckpoint,
-    /// A read that failed. Raft cannot be told in every case, so the core looks here after every call and quarantines the
-    /// replica.
+    /// The error of a failed read. It cannot always be returned to raft, so the core checks this
+    /// after every call and quarantines the replica.
     pub(crate) damage: RefCell<Option<String>>,
 }
 
@@ -58,8 +57,8 @@ impl raft::Storage for RaftLog {
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         let bytes_max = max_size.into().unwrap_or(u64::MAX).min(FETCH_BYTES_MAX);
-        // What is sent, or means something to the state machine, is verified; of a batch that is applied nothing is looked at, and
-        // summing it once more would be a sixteenth of a loaded broker's time.
+        // Verify checksums, except for batches that are only being applied. Their payload is not
+        // used, and checksumming it again would take a sixteenth of a loaded broker's time.
         let is_sent = context.can_async();
         let verify = |meta: &EntryMeta| is_sent || meta.kind != EntryKind::Batch as u8;
         match self.reader.entries_verified_if(low, high, bytes_max, verify) {
@@ -67,8 +66,8 @@ impl raft::Storage for RaftLog {
             Err(StorageError::Compacted { .. }) => {
                 Err(raft::Error::Store(raft::StorageError::Compacted))
             }
-            // "Temporarily unavailable" is only understood where entries are sent; elsewhere the crate would panic, and no entries
-            // is an answer that harms nobody until the core has seen the damage.
+            // The raft crate handles "temporarily unavailable" only when sending entries, and
+            // panics elsewhere. An empty result is harmless until the core sees the error.
             Err(error) => {
                 let unavailable = self.damaged(&error);
                 if context.can_async() { Err(unavailable) } else { Ok(Vec::new()) }
@@ -104,7 +103,8 @@ impl raft::Storage for RaftLog {
         }
         let manifest = self.compacted.manifest();
         if manifest.as_ref().is_some_and(|m| m.end.first_index != self.snapshot.index + 1) {
-            // The log's prefix is about to be dropped; until then the two do not fit together.
+            // The log's prefix is about to be dropped. Until then, the manifest and the checkpoint
+            // do not match.
             return Err(raft::Error::Store(raft::StorageError::SnapshotTemporarilyUnavailable));
         }
         let compacted = manifest.as_ref().map(convert::manifest_to_wire);
@@ -124,7 +124,7 @@ impl raft::Storage for RaftLog {
     }
 }
 
-/// Decodes what [`RaftLog::snapshot`] made; the metadata beside it must agree.
+/// Decodes a snapshot built by [`RaftLog::snapshot`], and checks it against its metadata.
 pub(crate) fn decode_snapshot(snapshot: &Snapshot) -> Result<ReplicaCheckpoint, String> {
     let checkpoint = ReplicaCheckpoint::decode(Bytes::clone(&snapshot.data))
         .map_err(|error| format!("snapshot does not decode: {error}"))?;

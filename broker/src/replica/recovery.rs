@@ -1,6 +1,7 @@
-//! What a node has of a group that has lost its majority, and how the group goes on with it.
+//! Recovers a group that has lost its majority from this node's best copy, including copies that
+//! were set aside.
 //!
-//! Owns: finding copies, also those that were set aside, and putting the best one in place. Never: decides that it may; the caller has.
+//! The caller decides whether recovery is allowed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::engine::{Engine, PartitionSettings, ReplicaError};
 use super::handle::PartitionHandle;
 use crate::sorting::sort_by_key;
 
-/// Interval at which a replay is checked for its end.
+/// Interval at which to poll for the end of a replay.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A copy of a group's log on this node.
@@ -25,7 +26,7 @@ pub(crate) struct ReplicaCopy {
     pub(crate) end_offset: u64,
     /// Why it cannot be used.
     pub(crate) damage: Option<String>,
-    /// Where it lies, if it was set aside.
+    /// The copy's directory, if it was set aside.
     pub(crate) set_aside: Option<PathBuf>,
 }
 
@@ -45,7 +46,8 @@ impl ReplicaCopy {
         Self { leader_epoch: 0, last_index: 0, end_offset: 0, damage: Some(why), set_aside }
     }
 
-    /// Of two copies the higher one has all that was acknowledged in the other.
+    /// Returns a sort key. Of two copies, the higher-ranked one has all the acknowledged entries of
+    /// the other.
     pub(crate) fn rank(&self) -> (bool, u64, u64) {
         (self.damage.is_none(), self.leader_epoch, self.last_index)
     }
@@ -62,7 +64,8 @@ impl PartitionHandle {
 }
 
 impl Engine {
-    /// Every copy of a group on this node, the best one first. Blocks: logs that are out of service are read, and stay as they are.
+    /// Returns all local copies of a group, best first. Blocks while it reads out-of-service logs,
+    /// which it does not modify.
     pub(crate) fn copies(&self, group: u64) -> Result<Vec<ReplicaCopy>, StorageError> {
         let mut copies = Vec::new();
         match self.get(group) {
@@ -106,8 +109,8 @@ impl Engine {
         }
     }
 
-    /// Makes the best copy here the only member of its group, as replica `replica`, in a term above `leader_epoch`. It is out of service
-    /// then, to be opened by the caller.
+    /// Makes the best local copy the sole member of its group, with ID `replica`. It will lead in a
+    /// term above `leader_epoch`. The caller must then open the replica.
     pub(crate) async fn go_on_alone(
         &self,
         group: u64,
@@ -126,12 +129,12 @@ impl Engine {
             self.put_back(from, group)?;
         }
         let saved = self.saved(group)?.state.unwrap_or_default();
-        // The best copy may have lost its end: more than it holds cannot be had any more.
+        // The best copy may have lost its tail, and those entries cannot be recovered.
         let commit = saved.commit.min(best.last_index);
         let term = leader_epoch.max(best.leader_epoch).max(saved.term);
         let state = HardState { term, vote: 0, commit };
         {
-            // Durable before the replica has the id that it belongs to.
+            // The hard state must be durable before the replica takes the new ID.
             let mut journal = self.inner.journal.lock();
             journal.put(&[(joined_key(replica), state)])?;
             journal.sync_point().sync().map_err(|source| StorageError::Io {

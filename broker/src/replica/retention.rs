@@ -1,6 +1,6 @@
-//! When old records may go: by age, by size, and when segments are rolled because of their age.
+//! Retention rules: when records expire by age or size, and when segments are rolled by age.
 //!
-//! Owns: the rules. The leader proposes a new start of the log; every replica unlinks after applying it. Never: unlinks.
+//! The leader proposes a new log start offset. Each replica removes its segments after applying it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,21 +11,22 @@ use super::core::{Core, Effects};
 use super::options::PartitionSettings;
 use super::wall_clock::DIFFERENCE_MAX_MS;
 
-/// The time of a look.
+/// The time of a retention check.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
-    /// `None` if it cannot be believed: then nothing is old.
+    /// `None` if the wall clock is not trusted, in which case nothing expires by age.
     pub(crate) wall_ms: Option<i64>,
     pub(crate) monotonic: Duration,
 }
 
-/// Segments whose entries are stamped far ahead of now, since a clock was wrong when they came: they age from when they were first seen as
-/// they are now, sealed or not. By their stamps they would stay until the clocks have caught up.
+/// Tracks segments with timestamps far in the future, written while a clock was wrong. They age
+/// from when they were first seen in their current state (active or sealed). Otherwise they would
+/// be kept until the clock catches up.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead(HashMap<(u64, bool), Duration>);
 
 impl Ahead {
-    /// Whether a time in a segment is longer ago than `age_ms`.
+    /// Returns whether `time_ms`, a timestamp in `segment`, is more than `age_ms` ago.
     fn is_over(&mut self, segment: (u64, bool), time_ms: i64, age_ms: i64, now: Now) -> bool {
         let Some(now_ms) = now.wall_ms else { return false };
         if time_ms.saturating_sub(now_ms) <= DIFFERENCE_MAX_MS {
@@ -37,8 +38,8 @@ impl Ahead {
     }
 }
 
-/// Rolls an old segment, drops what is below the start of the log already, and on the leader answers the start of the log to
-/// propose, if it should move.
+/// Rolls an old active segment and discards the segments below the log start offset. On the leader,
+/// returns a new log start offset to propose, if any.
 pub(crate) fn check(
     core: &mut Core,
     settings: &PartitionSettings,
@@ -52,7 +53,7 @@ pub(crate) fn check(
     if is_to_be_rolled(core, settings, now, ahead)
         && let Err(error) = core.roll(effects)
     {
-        // On a full disk what follows may make the room that this needs.
+        // Continue: on a full disk, the following steps may free the space that the roll needs.
         tracing::warn!(group = core.group(), %error, "a segment could not be rolled; trying again later");
     }
     core.begin_discard(effects);
@@ -75,7 +76,7 @@ pub(crate) fn check(
     };
     let mut start = visible.log_start_offset;
     for segment in sealed {
-        // A segment goes for its size only when the rest is still larger than what is allowed.
+        // Delete a segment for size only if the remainder still reaches the limit.
         let is_too_much = excess >= segment.bytes;
         if !(is_too_old(segment) || is_too_much) || segment.end_offset > visible.high_watermark {
             break;
@@ -88,23 +89,24 @@ pub(crate) fn check(
     (start > visible.log_start_offset).then_some(start)
 }
 
-/// What may go as a whole.
+/// A segment of the log or the compacted part, as the unit of deletion.
 #[derive(Debug)]
 struct Deletable {
     first_index: u64,
     end_offset: u64,
     bytes: u64,
-    /// What its age counts from, if that is known.
+    /// The timestamp from which its age is measured, if known.
     time_ms: Option<i64>,
 }
 
-/// The segments that hold what is still there, the active one last: those of the compacted part, then those of the log.
+/// Returns the retained segments in order: those of the compacted part, then those of the log,
+/// ending with the active one.
 fn segments(core: &mut Core, log_start: u64) -> Vec<Deletable> {
     let compacted = core.partition_reader().compacted.manifest();
     let compacted_to = compacted.as_ref().map_or(0, |manifest| manifest.end.first_index);
     let compacted = compacted.into_iter().flat_map(|manifest| manifest.segments);
     let compacted = compacted.filter(|segment| segment.end_offset > log_start);
-    // When its records were appended is not kept; their own times are, and go by those in Kafka, too.
+    // Compacted segments keep no append times, so use the record timestamps, as Kafka does.
     let compacted = compacted.map(|segment| Deletable {
         first_index: segment.first_index,
         end_offset: segment.end_offset,
@@ -118,13 +120,13 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<Deletable> {
         time_ms: Some(segment.last_append_time_ms),
     };
     let log = core.log_mut().segments();
-    // What was compacted is on its way out of the log.
+    // Skip segments that are already compacted and about to leave the log.
     let log = log.iter().filter(|segment| segment.end_index > compacted_to);
     compacted.chain(log.map(of_log)).collect()
 }
 
-/// The active segment is rolled when its first record is older than a segment may be, or than records are kept: while it takes entries,
-/// nothing in it can go.
+/// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`.
+/// Records cannot be deleted while their segment is active.
 fn is_to_be_rolled(
     core: &mut Core,
     settings: &PartitionSettings,
@@ -252,7 +254,7 @@ mod tests {
             let found = look(&mut core, &settings(2_000, 1_000), Some(now_ms), Duration::ZERO);
             start = found.unwrap_or(start);
         }
-        // 15 events are two seconds old, or in one segment with one that is not.
+        // About 15 events are at most two seconds old, or share a segment with one that is.
         assert!((80..90).contains(&start), "{start}");
     }
 
@@ -279,7 +281,8 @@ mod tests {
         let day = |days: u32| Some(START_MS + i64::from(days) * DAY_MS);
         publish(&mut core, START_MS);
         assert_eq!(at(&mut core, 0, day(0)), None);
-        // While it is wrong it is not believed; what is published then has its time all the same.
+        // The wrong clock is not trusted, but records published in the meantime still get its
+        // timestamps.
         publish(&mut core, START_MS + 365 * DAY_MS);
         assert_eq!(at(&mut core, 0, None), None);
         publish(&mut core, START_MS);
@@ -294,7 +297,7 @@ mod tests {
     fn a_log_whose_first_segment_went_before_anything_else_was_saved_is_opened_again() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let (mut core, mut hard_state, persist) = new_leader(&disk);
-        // Rolled between append and commit: the checkpoint knows nothing as applied.
+        // Roll between append and commit, so that the checkpoint records nothing as applied.
         let mut effects = Effects::default();
         core.roll(&mut effects).unwrap();
         for checkpoint in &effects.checkpoints {

@@ -1,7 +1,7 @@
-//! Reads sealed segments again and again, slowly, so that rot is found while other replicas are still whole.
+//! Slowly and repeatedly rereads sealed segments, to detect corruption while other replicas are
+//! still intact.
 //!
-//! Owns: the pace, and whom it tells. Never: repairs; a replica that is told of damage goes out of service, and the layer
-//! above has it repaired.
+//! A corrupt replica is quarantined, and the cluster layer repairs it.
 
 use std::time::Duration;
 
@@ -11,12 +11,13 @@ use super::background::Stopping;
 use super::handle::PartitionHandle;
 use crate::metrics::Metrics;
 
-/// Read at once.
+/// Bytes per read.
 const STEP_BYTES: u64 = 256 << 10;
-/// Pause after a round in which there was next to nothing to read.
+/// Delay between rounds, so that the thread does not spin when there is little to read.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The thread's body. `replicas` lists what is in service, `None` once there is no engine any more.
+/// Runs the scrubber thread. `replicas` returns the replicas in service, or `None` once the engine
+/// is gone.
 pub(super) fn run(
     bytes_per_s: u64,
     metrics: &Metrics,
@@ -41,14 +42,14 @@ struct Pace {
     stopping: Stopping,
 }
 
-/// One round over one replica; `None` if the thread should end.
+/// Scrubs one replica. Returns `None` if the thread should stop.
 fn scrub(replica: &PartitionHandle, pace: &Pace, metrics: &Metrics) -> Option<()> {
     let reader = &replica.shared.reader;
     scrub_part(replica, pace, metrics, |from| reader.compacted.scrub(from, STEP_BYTES))?;
     scrub_part(replica, pace, metrics, |from| reader.log.scrub(from, STEP_BYTES))
 }
 
-/// One round over what is above, or below, the seam.
+/// Scrubs either the compacted part or the log.
 fn scrub_part(
     replica: &PartitionHandle,
     pace: &Pace,

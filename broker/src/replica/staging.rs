@@ -1,13 +1,13 @@
-//! Directories that are being made: they have names that count for nothing. Owns: those names.
+//! Staging directories for replicas that are being created.
 
 use std::path::Path;
 
 use highwater_storage::{Disk, StorageError};
 
-/// What the name of a directory that is being made begins with: no group's does.
+/// The name prefix of staging directories. No group directory starts with it.
 pub(super) const STAGING_PREFIX: &str = "new-";
 
-/// Removes what a crash left of directories that were being made.
+/// Removes the staging directories that a crash left behind.
 pub(super) fn remove_unfinished(disk: &dyn Disk, groups: &Path) -> Result<(), StorageError> {
     for name in disk.list(groups).map_err(io("list", groups))? {
         if name.starts_with(STAGING_PREFIX) {

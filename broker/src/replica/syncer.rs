@@ -1,8 +1,11 @@
-//! What makes appends durable: group commit without a timer.
+//! Makes appends durable, using group commit without a timer: the next batch accumulates while an
+//! fsync runs.
 //!
-//! Owns: the order journal, then logs, and the thread that does it; checkpoints are left to `chores` once what they speak of is durable. While one sync runs, the next group gathers.
-//! Whoever has little to sync while nothing else is synced does it without the thread. Never: retries a failed
-//! sync; the node stops instead, since pages that failed to reach the disk may be marked clean.
+//! The hard-state journal is synced before the logs. Checkpoints go to the file threads once their
+//! entries are durable. If the syncer is idle, a caller with a small write may sync inline.
+//!
+//! A failed fsync is never retried. The node stops instead, because the kernel may have marked the
+//! unwritten pages clean.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,23 +21,23 @@ use crate::env::Clock;
 use crate::locks::{Ordered, Rank};
 use crate::metrics::Metrics;
 
-/// A disk that takes longer than this keeps only its own thread waiting.
+/// Inline syncs are disabled while recent syncs take longer than this.
 const SYNC_HERE_MAX: Duration = Duration::from_millis(2);
 
-/// What waits for the next sync.
+/// The work that is queued for the next sync.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     /// By group; a later point covers an earlier one.
     points: BTreeMap<u64, (u64, SyncPoint)>,
     pub(super) journal: bool,
-    /// Checkpoints of what this makes durable, by group.
+    /// Checkpoints of entries that this sync makes durable, by group.
     checkpoints: Vec<(u64, FileTask)>,
-    /// Groups that are gone: nothing of them is touched any more once this is answered.
+    /// Removed groups. Each sender is signalled once the group's files are no longer in use.
     removed: Vec<(u64, oneshot::Sender<()>)>,
     stop: bool,
-    /// A sync is running, on whatever thread. There is never a second one.
+    /// A sync is running on some thread. At most one runs at a time.
     running: bool,
-    /// One has failed, or was given up: nothing is synced any more.
+    /// A sync failed or was abandoned, so no further sync may run.
     has_ended: bool,
 }
 
@@ -51,33 +54,33 @@ impl Gathered {
         !self.is_empty() && !self.running
     }
 
-    /// Takes all of it to be synced; the next group gathers.
+    /// Takes the queued work and marks a sync as running.
     fn begin(&mut self) -> Self {
         std::mem::replace(self, Self { running: true, ..Self::default() })
     }
 
-    /// The logs among it.
+    /// Takes the sync points of the logs.
     pub(super) fn take_points(&mut self) -> Vec<Synced> {
         let point = |(group, (number, point))| Synced { group, number, point };
         std::mem::take(&mut self.points).into_iter().map(point).collect()
     }
 }
 
-/// What one burst of a worker wants made durable.
+/// The state that one worker iteration needs to make durable.
 #[derive(Debug, Default)]
 pub(crate) struct SyncRequest {
     pub(crate) points: Vec<Synced>,
     /// Hard states were put into the journal.
     pub(crate) journal: bool,
-    /// To be left once the points are durable, by group.
+    /// Checkpoints to write once the points are durable, by group.
     pub(crate) checkpoints: Vec<(u64, FileTask)>,
 }
 
-/// What waits for the disk, and the means to sync it.
+/// A worker's queue of pending syncs.
 pub(crate) struct Syncer {
     gathered: Ordered<Mutex<Gathered>>,
     arrived: Condvar,
-    /// How long syncs take of late.
+    /// A decaying maximum of the sync latency.
     recent: Ordered<Mutex<Duration>>,
     journal: Arc<SharedJournal>,
     clock: Arc<dyn Clock>,
@@ -107,7 +110,7 @@ impl Syncer {
         }
     }
 
-    /// Has the syncer's thread make these durable.
+    /// Queues a request for the syncer's thread.
     pub(crate) fn submit(&self, request: SyncRequest) {
         let mut gathered = self.gathered.lock();
         for synced in request.points {
@@ -118,11 +121,12 @@ impl Syncer {
         self.arrived.notify_one();
     }
 
-    /// A replica is gone; answered when no sync of it is running or waiting, and none of its chores.
+    /// Drops a removed replica's pending sync. Signals `done` once it has no running sync or file
+    /// task.
     pub(crate) fn remove(&self, group: u64, done: oneshot::Sender<()>) {
         let mut gathered = self.gathered.lock();
         if gathered.has_ended {
-            // Nothing of it is touched: whoever waits is told by the sender being dropped.
+            // Its files are not in use. Dropping the sender wakes the caller.
             return;
         }
         gathered.points.remove(&group);
@@ -130,14 +134,14 @@ impl Syncer {
         self.arrived.notify_one();
     }
 
-    /// Ends the thread after what has been submitted.
+    /// Stops the thread once the submitted work is done.
     pub(crate) fn stop(&self) {
         self.gathered.lock().stop = true;
         self.arrived.notify_one();
     }
 
-    /// Lets a thread that has little to sync do it itself, which spares two hand-overs, if nothing else is synced or waits to be, and the disk
-    /// answers quickly.
+    /// Returns a permit to sync on the calling thread, which saves two thread handoffs. Returns
+    /// `None` if another sync is running or queued, or if the disk is slow.
     pub(crate) fn begin_here(self: &Arc<Self>) -> Option<SyncHere> {
         let mut gathered = self.gathered.lock();
         let is_busy = gathered.running || gathered.has_ended || !gathered.is_empty();
@@ -148,7 +152,7 @@ impl Syncer {
         Some(SyncHere { syncer: Arc::clone(self), is_done: false })
     }
 
-    /// The thread: runs until stopped or until a sync fails, on whatever thread.
+    /// Runs the syncer's thread until it is stopped or a sync fails on any thread.
     pub(crate) fn run(&self, inbox: &dyn Queue) {
         while let Some(mut gathered) = self.take() {
             let synced = gathered.take_points();
@@ -161,9 +165,10 @@ impl Syncer {
         }
     }
 
-    /// Tells the worker what is durable now. False if nothing follows.
+    /// Reports a completed sync to the worker. Returns false if the thread must stop.
     pub(super) fn tell(&self, synced: Vec<Synced>, gathered: Gathered, inbox: &dyn Queue) -> bool {
-        // First, for what is committed by this may let the segments go that they speak of.
+        // Queue the checkpoints first, because the resulting commits may drop the segments that
+        // they cover.
         for (group, checkpoint) in gathered.checkpoints {
             self.chores.leave(group, checkpoint);
         }
@@ -177,7 +182,7 @@ impl Syncer {
         !gathered.stop
     }
 
-    /// What is to be synced next; `None` at the end.
+    /// Waits for the next batch to sync. Returns `None` once syncing has been aborted.
     fn take(&self) -> Option<Gathered> {
         let mut gathered = self.gathered.lock();
         while !gathered.has_ended && !gathered.is_due() {
@@ -186,20 +191,20 @@ impl Syncer {
         (!gathered.has_ended).then(|| gathered.begin())
     }
 
-    /// The same for who does not wait.
+    /// Returns the next batch to sync, if any, without blocking.
     #[cfg(test)]
     pub(super) fn take_now(&self) -> Option<Gathered> {
         let mut gathered = self.gathered.lock();
         (!gathered.has_ended && gathered.is_due()).then(|| gathered.begin())
     }
 
-    /// Nothing is synced any more, and nobody waits for it.
+    /// Stops all syncing permanently and releases the waiters.
     fn end(&self) {
         *self.gathered.lock() = Gathered { has_ended: true, ..Gathered::default() };
         self.arrived.notify_one();
     }
 
-    /// No sync is running any more.
+    /// Marks the running sync as finished.
     fn rest(&self) {
         let mut gathered = self.gathered.lock();
         gathered.running = false;
@@ -208,10 +213,10 @@ impl Syncer {
         }
     }
 
-    /// False if the node must stop.
+    /// Syncs the journal if requested, then the logs. Returns false if the node must stop.
     pub(super) fn try_sync(&self, journal: bool, points: &[Synced]) -> bool {
         let Err(error) = self.sync(journal, points) else { return true };
-        // The error page says why this is not retried: RELIABILITY, "fsyncgate".
+        // Retrying is unsafe ("fsyncgate"): the failed pages may already be marked clean.
         (self.fatal)(format!(
             "fsync failed: {error}. The node stops, so that it acknowledges nothing that may be lost. Replace or repair the disk, then start again"
         ));
@@ -233,21 +238,21 @@ impl Syncer {
         let took = self.clock.monotonic() - started;
         self.metrics.sync_done(took.as_secs_f64(), points.len());
         let mut recent = self.recent.lock();
-        // A slow one is remembered for some time.
+        // Decay slowly, so that one slow sync disables inline syncs for a while.
         *recent = took.max(*recent - *recent / 8);
         Ok(())
     }
 }
 
-/// The right to sync on the thread that holds this: nobody else does meanwhile. Let go without a sync that succeeded, it ends all syncing: what
-/// comes later may rest on what should have become durable.
+/// An exclusive permit to sync on the current thread. Dropping it without a successful sync stops
+/// all syncing, because later writes may depend on the unsynced ones.
 pub(crate) struct SyncHere {
     syncer: Arc<Syncer>,
     is_done: bool,
 }
 
 impl SyncHere {
-    /// Makes these durable. False if the node must stop.
+    /// Syncs the logs. Returns false if the node must stop.
     pub(crate) fn sync(mut self, points: &[Synced]) -> bool {
         self.is_done = self.syncer.try_sync(false, points);
         self.is_done
@@ -273,7 +278,8 @@ mod tests {
     use crate::env::{SystemClock, spawn_thread};
     use crate::replica::inbox::Inbox;
 
-    /// A syncer with its thread, whose end is told, and something to sync.
+    /// Starts a syncer thread. Returns the syncer, a channel that signals the thread's exit, and a
+    /// point to sync.
     fn start(disk: &SimDisk) -> (Arc<Syncer>, mpsc::Receiver<()>, Synced) {
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
@@ -305,7 +311,7 @@ mod tests {
         (syncer, ended, Synced { group: 1, number: 1, point: log.sync_point() })
     }
 
-    /// A broker in somebody else's process waits for this thread when it stops.
+    /// An embedded broker joins this thread on shutdown.
     #[test]
     fn the_thread_ends_after_a_sync_on_another_one_that_failed_or_never_came() {
         for fails in [true, false] {
@@ -317,7 +323,7 @@ mod tests {
                 disk.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
                 assert!(!here.sync(&[synced]));
             } else {
-                // As by a panic on the way to it.
+                // This simulates a panic before the sync.
                 drop(here);
             }
             let (done, removed) = oneshot::channel();

@@ -12,7 +12,8 @@ use crate::error::BrokerError;
 /// topic has this name.
 const QUEUE: &str = "";
 
-/// The offset and timestamp of the first record from offset `start` on with at least `timestamp_ms`.
+/// The offset and timestamp of the first record from offset `start` on with at least
+/// `timestamp_ms`.
 pub(super) async fn first_in_batch(
     handle: &PartitionHandle,
     entry: StoredEntry,

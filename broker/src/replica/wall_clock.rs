@@ -1,7 +1,7 @@
-//! Whether the time of day can be believed: what is deleted for its age is gone for good.
+//! Decides whether the wall clock can be trusted, since deletion by age is irreversible.
 //!
-//! Owns: the comparison of this machine's clock with its own past and with the clocks of other nodes. A real-time clock may be wrong before the
-//! network has set it, and that of a restored machine stands still. Never: reads time itself (`env::Clock` does), or decides what follows.
+//! The clock is compared with its own history and with other nodes' clocks. A real-time clock may
+//! be wrong until it is synchronized, and a restored machine's clock has stood still.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,14 +12,16 @@ use parking_lot::Mutex;
 use crate::env::Clock;
 use crate::metrics::Metrics;
 
-/// Clocks that differ by no more than this agree: nobody sets retention by less.
+/// Clocks within this distance are considered to agree. Retention is not expected to need finer
+/// precision.
 pub(super) const DIFFERENCE_MAX_MS: i64 = 3_600_000;
-/// Without another node to ask, a clock that jumped ahead is believed after so long: who saw it had the time to set it right.
+/// Without peers, a clock that jumped forward is trusted after this long, which gives an operator
+/// time to correct it.
 const ALONE_MIN: Duration = Duration::from_secs(24 * 3_600);
-/// What another node said of its clock counts for so long.
+/// How long a peer's clock reading remains valid.
 const HEARD_MAX: Duration = Duration::from_secs(60);
 
-/// The time of day, with doubt.
+/// A wall clock that detects forward jumps.
 #[derive(Debug)]
 pub(super) struct WallClock {
     clock: Arc<dyn Clock>,
@@ -27,13 +29,14 @@ pub(super) struct WallClock {
     state: Mutex<State>,
 }
 
-/// Clocks are kept as what they are ahead of this process' monotonic time: that stays the same as long as nobody sets them.
+/// Clock readings, stored as offsets from this process's monotonic time. An offset stays constant
+/// unless the clock is set.
 #[derive(Debug, Default)]
 struct State {
     believed_ms: Option<i64>,
-    /// Since when the clock has been somewhere else, and where.
+    /// When the untrusted jump was seen, and the offset after it.
     doubted: Option<(Duration, i64)>,
-    /// By node, with the time it was heard.
+    /// The receive time and offset of each peer's last reading.
     others: HashMap<u64, (Duration, i64)>,
 }
 
@@ -42,7 +45,7 @@ impl WallClock {
         Self { clock, metrics, state: Mutex::default() }
     }
 
-    /// What another node's clock says; 0 if it did not say.
+    /// Records a peer's clock reading. 0 means that it sent none.
     pub(super) fn heard(&self, node: u64, wall_ms: i64) {
         if wall_ms != 0 {
             let now = self.clock.monotonic();
@@ -50,8 +53,9 @@ impl WallClock {
         }
     }
 
-    /// The time of day, unless it may be too late: as long as others say so, or nobody can say why it jumped. One that is early deletes nothing
-    /// too soon.
+    /// Returns the wall-clock time, or `None` if it may be too far ahead: ahead of at least half of
+    /// the peers or, without peers, after a recent jump. A clock that is behind is harmless,
+    /// because it deletes nothing early.
     pub(super) fn now_ms(&self) -> Option<i64> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.wall_ms());
         let mut state = self.state.lock();
@@ -94,7 +98,7 @@ impl State {
             Some((since, to)) if own.abs_diff(to) <= DIFFERENCE_MAX_MS.unsigned_abs() => {
                 now.saturating_sub(since) >= ALONE_MIN
             }
-            // Another jump: the time begins anew.
+            // Another jump restarts the waiting period.
             _ => {
                 self.doubted = self.doubted.map(|_| (now, own));
                 false
@@ -172,13 +176,13 @@ mod tests {
             let right = clock.wall_ms() - clock.wrong_by_ms.load(Relaxed);
             (2..).zip(wrong_by_ms).for_each(|(node, wrong)| wall.heard(node, right + wrong));
         };
-        // Wrong from the start, before the network has set it.
+        // The clock is wrong from the start, before it is synchronized.
         clock.wrong_by_ms.store(YEAR_MS, Relaxed);
         tell([0, 0]);
         assert_eq!(wall.now_ms(), None);
         tell([YEAR_MS, 0]);
         assert_eq!(wall.now_ms(), None, "as many say this as that");
-        // The machines stood still together.
+        // All machines were suspended together.
         tell([YEAR_MS, YEAR_MS]);
         assert!(wall.now_ms().is_some());
         clock.wrong_by_ms.store(0, Relaxed);

@@ -1,7 +1,8 @@
-//! A worker: drives many cores.
+//! The worker, which drives many cores.
 //!
-//! Owns: the burst. Drain the inbox, step and tick the cores, propose what was asked, then in one go hand to the syncer what must
-//! become durable, send one batch to each peer node, answer waiters. Never: waits for a disk sync or a socket.
+//! Each iteration drains the inbox, steps and ticks the cores, and submits their proposals. It then
+//! sends one request to the syncer, one batch to each peer node, and the responses to clients. It
+//! never waits for an fsync or a socket.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,33 +30,35 @@ use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
 
-/// Payload bytes after which a batch to a peer is sent and another begun. With one more message it still fits a request.
+/// Payload bytes at which a peer batch is sent and a new one started. One more message still fits
+/// in a request.
 const PEER_BATCH_BYTES: usize = 3 << 20;
-/// Ticks between two looks for room on a full disk.
+/// Ticks between attempts to refill the disk reserve.
 const RESERVE_TICKS: u64 = 8;
 /// Ticks between two refreshes of what a leader publishes about its followers.
 const FOLLOWERS_TICKS: u64 = 4;
-/// Ticks between two words to other nodes of what this one's clock says. The first comes when they are first reachable.
+/// Ticks between clock readings sent to peers. The first is sent when a peer becomes reachable.
 const TELL_CLOCK_TICKS: u64 = 256;
-/// Ticks between two notes of how far logs have come: what is lost of one after that is noticed when it is opened.
+/// Ticks between records of log progress in the journal. If a log loses recorded entries, that is
+/// detected when it is opened.
 const NOTE_TICKS: u64 = 16;
 
 const _: () =
     assert!(PEER_BATCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX + (1 << 16) < 8 << 20);
 
-/// Who waits for a proposal or a proof, and since when.
+/// The response channel and arrival time of each pending request, by token.
 type Answers = HashMap<u64, (oneshot::Sender<Result<Answer, BrokerError>>, Duration)>;
 
-/// What a burst leaves to the thread that ran it.
+/// What the calling thread must do after an iteration.
 pub(crate) enum BurstResult {
     Nothing,
-    /// To sync at once; the syncer waits for it.
+    /// Sync these points immediately. The syncer is blocked until then.
     ToSync(SyncHere, Vec<Synced>),
-    /// Nothing more is done, by anybody.
+    /// The worker has stopped.
     Ended,
 }
 
-/// Many cores, and what was asked of them.
+/// A set of cores and their pending requests.
 pub(crate) struct Worker {
     pub(crate) inbox: Arc<dyn Queue>,
     pub(crate) syncer: Arc<Syncer>,
@@ -71,49 +74,50 @@ pub(crate) struct Worker {
     pub(crate) reserve: Arc<DiskReserve>,
     pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
-    /// Boxed: a tree of large values is half empty.
+    /// Boxed, because B-tree nodes are about half empty and the values are large.
     pub(crate) replicas: BTreeMap<u64, Box<Replica>>,
     pub(crate) answers: Answers,
     pub(crate) next_token: u64,
     pub(crate) dirty: Vec<u64>,
-    /// Groups whose logs have moved.
+    /// Groups with log progress to record in the journal.
     pub(crate) moved: Vec<u64>,
-    /// Groups at which retention looks in the next burst: all from time to time, and those that have begun another segment and
-    /// whose size is limited.
+    /// Groups due for a retention check: periodically all of them, and size-limited ones when they
+    /// start a new segment.
     pub(crate) to_retain: Vec<u64>,
     /// The groups that tick.
     pub(crate) awake: BTreeSet<u64>,
-    /// Those that do not, by the tick at which they are looked at again. Some have been woken since.
+    /// Sleeping groups, by the tick of their next check. Some may have woken since.
     pub(crate) alarms: BTreeMap<u64, Vec<u64>>,
     pub(super) pulses: Arc<PeerHeartbeats>,
     pub(super) watch: Liveness,
     pub(crate) election_ticks: u32,
     pub(crate) feature_level: u32,
     pub(crate) ticks: u64,
-    /// The same, for others to see.
+    /// A copy of `ticks` for other threads.
     pub(crate) ticks_seen: Arc<AtomicU64>,
-    /// How many replicas were ever quarantined, for others to see.
+    /// How many replicas were ever quarantined, for other threads.
     pub(crate) quarantines: Arc<AtomicU64>,
-    /// Commits that are not told yet.
+    /// Commit messages that have not been sent yet.
     pub(super) held: DelayedCommits,
-    /// Those who bring something may wait for a quick disk.
+    /// Whether submitting threads may fsync inline on a fast disk.
     pub(crate) may_stay: bool,
     pub(crate) next_tick: Duration,
     pub(crate) next_retention: Duration,
-    /// The inputs of a burst, kept for the room they take.
+    /// The input buffer, reused between iterations.
     pub(crate) inputs: Vec<Input>,
-    /// When this burst began.
+    /// When the current iteration started.
     pub(crate) now: Duration,
 }
 
 impl Worker {
-    /// How long nothing is due by the clock.
+    /// Returns the time until the next tick or delayed commit is due.
     pub(crate) fn until_due(&self) -> Duration {
         let due_at = self.held.due_at().map_or(self.next_tick, |at| at.min(self.next_tick));
         due_at.saturating_sub(self.clock.monotonic())
     }
 
-    /// Does all that waits in the inbox; the worker's own thread also what is due by the clock, and what takes files away.
+    /// Runs one iteration over all queued inputs. On the worker's own thread (`ticks`), it also
+    /// ticks and applies retention.
     pub(crate) fn burst(&mut self, stay: MaySync, ticks: bool) -> BurstResult {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.take(&mut inputs);
@@ -128,7 +132,8 @@ impl Worker {
         self.inputs = inputs;
         let now = self.now;
         if ticks && now >= self.next_tick {
-            // A late thread ticks once: time in which it could not have heard a heartbeat is not held against the leader.
+            // Tick only once after a stall, so that the stall is not mistaken for missed
+            // heartbeats.
             self.next_tick = now + self.tick;
             self.tick();
         }
@@ -203,7 +208,7 @@ impl Worker {
             Input::Remove { group, done } => {
                 self.awake.remove(&group);
                 if let Some(replica) = self.replicas.remove(&group) {
-                    // Opened again, it must not know less than it does now of what had been durable.
+                    // Save its progress, so that it still knows what was durable if it is reopened.
                     self.save([&replica.core].into_iter());
                     self.abandon(replica);
                 }
@@ -224,7 +229,7 @@ impl Worker {
                         note_refusal(group, from, core.step_snapshot(message, staged, effects));
                     }),
                     Err(why) => {
-                        // The leader sends another snapshot, of what it has by then.
+                        // The leader will send a new snapshot.
                         tracing::warn!(group, %why, "the compacted segments of a snapshot could not be fetched");
                     }
                 }
@@ -256,7 +261,7 @@ impl Worker {
         }
     }
 
-    /// Gives whoever asks something of a replica a token, under which the core will answer.
+    /// Registers a request and returns the token that its response will carry.
     fn expect_answer(
         &mut self,
         group: u64,
@@ -273,7 +278,7 @@ impl Worker {
         Some((token, replica))
     }
 
-    /// Passes a message on unless it is a snapshot with compacted segments: those are fetched first.
+    /// Returns the message, unless it is a snapshot whose compacted segments must be fetched first.
     fn without_files(&mut self, group: u64, from_node: u64, message: Message) -> Option<Message> {
         let Some(replica) = self.replicas.get_mut(&group) else { return Some(message) };
         let Some(manifest) = replica.core.files_wanted(&message) else { return Some(message) };
@@ -292,7 +297,7 @@ impl Worker {
         None
     }
 
-    /// Tells everyone who waits for a replica that it is gone.
+    /// Fails all pending requests of a removed replica.
     fn abandon(&mut self, mut replica: Box<Replica>) {
         replica.core.abandon(&mut replica.effects);
         for said in std::mem::take(&mut replica.effects.quiesces) {
@@ -306,14 +311,14 @@ impl Worker {
             replica.effects.answers.push((token, Err(refusal)));
         }
         self.answer(replica.effects.answers);
-        // Whoever waits for records of it is told to look again.
+        // Wake the readers that wait for its records.
         replica.shared.visible.send_modify(|visible| {
             visible.is_leader = false;
             visible.serves = false;
         });
     }
 
-    /// Calls a core and marks it for this burst's flush.
+    /// Calls a core and marks it for this iteration's flush.
     fn on(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             call(&mut replica.core, &mut replica.effects);
@@ -321,7 +326,7 @@ impl Worker {
         }
     }
 
-    /// Calls every core, and marks those that have something to do for it.
+    /// Calls every core, and marks those that the call woke up.
     fn on_all(&mut self, mut call: impl FnMut(&mut Core, &mut Effects)) {
         for replica in self.replicas.values_mut() {
             let was_asleep = replica.core.is_asleep();
@@ -369,8 +374,8 @@ impl Worker {
         }
     }
 
-    /// Has written down how far those logs have come that moved, until all that is in them is committed. Not here: the journal may have to
-    /// begin a new file.
+    /// Records the progress of logs that have advanced, repeating until they are fully committed. A
+    /// file thread does the write, because the journal may have to start a new file.
     fn note_reached(&mut self) {
         let mut reached = Vec::with_capacity(self.moved.len());
         self.moved.retain(|group| {
@@ -385,7 +390,7 @@ impl Worker {
         }
     }
 
-    /// Others go by it when they doubt their own clocks.
+    /// Sends the wall-clock time to peers, which use it to validate their own clocks.
     fn tell_clock(&self, nodes: impl IntoIterator<Item = u64>) {
         let clock_ms = self.clock.wall_ms();
         for node in nodes {
@@ -393,7 +398,7 @@ impl Worker {
         }
     }
 
-    /// Those whose time has come ask again, or are woken.
+    /// Renews or ends the sleep of replicas whose timers have expired.
     fn look_at_sleepers(&mut self) {
         let later = self.alarms.split_off(&(self.ticks + 1));
         for group in std::mem::replace(&mut self.alarms, later).into_values().flatten() {
@@ -405,7 +410,7 @@ impl Worker {
         }
     }
 
-    /// Notes after a burst whether a replica ticks on, and if not, when it is looked at again.
+    /// Updates whether a replica needs ticks after an iteration, and sets its timer if it sleeps.
     fn note_rest(&mut self, group: u64) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         if let Some(tick) = replica.alarm.note(&replica.core, self.ticks) {
@@ -418,7 +423,7 @@ impl Worker {
         }
     }
 
-    /// Takes the reserve's room back once there is some, and publishing goes on.
+    /// Refills the disk reserve once there is space, which lets publishing resume.
     fn refill_reserve(&self) {
         let was_whole = self.reserve.is_whole();
         let is_settled = was_whole && !self.reserve.is_watched();
@@ -486,7 +491,8 @@ impl Worker {
         }
     }
 
-    /// Carries out the effects of a burst: the sync starts first, and runs while messages and answers go out.
+    /// Executes an iteration's effects. The sync starts first, and runs while messages and
+    /// responses are sent.
     fn flush(&mut self, stay: MaySync) -> BurstResult {
         let mut request = SyncRequest::default();
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
@@ -532,7 +538,7 @@ impl Worker {
                 }
             }
             for outbound in effects.messages {
-                // The cluster's own decisions are awaited on every node.
+                // Every node waits for metadata commits, so never delay those.
                 let passed = if replica.core.is_machine() {
                     Some(outbound)
                 } else {
@@ -571,7 +577,7 @@ impl Worker {
                 *size = 0;
             }
         }
-        // What is to go out must not wait for the disk.
+        // Do not sync inline if that would delay outgoing messages or responses.
         let has_news = !answers.is_empty() || !batches.is_empty();
         let is_little = appended_bytes <= LITTLE_BYTES as u64;
         let may_stay = self.may_stay && stay == MaySync::Yes && is_little && !has_news;
@@ -609,7 +615,7 @@ impl Worker {
     ) -> BurstResult {
         if !hard_states.is_empty() {
             if let Err(error) = self.journal.lock().put(hard_states) {
-                // Without it no vote may be cast and no entry of a new term acknowledged.
+                // Without the journal, no vote may be cast and no entry of a new term acknowledged.
                 (self.fatal)(format!("the hard-state journal cannot be written: {error}"));
                 return BurstResult::Ended;
             }
@@ -629,7 +635,7 @@ impl Worker {
         BurstResult::Nothing
     }
 
-    /// Puts into the journal what it should know of replicas that go out of service.
+    /// Writes the hard state and progress of stopping replicas to the journal.
     fn save<'a>(&self, cores: impl Iterator<Item = &'a Core>) {
         let known = cores.map(|core| {
             let key = core.journal_key();
@@ -642,7 +648,8 @@ impl Worker {
         }
     }
 
-    /// Saves what makes the next start quick, and shows at it what a log has lost.
+    /// Saves all hard states on shutdown, which speeds up the next start and lets it detect lost
+    /// entries.
     fn finish(&mut self) {
         self.save(self.replicas.values().map(|replica| &replica.core));
         self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() });
@@ -679,7 +686,7 @@ fn send(
     }
 }
 
-/// Shows readers and routers what changed.
+/// Publishes a replica's changed state to readers and request routing.
 fn publish(
     replica: &mut Replica,
     metrics: &Metrics,

@@ -1,8 +1,12 @@
-//! Discarding old segments in two steps, so that nobody who publishes waits for it: what must be durable first is written by a thread that
-//! may wait for the disk, and only then the segments leave the log.
+//! Drops old segments in two steps, so that producers never wait for it. A background thread first
+//! makes the new log start durable, and only then does the core remove the segments from the log.
 //!
-//! Owns: that order. The file `replica` knows the start of the log, a checkpoint says what holds before the first entry that is left, the
-//! log's own start stands; then the segments go, and their files last. Never: decides from where on records are kept.
+//! The order is:
+//! 1. The `replica` file with the log start offset, and a checkpoint of the state before the first
+//!    remaining entry, become durable.
+//! 2. The log's own `start` file becomes durable.
+//! 3. The segments leave the log.
+//! 4. Their files are removed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,27 +19,27 @@ use highwater_storage::{
 use super::{Core, Effects, Quarantine, rebuild};
 use crate::replica::checkpoint::SmallFiles;
 
-/// What must be durable before segments go.
+/// The state that must be durable before segments are dropped.
 #[derive(Debug)]
 pub(crate) struct Discard {
     files: SmallFiles,
     reserve: Arc<DiskReserve>,
     log: LogReader,
     state: ReplicaState,
-    /// All up to here is applied, and what it changed stands in `state`.
+    /// The applied index. `state` reflects all entries up to it.
     applied: u64,
-    /// `None` if no segment goes yet, and only the file `replica` is behind.
+    /// `None` if no segment can be dropped yet and only the `replica` file needs updating.
     start: Option<NewStart>,
 }
 
-/// It is durable.
+/// The result of storing a [`DiscardRequest`]: its segments can now be dropped.
 #[derive(Debug)]
 pub(crate) struct Discardable {
     applied: u64,
     start: Option<(NewStart, ReplicaCheckpoint)>,
 }
 
-/// Segments that have left the log, and the checkpoints of before them.
+/// Segments that have left the log. Their files and older checkpoints still have to be removed.
 #[derive(Debug)]
 pub(crate) struct Discarded {
     files: SmallFiles,
@@ -44,28 +48,28 @@ pub(crate) struct Discarded {
 }
 
 impl Discard {
-    /// Makes it durable; waits for the disk. [`Core::discard`] wants to know the outcome.
+    /// Makes the state durable, blocking on the disk. Pass the result to [`Core::discard`].
     pub(crate) fn store(self) -> Result<Discardable, StorageError> {
         Self::store_together(&[&self]).map(|mut stored| stored.remove(0)).or_else(|error| {
             if !error.is_disk_full() {
                 return Err(error);
             }
-            // This makes room.
+            // Dropping segments frees space, so it may use the reserve.
             self.reserve.release();
             Self::store_together(&[&self]).map(|mut stored| stored.remove(0))
         })
     }
 
-    /// The same for several replicas of a node: they wait for the disk together, three times in all.
+    /// Stores the requests of several replicas with three shared syncs in total.
     pub(crate) fn store_all(discards: Vec<Self>) -> Vec<Result<Discardable, StorageError>> {
         match Self::store_together(&discards.iter().collect::<Vec<_>>()) {
             Ok(stored) => stored.into_iter().map(Ok).collect(),
-            // One by one it shows whose fault it is.
+            // Retry individually to find out which replica fails.
             Err(_) => discards.into_iter().map(Self::store).collect(),
         }
     }
 
-    /// All or an error.
+    /// Stores all requests, or returns the first error.
     fn store_together(discards: &[&Self]) -> Result<Vec<Discardable>, StorageError> {
         let Some(disk) = discards.first().map(|discard| &**discard.files.disk()) else {
             return Ok(Vec::new());
@@ -78,7 +82,8 @@ impl Discard {
                 source,
             })
         };
-        // This may read a good part of a log. Others wait from the next line on, if they have states of these replicas to store.
+        // This may read much of a log, so do it before staging, which blocks other writers of these
+        // replicas' state.
         let checkpoints = discards.iter().map(|discard| discard.checkpoint());
         let checkpoints = checkpoints.collect::<Result<Vec<_>, _>>()?;
         let staged =
@@ -92,7 +97,7 @@ impl Discard {
             states.push(state);
             starts.extend(start);
         }
-        // The log begins later only once what it then leans on is there.
+        // Move the log start only after the state and checkpoint that it depends on are durable.
         sync(&[], &dirs)?;
         drop(states);
         if !starts.is_empty() {
@@ -106,7 +111,8 @@ impl Discard {
         Ok(outcome.collect())
     }
 
-    /// What holds before the first entry that is left; its file is there, but perhaps not durable.
+    /// Returns the checkpoint before the first remaining entry. Its file exists afterwards, but may
+    /// not be durable.
     fn checkpoint(&self) -> Result<Option<ReplicaCheckpoint>, StorageError> {
         let Self { files, log, applied, start, .. } = self;
         let Some(start) = start else { return Ok(None) };
@@ -131,7 +137,7 @@ impl Discard {
     }
 }
 
-/// What must be durable of one replica, written but not synced.
+/// One replica's files, written but not yet fsynced.
 struct Staged<'a> {
     state: StagedNewest<'a>,
     start: Option<StagedStart<'a>>,
@@ -146,7 +152,7 @@ impl Staged<'_> {
 }
 
 impl Discarded {
-    /// Removes the files. Should a crash bring any back, they are too old to be looked at.
+    /// Removes the files. If a crash brings any back, they precede the log start and are ignored.
     pub(crate) fn remove_files(self) {
         self.dropped.remove_files();
         let first_index = self.first_index;
@@ -157,8 +163,9 @@ impl Discarded {
 }
 
 impl Core {
-    /// Begins to discard sealed segments whose records are all below the start of the log, or in the compacted part: the driver stores
-    /// what [`Effects::discard`] says and calls [`Self::discard`]. Does nothing while that is under way.
+    /// Starts discarding sealed segments that lie entirely below the log start offset or have been
+    /// compacted. The driver stores [`Effects::discard`] and then calls [`Self::discard`]. Does
+    /// nothing while a discard is in progress.
     pub(crate) fn begin_discard(&mut self, effects: &mut Effects) {
         if self.discarding.is_some() || self.broken.is_some() {
             return;
@@ -169,14 +176,15 @@ impl Core {
         let sealed = &segments[..segments.len().saturating_sub(1)];
         let compacted_to = self.compacted.end().map(|end| end.first_index);
         let condemned = sealed.iter().take_while(|s| {
-            // The log goes on where the compacted part ends, whatever the start of the log is: the next compaction moves that end up.
+            // The log must continue where the compacted part ends, regardless of the log start
+            // offset. The next compaction moves that boundary.
             let superfluous = match compacted_to {
                 Some(compacted_to) => s.end_index <= compacted_to,
                 None => s.end_offset <= log_start,
             };
             superfluous && s.end_index <= applied + 1
         });
-        // A state machine's checkpoints drop what is before them.
+        // A state machine's log is truncated when it is checkpointed instead.
         let last = condemned.last().filter(|_| self.machine.is_none());
         let first_index = last.map(|last| last.end_index);
         let start = first_index.and_then(|first_index| self.log.new_start(first_index));
@@ -193,15 +201,17 @@ impl Core {
             start,
         };
         if first_index.is_some_and(|first_index| first_index > applied) {
-            // The log is to begin with a segment that a new leader may still cut away, or replace while it is empty. Nothing may come in
-            // between: it is done here and now. Such a log hardly moves.
+            // The log would start with a segment that a new leader may still truncate, or replace
+            // while it is empty. Discard synchronously so that neither can interleave. Such a log
+            // is nearly idle.
             self.discard(discard.store(), effects);
         } else {
             effects.discard = Some(Box::new(discard));
         }
     }
 
-    /// What must be durable is, or could not be stored: lets the segments go, or tries again at the next look at retention.
+    /// Completes a discard by dropping its segments. If storing failed, the next retention check
+    /// retries.
     pub(crate) fn discard(
         &mut self,
         stored: Result<Discardable, StorageError>,
@@ -212,7 +222,7 @@ impl Core {
             return;
         }
         if begun_at != Some(self.log.first_index()) {
-            // A snapshot has replaced the log meanwhile, and whatever was found was found in the middle of that.
+            // A snapshot replaced the log in the meantime, so the result is stale.
             return self.begin_discard(effects);
         }
         let Discardable { applied, start } = match stored {
@@ -239,7 +249,7 @@ impl Core {
                 first_index: start.first_index(),
             });
         }
-        // There may be more by now.
+        // More segments may have become obsolete in the meantime.
         self.begin_discard(effects);
     }
 }

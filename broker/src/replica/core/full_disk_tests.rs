@@ -1,4 +1,4 @@
-//! Cores on disks that fill up: nothing is quarantined, and service resumes by itself.
+//! Tests that a full disk does not quarantine a replica, and that service resumes automatically.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,8 @@ struct Member {
     reserve: Arc<DiskReserve>,
 }
 
-/// Replicas 1.. of one group; messages arrive at once unless a replica is cut off.
+/// The replicas of one group, numbered from 1. Messages arrive immediately unless a replica is cut
+/// off.
 struct Group {
     members: BTreeMap<u64, Member>,
     cut: BTreeSet<u64>,
@@ -63,7 +64,7 @@ impl Group {
         group
     }
 
-    /// Calls a core and carries out everything that follows, at once.
+    /// Calls a core and synchronously executes all resulting effects.
     fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).unwrap().core, &mut effects);
@@ -79,7 +80,7 @@ impl Group {
         }
     }
 
-    /// Answers the messages to send, with their sender.
+    /// Executes `effects` and returns the messages to send, each with its sender.
     fn carry_out(&mut self, replica: u64, mut effects: Effects) -> VecDeque<(u64, Message)> {
         let core = &mut self.members.get_mut(&replica).unwrap().core;
         while let Some(persist) = effects.persist.take() {
@@ -116,7 +117,7 @@ impl Group {
         &self.members[&replica].core
     }
 
-    /// Lets a replica append `count` batches in one burst; the tokens.
+    /// Proposes `count` batches in one call and returns their tokens.
     fn publish(&mut self, replica: u64, count: u64, bytes: usize) -> Vec<u64> {
         let proposals: Vec<Proposal> = (0..count)
             .map(|_| {
@@ -148,7 +149,7 @@ impl Group {
         }
     }
 
-    /// No more than what is used now, and `more` bytes.
+    /// Limits the disk to its current usage plus `more` bytes.
     fn fill(&mut self, replica: u64, more: u64) {
         let disk = &self.members[&replica].disk;
         disk.set_capacity(Some(disk.used_bytes() + more));
@@ -246,7 +247,8 @@ fn batches_are_refused_but_a_new_log_start_is_taken_while_the_disk_is_full() {
     group.assert_in_service();
 }
 
-/// The entry that makes room stands behind batches that the leader has taken: followers without room take those too.
+/// The entry that frees space follows batches that the leader has already accepted, so full
+/// followers must accept those too.
 #[test]
 fn a_new_log_start_gets_through_to_followers_without_room() {
     let mut group = Group::new(3, RESERVE_BYTES);
@@ -263,7 +265,7 @@ fn a_new_log_start_gets_through_to_followers_without_room() {
     let trim = Proposal { token: 1_000, body: ProposalBody::AdvanceLogStart(7) };
     group.call(1, |core, effects| core.propose(vec![trim], 1, effects));
     assert_eq!(group.outcome(1_000), "ok");
-    // But not without end: the other half of the reserve is for what runs the group.
+    // There is a limit: the other half of the reserve is kept for control entries.
     let mut waiting = None;
     for _ in 0..60 {
         let token = group.publish(1, 1, 20 << 10)[0];
@@ -292,7 +294,8 @@ fn a_restarted_replica_is_elected_on_a_full_disk() {
     group.assert_in_service();
 }
 
-/// Replica 1 leads alone with entries that nobody else has, and then meets those of a later leader on a full disk.
+/// Gives replica 1 uncommitted entries as an isolated leader, then reconnects it to a newer leader
+/// with its disk full.
 fn diverge(reserve_bytes: u64) -> Group {
     let mut group = Group::new(3, reserve_bytes);
     group.publish(1, 2, 20 << 10);
@@ -319,7 +322,7 @@ fn a_diverged_replica_cuts_its_end_on_a_full_disk_and_catches_up_later() {
     assert_eq!(group.core(1).visible().high_watermark, 3);
 }
 
-/// Without the reserve the same ends in a quarantine: the test above can fail.
+/// Shows that the previous test can fail: without a reserve, the replica is quarantined.
 #[test]
 fn without_a_reserve_it_cannot() {
     let group = diverge(0);

@@ -1,4 +1,5 @@
-//! What no replica of ours says, in the name of one: it may cost this replica its service, never the process.
+//! Fuzzes a core with forged peer messages. They may quarantine the replica, but must never cause a
+//! panic.
 
 use bytes::Bytes;
 use highwater_proto::internal::{
@@ -13,11 +14,11 @@ use super::test_group::{Group, Member};
 use super::*;
 use crate::replica::convert;
 
-/// Groups that are set up anew. Each costs some elections.
+/// Number of groups to create. Each costs a few elections.
 const GROUPS: u64 = 400;
 const MESSAGES: usize = 60;
 
-/// Says things around what the replica has, where the boundaries are.
+/// Generates messages with terms and indexes near the replica's own, to hit boundary cases.
 struct Liar {
     random: SmallRng,
 }
@@ -71,7 +72,8 @@ impl Liar {
             data: if liar.random.random() { Bytes::new() } else { liar.bytes() },
             context: liar.bytes(),
         };
-        // Most say what belongs to their type; the others are refused before anything else is looked at.
+        // Most messages match their type, because mismatched ones are rejected before any other
+        // check.
         let msg_type = *convert::FROM_PEERS.choose(&mut self.random).unwrap() as i32;
         let is = |kind: MessageType| msg_type == kind as i32;
         let is_odd = self.random.random_ratio(1, 20);
@@ -111,7 +113,7 @@ impl Liar {
     }
 }
 
-/// Carries out what follows at this replica; nothing is sent.
+/// Executes the replica's local effects, without sending messages.
 fn carry_out(member: &mut Member, mut effects: Effects) {
     while let Some(persist) = effects.persist.take() {
         persist.point.sync().unwrap();
@@ -146,13 +148,13 @@ fn no_message_whatever_it_says_panics() {
             victim.core.tick(&[1, 2, 3].into(), &mut effects);
             carry_out(victim, effects);
             if victim.core.broken().is_some() {
-                // It hears nothing more.
+                // A quarantined replica ignores further messages.
                 quarantined += 1;
                 break;
             }
         }
     }
-    // None is rare: otherwise this says nothing.
+    // The test is only meaningful if every outcome is common.
     let seen = format!("{refused} refused, {taken} taken, {quarantined} quarantined");
     println!("{seen}");
     assert!(refused > 1_000 && taken > 1_000 && quarantined > 5, "{seen}");

@@ -1,4 +1,4 @@
-//! Installing a snapshot with compacted segments, cut short at every step: the replica is the old one or the new one.
+//! Tests that installing a snapshot with compacted segments is atomic when interrupted at any step.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -35,7 +35,7 @@ fn config(disk: &Arc<dyn Disk>) -> CoreConfig {
     }
 }
 
-/// One of three replicas, with nothing in its log.
+/// Creates one of three replicas, with an empty log.
 fn replica(sim: &SimDisk) -> (Arc<dyn Disk>, Core) {
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     disk.create_dir_all(Path::new("data/groups")).unwrap();
@@ -57,7 +57,7 @@ fn replica(sim: &SimDisk) -> (Arc<dyn Disk>, Core) {
     (disk, core)
 }
 
-/// A snapshot from replica 102 and what was fetched for it: one entry below its end.
+/// Returns a snapshot from replica 102 and its fetched segments, which hold one entry.
 fn snapshot(core: &Core) -> (Message, highwater_storage::StagedCompaction) {
     let mut writer = core.partition_reader().compacted.writer(1 << 20);
     let meta = EntryMeta {
@@ -91,7 +91,7 @@ fn snapshot(core: &Core) -> (Message, highwater_storage::StagedCompaction) {
     (message, staged)
 }
 
-/// Whether the replica is the new one; it must be all of it.
+/// Returns whether the snapshot was installed, and asserts that it was not installed partially.
 fn is_new(core: &mut Core) -> bool {
     let read = core.partition_reader().read_offsets(0, u64::MAX, u64::MAX).unwrap();
     if core.log_mut().first_index() < END.first_index {

@@ -1,7 +1,7 @@
-//! Membership changes in the core: which may be proposed, what applying one does, and which senders count.
+//! Validates and applies membership changes, and decides which senders to accept.
 //!
-//! Owns: the order in which a change becomes effective. It is durable in the file `replica` before this replica says anything more:
-//! what it acknowledges next may rest on its knowing that the change was committed. Never: decides on a change.
+//! An applied change is durable in the `replica` file before the replica sends anything else,
+//! because its next acknowledgement may depend on knowing that the change was committed.
 
 use highwater_proto::internal::{MembersChange, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::StorageError;
@@ -14,11 +14,12 @@ use crate::error::BrokerError;
 use crate::replica::convert;
 use crate::replica::members::{self, Follower, Members};
 
-/// Senders that are newer than what is known here, remembered so that they can be answered.
+/// Maximum number of senders to remember that are not yet known members, so that responses can
+/// reach them.
 const STRANGERS_MAX: usize = 16;
 
 impl Core {
-    /// Refuses what raft would silently replace by an empty entry.
+    /// Rejects changes that raft would silently replace with an empty entry.
     pub(super) fn check_members_change(&self, change: &MembersChange) -> Result<(), BrokerError> {
         let refuse = |why: String| BrokerError::InvalidArgument { field: "members".into(), why };
         members::to_raft(change).map_err(refuse)?;
@@ -28,8 +29,8 @@ impl Core {
                 why: "another membership change of the partition is not applied yet".into(),
             });
         }
-        // A change may have been planned before another one was applied. A replica that went with that has no address any more: as a voter it
-        // would never be asked for its vote.
+        // The change may have been planned before another one was applied. A replica removed by
+        // that one has no known node, so as a voter it would never receive a vote request.
         let is_known =
             |id: &u64| self.state.nodes.contains_key(id) || change.nodes.contains_key(id);
         let mut stay = change.changes.iter().filter(|it| !members::removes(it));
@@ -53,7 +54,7 @@ impl Core {
         Ok(())
     }
 
-    /// Applies a committed change, once: what the file `replica` reflects already is not done again.
+    /// Applies a committed change, unless the `replica` file already reflects it.
     pub(super) fn apply_members(
         &mut self,
         entry: &Entry,
@@ -74,7 +75,7 @@ impl Core {
                 self.take_members(conf, change);
                 Ok(Answer::MembersChanged)
             }
-            // Every replica comes to the same end: the entry changes nothing.
+            // The failure is deterministic, so the entry is a no-op on every replica.
             Err(why) => {
                 tracing::warn!(group = self.group, index = entry.index, %why, "membership change without effect");
                 Err(BrokerError::InvalidArgument { field: "members".into(), why })
@@ -108,27 +109,29 @@ impl Core {
         self.members_changed = true;
     }
 
-    /// A leader that is no member any more would keep the others quiet without serving them.
+    /// Steps down if this leader is no longer a voter. Its heartbeats would otherwise prevent an
+    /// election.
     fn step_down_if_removed(&mut self) {
         let members = &self.raw.store().members;
         let votes =
             [&members.voters, &members.voters_outgoing].iter().any(|v| v.contains(&self.replica));
         if self.raw.raft.state == StateRole::Leader && !votes {
-            // The others hear of the commit that removed it.
+            // Send the followers the commit index that covers the removal.
             self.raw.ping();
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, 0);
         }
     }
 
-    /// A checkpoint as it goes into snapshots: with the members as they are now, which may be newer than its entries. A replica
-    /// that is new finds itself among them, and skips the changes that they reflect already.
+    /// Adds the current membership to a checkpoint for use as a snapshot. The membership may be
+    /// newer than the checkpoint's entries: a new replica then finds itself in it, and skips the
+    /// changes that it already reflects.
     pub(super) fn with_members(&self, mut checkpoint: ReplicaCheckpoint) -> ReplicaCheckpoint {
         describe_members(&self.state, &mut checkpoint);
         checkpoint
     }
 
-    /// Takes members, nodes and what goes with them from a snapshot.
+    /// Adopts the membership and node mapping of a snapshot.
     pub(super) fn install_members(&mut self, checkpoint: &ReplicaCheckpoint, conf: &ConfState) {
         self.state.members = Some(convert::members_to_wire(conf));
         take_from_checkpoint(checkpoint, &mut self.state);
@@ -136,8 +139,9 @@ impl Core {
         self.members_changed = true;
     }
 
-    /// A message came from a replica on this node. Remembered if the replica is none that is known here, so that it can be
-    /// answered before its membership arrives. An error if the replica is another node's: no node speaks for another one.
+    /// Checks that `replica` is on the sending `node`, so that a node cannot impersonate another
+    /// node's replica. An unknown replica is remembered, so that responses can reach it before its
+    /// membership is applied here.
     pub(crate) fn check_sender_node(&mut self, replica: u64, node: u64) -> Result<(), String> {
         if let Some(&owner) = self.state.nodes.get(&replica)
             && owner != node
@@ -153,21 +157,23 @@ impl Core {
         Ok(())
     }
 
-    /// Node of a replica that may be written to.
+    /// Returns the node to which messages for `replica` are sent.
     pub(crate) fn node_of(&self, replica: u64) -> Option<u64> {
         let known = self.state.nodes.get(&replica).or_else(|| self.strangers.get(&replica));
         known.copied()
     }
 
-    /// Whether a message may be heard at all. Who leads or stands for election may be a member by a change that this replica has
-    /// not applied yet; refused, it would be missing for ever what it lacks, or the group a vote that it needs. So raft decides on
-    /// these by their terms and logs, as it does for members. Everything else counts only if it is from a member.
+    /// Rejects messages from non-members, except from leaders and candidates.
+    ///
+    /// A leader or candidate may have joined through a change that this replica has not applied
+    /// yet. Rejecting it could keep this replica from ever catching up, or deny the group a vote
+    /// that it needs. Raft judges such messages by term and log, as it does for members.
     pub(super) fn check_sender(&self, message: &Message) -> Result<(), String> {
         let may_be_heard = match message.get_msg_type() {
             MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {
                 message.term >= self.raw.raft.term
             }
-            // One that knows no members yet has no vote to give.
+            // A replica that knows no members yet cannot vote.
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 !self.state.nodes.is_empty()
             }
@@ -179,7 +185,7 @@ impl Core {
         Err(format!("replica {} is not a member", message.from))
     }
 
-    /// On the leader: entries each other replica lacks, and whether it holds all that was committed a moment ago.
+    /// Returns the leader's view of the other replicas, or nothing on a follower.
     pub(crate) fn followers(&self) -> Vec<Follower> {
         if !self.is_leader() {
             return Vec::new();
@@ -200,24 +206,24 @@ impl Core {
         followers
     }
 
-    /// The members, if they changed since this was last called.
+    /// Returns the membership if it has changed since the last call.
     pub(crate) fn take_changed_members(&mut self) -> Option<Members> {
         std::mem::take(&mut self.members_changed).then(|| self.members())
     }
 
-    /// Whether other members are under way: what is applied here may not be who is asked for a majority tomorrow. A new leader believes so until
-    /// it has applied what its predecessors wrote.
+    /// Returns whether a membership change may be pending, so that the applied quorum may soon be
+    /// outdated. A new leader assumes so until it has applied its predecessors' entries.
     pub(crate) fn is_changing_members(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
 
-    /// The members as applied here.
+    /// Returns the membership as applied on this replica.
     pub(crate) fn members(&self) -> Members {
         Members::new(&self.raw.store().members, &self.state.nodes)
     }
 }
 
-/// Puts the members that `state` holds into a checkpoint.
+/// Copies the membership from `state` into a checkpoint.
 pub(super) fn describe_members(state: &ReplicaState, checkpoint: &mut ReplicaCheckpoint) {
     checkpoint.members.clone_from(&state.members);
     checkpoint.nodes.clone_from(&state.nodes);
@@ -225,10 +231,11 @@ pub(super) fn describe_members(state: &ReplicaState, checkpoint: &mut ReplicaChe
     checkpoint.highest_replica_id = state.highest_replica_id;
 }
 
-/// The reverse, all but the members themselves.
+/// Copies a checkpoint's membership data into `state`, except for the `members` field itself.
 pub(super) fn take_from_checkpoint(checkpoint: &ReplicaCheckpoint, state: &mut ReplicaState) {
     if !checkpoint.nodes.is_empty() {
-        // One from before members could change has none, and then those known here are right.
+        // Checkpoints from before membership changes existed list no nodes. The known ones then
+        // remain valid.
         state.nodes.clone_from(&checkpoint.nodes);
     }
     state.members_index = checkpoint.members_index;

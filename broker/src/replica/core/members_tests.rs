@@ -1,4 +1,4 @@
-//! Cores whose group changes: replicas join, leave and lead while others crash.
+//! Tests of membership changes: replicas join, leave and lead while others crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::replica::members::Step;
 
 impl Group {
-    /// One step towards other members by whoever leads; true when there is none left to do.
+    /// Lets the current leader take one step towards `target`. Returns true once it is reached.
     fn step_towards(&mut self, target: &BTreeMap<u64, u64>) -> bool {
         self.run(|group| group.leader().is_some());
         let leader = self.leader().unwrap();
@@ -47,7 +47,7 @@ impl Group {
         panic!("not there: {:?}", self.states());
     }
 
-    /// Everything that was acknowledged is on all of these replicas, and they agree on who belongs to the group.
+    /// Asserts that these replicas hold all acknowledged records and agree on the membership.
     fn check(&mut self, ids: &[u64]) {
         self.ticks(60);
         let leader = self.leader().expect("somebody leads");
@@ -117,7 +117,8 @@ fn all_replicas_are_replaced_at_once_and_the_leader_among_them() {
     assert!(group.leader().unwrap() > 3);
 }
 
-/// Found by the simulator: the voter that nobody could reach kept its group without a leader for good.
+/// Regression test from the simulator: a voter without a known node left its group permanently
+/// leaderless.
 #[test]
 fn a_change_that_was_planned_for_other_members_is_refused() {
     let mut group = Group::new();
@@ -130,7 +131,7 @@ fn a_change_that_was_planned_for_other_members_is_refused() {
             break leader;
         }
     };
-    // It has all that there is, so that the next step makes it a voter.
+    // Wait until the learner has caught up, so that the next step promotes it.
     let planned = loop {
         group.tick();
         let core = group.core(leader);
@@ -150,7 +151,7 @@ fn a_change_that_was_planned_for_other_members_is_refused() {
     assert!(matches!(refused, Some(Err(BrokerError::NotReady { .. }))), "{refused:?}");
 }
 
-/// Every replica loses power after every step, and whoever leads then goes on.
+/// Every replica loses power after every step, and the next leader continues the change.
 #[test]
 fn a_change_is_finished_though_the_power_fails_after_every_step() {
     let mut group = Group::new();
@@ -164,7 +165,7 @@ fn a_change_is_finished_though_the_power_fails_after_every_step() {
         for replica in 1..=5 {
             group.crash(replica);
         }
-        // A new leader takes a while to know for sure who has caught up.
+        // A new leader needs some time to confirm which followers have caught up.
         group.run(|group| group.leader().is_some());
         group.ticks(25);
     }
@@ -201,7 +202,7 @@ fn a_removed_replica_is_not_heard_and_raises_no_term() {
     group.change_to(&[1, 2, 4]);
     let term = group.core(1).visible().term;
     group.cut.clear();
-    // It has never heard that it was removed, and asks for votes for as long as it lives.
+    // Replica 3 never learned of its removal, so it keeps requesting votes.
     for _ in 0..5 {
         group.call(3, |core, _| core.campaign());
         group.ticks(30);
@@ -231,7 +232,8 @@ fn a_member_that_was_away_follows_a_leader_it_has_never_heard_of() {
         });
         group.run(|group| group.leader() == Some(4));
     }
-    // Only the stranger can give the news, and only with this vote.
+    // Replica 2 can only learn of the change from replica 4, which it does not know and which needs
+    // its vote.
     group.cut = [1, 3].into();
     group.run(|group| group.leader() == Some(4) && group.core(2).visible().leader == 4);
     group.cut.clear();
@@ -282,7 +284,7 @@ fn changes_that_cannot_be_are_refused_and_change_nothing() {
     let before = group.core(1).members();
     let leave = group.propose(1, ProposalBody::Members(Default::default()));
     assert!(matches!(group.answers[&leave], Err(BrokerError::InvalidArgument { .. })));
-    // All voters gone: raft refuses it only when it is applied.
+    // Raft rejects the removal of all voters only when the entry is applied.
     let gone = highwater_proto::internal::MembersChange {
         transition: 2,
         changes: (1..=3)

@@ -1,7 +1,7 @@
-//! Creating a replica and opening it again after a stop or a crash.
+//! Creates a replica, and reopens it after a shutdown or a crash.
 //!
-//! Owns: the order in which a replica's files come into being, and what is believed after a crash. Never: repairs; what
-//! cannot be trusted is an error, and the data stays as it is.
+//! This module fixes the order in which a replica's files are created, and decides what to trust
+//! after a crash. It never repairs: untrustworthy data is an error and is left untouched.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -31,27 +31,27 @@ use crate::replica::checkpoint::SmallFiles;
 use crate::replica::convert;
 use crate::replica::raft_log::RaftLog;
 
-/// Groups are born with a truncated index above 0, so that a replica that comes later always gets its members by
-/// snapshot.
+/// A new group starts with its log truncated at this nonzero index, so that a replica that joins
+/// later always receives the membership in a snapshot.
 pub(super) const INITIAL_INDEX: u64 = 5;
 /// Term of the truncated entry.
 const INITIAL_TERM: u64 = 5;
 /// Ticks for which a new group's preferred leader campaigns early.
 const BIRTH_TICKS: u32 = 20;
 
-/// What a replica needs beside its files.
+/// The configuration and dependencies of a core.
 pub(crate) struct CoreConfig {
     pub(crate) disk: Arc<dyn Disk>,
     /// The replica's own directory.
     pub(crate) dir: PathBuf,
     pub(crate) log: LogOptions,
-    /// Room for what must be written even on a full disk.
+    /// Reserved space for writes that must succeed on a full disk.
     pub(crate) reserve: Arc<DiskReserve>,
-    /// Proof that the directory is on disk as it is, if nobody has written there since.
+    /// Proof that the directory is already fsynced. Valid only if nothing was written to it since.
     pub(crate) settled: Option<Arc<SyncedTree>>,
     pub(crate) heartbeat_ticks: u32,
     pub(crate) election_ticks: u32,
-    /// Idle ticks after which the group may sleep; 0 is never.
+    /// Idle ticks after which the group may sleep. 0 disables sleeping.
     pub(crate) quiet_ticks: u32,
     pub(crate) seed: u64,
     /// Present for the metadata group only.
@@ -59,25 +59,26 @@ pub(crate) struct CoreConfig {
     pub(crate) logger: slog::Logger,
 }
 
-/// A replica that does not exist yet.
+/// The parameters for creating a replica.
 pub(crate) struct NewCore {
     pub(crate) group: u64,
     pub(crate) replica: u64,
     pub(crate) topic_id: String,
     pub(crate) partition: u32,
-    /// The group's first voters, with their nodes. None, and no learners either: it joins a group that exists.
+    /// The initial voters and their nodes. If this and `learners` are empty, the replica joins an
+    /// existing group.
     pub(crate) voters: BTreeMap<u64, u64>,
-    /// Replicas that follow without a vote, with their nodes.
+    /// The initial learners and their nodes.
     pub(crate) learners: BTreeMap<u64, u64>,
-    /// The state machine's first image; empty for partitions.
+    /// The state machine's initial snapshot. Empty for partitions.
     pub(crate) image: Bytes,
-    /// This replica should lead first.
+    /// Whether this replica should be the first leader.
     pub(crate) preferred: bool,
 }
 
 #[cfg(test)]
 impl NewCore {
-    /// The only replica of its group.
+    /// Returns the parameters for a single-replica group.
     pub(crate) fn alone() -> Self {
         Self {
             group: 7,
@@ -104,7 +105,8 @@ pub(crate) enum OpenError {
 }
 
 impl Core {
-    /// Creates a replica. The file `replica` is written last: a directory without it was never a replica and is cleared away.
+    /// Creates a replica. The `replica` file is written last, so a directory without it is
+    /// incomplete and can be cleared.
     pub(crate) fn create(config: CoreConfig, birth: NewCore) -> Result<Self, OpenError> {
         let preferred = birth.preferred;
         Self::write_files(&config, birth)?;
@@ -131,8 +133,8 @@ impl Core {
             ..ConfState::default()
         };
         let nodes: BTreeMap<u64, u64> = birth.voters.into_iter().chain(birth.learners).into_map();
-        // Without members it joins a group that exists: its log is behind every other, so that it needs a snapshot, and that
-        // brings the members.
+        // A replica without members joins an existing group. Its log is behind all others, so the
+        // leader sends it a snapshot, which includes the membership.
         let joined = nodes.is_empty();
         let (initial_index, initial_term) =
             if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM) };
@@ -164,7 +166,8 @@ impl Core {
         Ok(())
     }
 
-    /// Opens a replica for the first time. `preferred`: it should lead first.
+    /// Opens a newly created replica. If `preferred`, it campaigns early to become the first
+    /// leader.
     pub(crate) fn open_new(config: CoreConfig, preferred: bool) -> Result<Self, OpenError> {
         let mut core = Self::open(config, Saved::from(None))?.ok_or_else(|| {
             OpenError::Image("the replica that was just created is not there".into())
@@ -173,7 +176,8 @@ impl Core {
         Ok(core)
     }
 
-    /// Opens a replica; `None` if the directory holds none. `saved` is what the journal knows of it.
+    /// Opens a replica, or returns `None` if the directory has none. `saved` is its record in the
+    /// hard-state journal.
     pub(crate) fn open(
         mut config: CoreConfig,
         saved: impl Into<Saved>,
@@ -193,7 +197,7 @@ impl Core {
         let compacted = Compacted::open(Arc::clone(&config.disk), &config.dir, open_sealed)?;
         join_compacted(&mut log, &compacted, &files)?;
         if state.highest_replica_id == 0 {
-            // A file from before members could change.
+            // The file predates membership changes.
             state.highest_replica_id = state.nodes.keys().copied().max().unwrap_or(0);
         }
         let start = start_checkpoint(&files, &log, &mut state)?;
@@ -203,10 +207,11 @@ impl Core {
             (PartitionState::of_machine(&start, &log), start.index)
         } else {
             let rebuilt = rebuild::as_of(log.last_index(), &files, &log.reader())?;
-            // Starting from here raft hands over again only what may not be in the file `replica`.
+            // From this index, raft replays only entries that the `replica` file may not reflect.
             (rebuilt.state, state.applied_index.max(rebuilt.applied_index))
         };
-        // What was dropped had been applied, even if nothing else remembers it; raft does not begin below the log.
+        // Dropped entries had been applied, even if no file records that, and raft cannot start
+        // before the log.
         let applied = applied.max(log.first_index() - 1);
         commit = commit.max(applied);
         if commit > log.last_index() {
@@ -280,16 +285,20 @@ impl Core {
     }
 }
 
-/// What a replica's log must still hold. The file `replica` too shows what was committed, hence durable somewhere; but while a snapshot
-/// is being installed it is behind the log, never ahead of it.
+/// Returns how far a replica's log must reach. The applied index in the `replica` file also proves
+/// that entries were committed. During a snapshot installation that file may lag the log, but it is
+/// never ahead.
 pub(crate) fn durable_floor(saved: &Saved, state: &ReplicaState) -> DurableFloor {
     let commit = saved.state.map_or(0, |state| state.commit);
     DurableFloor { committed: commit.max(state.applied_index), promised: saved.promised }
 }
 
-/// Makes sure that the log goes on where the compacted part ends. A log that begins before that still has what the part took over
-/// (it goes at the next look at retention); one that does not reach it is what a snapshot was replacing when the node stopped,
-/// and its checkpoint is there: it was durable first.
+/// Ensures that the log continues where the compacted part ends.
+///
+/// A log that starts earlier still holds compacted entries, which the next retention check drops. A
+/// log that does not reach the compacted part was being replaced by a snapshot when the node
+/// stopped. That snapshot's checkpoint was made durable first, so the installation can be
+/// completed.
 fn join_compacted(
     log: &mut Log,
     compacted: &Compacted,
@@ -310,9 +319,11 @@ fn join_compacted(
     let before = end.first_index - 1;
     if log.reader().term(before) == Some(end.prev_term) {
         if log.last_index() == before {
-            // The segment that began here was lost with the power, having no entries yet: what stands before it is to go.
+            // The empty segment that started here was lost in a power failure. Recreate it so that
+            // the earlier ones can be dropped.
             match log.roll() {
-                // It goes once there is room for another segment; nobody reads it meanwhile.
+                // The old segment is dropped once there is space for a new one. It is not read
+                // until then.
                 Err(error) if error.is_disk_full() => {}
                 outcome => outcome?,
             }
@@ -325,15 +336,16 @@ fn join_compacted(
     }
 }
 
-/// The checkpoint that says what holds before the log's first entry: the source of snapshots. Finishes the installation
-/// of a snapshot that a crash interrupted.
+/// Returns the checkpoint at the start of the log, from which snapshots are built. Completes a
+/// snapshot installation that a crash interrupted.
 pub(super) fn start_checkpoint(
     files: &SmallFiles,
     log: &Log,
     state: &mut ReplicaState,
 ) -> Result<ReplicaCheckpoint, StorageError> {
     let before = log.first_index() - 1;
-    // A state machine's checkpoint may be ahead of the log's first entry; a partition's stands exactly before it.
+    // A state machine's checkpoint may lie within the log. A partition's must immediately precede
+    // the first entry.
     let fits = |found: &ReplicaCheckpoint| {
         log.reader().term(found.index) == Some(found.term)
             && (found.index == before || !found.state_machine.is_empty())
@@ -346,7 +358,7 @@ pub(super) fn start_checkpoint(
         state.applied_index = checkpoint.index;
         files.store_state(state)?;
     }
-    // Where the log starts *after* the checkpoint is for the entries behind it to say.
+    // A log start offset beyond the checkpoint is set by the entries that follow it.
     checkpoint.log_start_offset = state.log_start_offset.min(checkpoint.next_offset);
     describe_members(state, &mut checkpoint);
     Ok(checkpoint)

@@ -1,6 +1,4 @@
-//! What can be proposed to a replica.
-//!
-//! Owns: the form of it, and from which feature level on it may be. Never: what comes of it (`propose` does that).
+//! The kinds of proposals, and the feature level that each requires.
 
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
@@ -9,15 +7,15 @@ use highwater_proto::v1::Acks;
 
 use crate::replica::envelope::EntryKind;
 
-/// Something to append, with the token under which it will be answered.
+/// A request to append an entry. The response carries the same `token`.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) token: u64,
     pub(crate) body: ProposalBody,
 }
 
-/// The feature level from which on batches may be as compaction leaves them: before, only compacted parts had those, and nodes refuse any that
-/// come as entries.
+/// The feature level required to propose compacted batches. Older nodes expect those only in
+/// compacted segments, and reject them as log entries.
 const COMPACTED_BATCHES_LEVEL: u32 = 5;
 
 /// The sequence number at which a producer that the partition does not know may start.
@@ -35,13 +33,13 @@ pub(crate) enum FirstSequence {
     Any,
 }
 
-/// On what conditions a batch is appended.
+/// Preconditions for appending a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Conditions {
-    /// Only while this is the leader epoch.
+    /// The required leader epoch.
     pub(crate) only_in: Option<u64>,
     pub(crate) first_sequence: FirstSequence,
-    /// Only if the partition ends at this offset: what is put back is to be where it was.
+    /// The required log end offset, so that restored records keep their original offsets.
     pub(crate) at: Option<u64>,
 }
 
@@ -49,11 +47,11 @@ pub(crate) struct Conditions {
 pub(crate) enum ProposalBody {
     /// A validated batch.
     Batch { batch: Bytes, header: BatchHeader, acks: Acks, conditions: Conditions },
-    /// A command for the state machine; answered with what `apply` returned.
+    /// A state machine command. The response is the result of `apply`.
     Command(Bytes),
-    /// Moves the start of the log; answered with the new start once applied.
+    /// Advances the log start offset. The response is the new offset, once applied.
     AdvanceLogStart(u64),
-    /// Changes the members; answered once applied.
+    /// Changes the membership. The response is sent once the change is applied.
     Members(MembersChange),
 }
 
@@ -67,7 +65,7 @@ impl ProposalBody {
         }
     }
 
-    /// The feature level of the cluster from which on it may be proposed.
+    /// Returns the cluster feature level that this proposal requires.
     pub(super) fn needed_level(&self) -> u32 {
         match self {
             Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,

@@ -1,6 +1,7 @@
-//! Taking proposals: deduplication, room, offsets, and who waits for what.
+//! Accepts proposals: deduplicates them, reserves disk space, assigns offsets and registers
+//! waiters.
 //!
-//! Owns: how a burst of proposals becomes one step of raft. Never: appends; that is Ready's part.
+//! Proposals that arrive together become a single raft step. `ready.rs` appends them to the log.
 
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
@@ -20,7 +21,8 @@ use crate::replica::envelope::{EntryKind, Envelope};
 use crate::replica::producers::Produced;
 
 impl Core {
-    /// Appends what is proposed, in order, and answers each in its time. `now_ms` is the wall clock.
+    /// Proposes entries in order. Each gets a response once it reaches the requested durability.
+    /// `now_ms` is the wall-clock time.
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, now_ms: i64, effects: &mut Effects) {
         if let Some(refusal) = self.refusal() {
             for proposal in proposals {
@@ -39,7 +41,8 @@ impl Core {
             bytes: 0,
             has_batches: false,
         };
-        // What is handed over at once fits a segment: then whether there is room for it is known before raft takes it.
+        // Each draft must fit in one segment, so that its space can be reserved before raft accepts
+        // it.
         let draft_bytes_max = self.log.segment_bytes() / 2;
         let mut proposals = proposals.into_iter();
         for proposal in proposals.by_ref() {
@@ -50,7 +53,7 @@ impl Core {
             if draft.bytes >= draft_bytes_max {
                 let full = draft.split();
                 if let Err(refused) = self.commit_draft(full, effects) {
-                    // They may repeat, or follow, what was refused.
+                    // The remaining proposals may duplicate or follow the rejected ones.
                     for proposal in proposals {
                         effects.answers.push((proposal.token, Err(self.refused(refused))));
                     }
@@ -58,12 +61,12 @@ impl Core {
                 }
             }
         }
-        // What is left after a refusal is empty.
+        // After a rejection, the remaining draft is empty.
         let _ = self.commit_draft(draft, effects);
         self.derived.producers.unstage();
     }
 
-    /// Why proposals cannot be taken now, if they cannot.
+    /// Returns a constructor for the error if proposals cannot be accepted right now.
     fn refusal(&self) -> Option<Box<dyn Fn() -> BrokerError + '_>> {
         if let Some(Quarantine { why, .. }) = &self.broken {
             return Some(Box::new(move || BrokerError::Quarantined { why: why.clone() }));
@@ -74,7 +77,7 @@ impl Core {
         None
     }
 
-    /// Turns one proposal into an entry of the draft, or answers it where nothing needs to be appended.
+    /// Adds a proposal to the draft, or responds directly if nothing needs to be appended.
     fn draft(
         &mut self,
         proposal: Proposal,
@@ -191,7 +194,8 @@ impl Core {
         self.derived.producers.stage(header, produced);
     }
 
-    /// Answers a batch that is in the log (or this draft) already with the original's outcome, now or when that is known.
+    /// Returns whether the batch duplicates one in the log or this draft. If so, it gets the
+    /// original's outcome, now or once that is known.
     fn answer_duplicate(
         &mut self,
         token: u64,
@@ -213,12 +217,13 @@ impl Core {
             duplicate: true,
             append_time_ms: original.append_time_ms,
         };
-        // An original of an earlier term cannot be counted towards a quorum in this one: it is answered when committed.
+        // An entry from an earlier term cannot be counted towards a quorum in this one, so wait for
+        // its commit.
         let acks = if original.term == self.raw.raft.term { acks } else { Acks::QuorumFsync };
         let index = original.index;
         let waiter = Waiter { token, index, acks, appended, applies: false };
         if index > self.log.last_index() {
-            // Its original is in this very draft, and shares its fate.
+            // The original is in this draft, so both succeed or fail together.
             draft.waiters.push(waiter);
         } else if index <= self.committed || acks == Acks::Leader {
             effects.answers.push((token, Ok(Answer::Appended(appended))));
@@ -228,7 +233,7 @@ impl Core {
         Ok(true)
     }
 
-    /// Hands the draft to raft in one step.
+    /// Proposes the draft to raft in one step.
     fn commit_draft(&mut self, draft: Draft, effects: &mut Effects) -> Result<(), Refused> {
         if draft.entries.is_empty() {
             return Ok(());
@@ -239,7 +244,8 @@ impl Core {
             if !error.is_disk_full() {
                 return Err(self.refuse(draft.waiters, Refused::NoRoom, effects));
             }
-            // From now on batches are refused one by one, and what makes room, as the log's new start, gets through.
+            // Releasing the reserve rejects further batches individually, while entries that free
+            // space (a new log start) still get through.
             self.reserve.release();
             return Err(self.refuse(draft.waiters, Refused::DiskFull, effects));
         }
@@ -264,7 +270,7 @@ impl Core {
             self.waiters.insert(waiter);
         }
         self.settle(effects);
-        // Settling has appended the entries; only then may they be acknowledged as appended.
+        // The entries are in the log only now, so `acks=leader` cannot be acknowledged earlier.
         for waiter in at_append {
             let answer = match &self.broken {
                 None => Ok(Answer::Appended(waiter.appended)),
@@ -297,16 +303,16 @@ impl Core {
     }
 }
 
-/// Why a draft was not taken.
+/// Why a draft was rejected.
 #[derive(Clone, Copy, Debug)]
 enum Refused {
     DiskFull,
-    /// The disk would not reserve any, and is not full.
+    /// Reserving space failed although the disk is not full.
     NoRoom,
     NotLeader,
 }
 
-/// Proposals of one burst on their way into raft.
+/// Entries that are being collected for a single raft step.
 struct Draft {
     entries: Vec<Entry>,
     waiters: Vec<Waiter>,
@@ -318,7 +324,7 @@ struct Draft {
 }
 
 impl Draft {
-    /// Takes out what was drafted so far; what is drafted from now on follows it.
+    /// Takes the entries drafted so far. Later entries continue at the next index and offset.
     fn split(&mut self) -> Self {
         let rest = Self {
             entries: Vec::new(),

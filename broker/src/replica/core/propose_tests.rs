@@ -1,4 +1,4 @@
-//! Publishers that do not wait for the disks get ahead of them, but not for ever.
+//! Tests of the limits on proposals: uncommitted bytes with weak acks, and feature levels.
 
 use highwater_proto::v1::Acks;
 

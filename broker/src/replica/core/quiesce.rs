@@ -1,14 +1,19 @@
-//! Groups in which nothing happens go to sleep: neither their leader nor its followers tick, and nothing is sent.
+//! Puts idle groups to sleep: neither the leader nor its followers tick or send messages.
 //!
-//! A leader that has had nothing to do for a while, and whose followers hold all it has, asks them to sleep; once all have agreed
-//! it sleeps too. Whatever else reaches a sleeping replica wakes it: a proposal, a message, news of the nodes of the others.
-//! Sleeping is no state of the consensus: a replica that sleeps is one to which no time passes, and nothing is promised that was
-//! not before. So waking too often costs a little, and only waking too late would do harm. Three things wake a follower whose
-//! leader is gone, each on its own: its leader's node is unreachable for an election timeout (nodes say that they live, for all
-//! their groups at once), the connection to that node broke, or the leader has not asked again in time.
+//! A leader that has been idle for a while, and whose followers have caught up, sends them a sleep
+//! request. Once all agree, it sleeps too. Any other input wakes a replica: a proposal, a message,
+//! or a change in the liveness of a member's node.
 //!
-//! The idea is that of other systems with many groups: CockroachDB's quiescence, TiKV's hibernating regions.
-//! Owns: who may sleep, and what wakes. Never: counts time; its driver does, by an [`Alarm`], and calls [`Core::rest_is_over`].
+//! Sleep is not a Raft state. Time merely stops for the replica, and it makes no new promises.
+//! Waking too often is therefore cheap, and only waking too late is harmful. Three independent
+//! events wake a follower whose leader has failed:
+//! - The leader's node is unreachable for an election timeout. Nodes send one heartbeat for all
+//!   their groups.
+//! - The connection to that node breaks.
+//! - The leader does not renew its sleep request in time.
+//!
+//! This resembles CockroachDB's quiescence and TiKV's hibernating regions. The driver keeps the
+//! time with a [`WakeTimer`] and calls [`Core::sleep_expired`].
 
 use std::collections::BTreeSet;
 
@@ -17,61 +22,63 @@ use raft::StateRole;
 
 use super::{Core, Effects};
 
-/// A group that sleeps is asked again so often, in election timeouts: its leader finds out that a follower has gone astray,
-/// and its followers that their leader has.
+/// Interval at which a sleeping leader renews its request, in election timeouts. This lets the
+/// leader detect a lost follower, and followers a lost leader.
 const ASK_AGAIN_TIMEOUTS: u64 = 20;
-/// Followers wait for so many such times.
+/// Number of renewal intervals after which a follower wakes up.
 const PATIENCE: u64 = 3;
-/// A group whose members did not agree in time waits so many times longer, each time, to a power of two: on a machine that is too
-/// busy to answer, thousands that ask again and again would keep it so.
+/// Cap on the backoff exponent. The required idle time doubles whenever followers do not agree in
+/// time, because retries from thousands of groups would keep an overloaded machine overloaded.
 const FAILURES_MAX: u32 = 4;
 
 /// Whether a replica sleeps.
 #[derive(Debug, Default)]
 pub(super) enum Rest {
-    /// It ticks; `idle_ticks` of them with nothing but heartbeats.
+    /// The replica ticks normally.
     #[default]
     Awake,
-    /// A leader that waits for the agreement of some; the absent are not asked, because their nodes are unreachable.
+    /// A leader that is waiting for followers to agree. `absent` followers got no request because
+    /// their nodes are unreachable.
     Asking { waiting: BTreeSet<u64>, absent: BTreeSet<u64>, ticks_left: u64 },
-    /// A leader.
+    /// A sleeping leader.
     Leading { absent: BTreeSet<u64> },
-    /// A follower.
+    /// A sleeping follower.
     Following,
 }
 
-/// What a group looks like from outside. As long as that stays the same nothing happens in it.
+/// Role, term, leader, last index and commit index. A group is idle while these do not change.
 type Look = (StateRole, u64, u64, u64, u64);
 
-/// When a replica sleeps, and since when it could.
+/// A replica's sleep state and idle time.
 #[derive(Debug, Default)]
 pub(super) struct Quiescence {
     pub(super) rest: Rest,
-    /// After so many idle ticks it may sleep; 0 is never.
+    /// Idle ticks after which the replica may sleep. 0 disables sleeping.
     quiet_ticks: u32,
     idle_ticks: u32,
     look: Look,
-    /// How often in a row it has asked in vain.
+    /// Consecutive sleep requests that timed out.
     failures: u32,
-    /// How often it has fallen asleep, or agreed again to sleep on.
+    /// How often the replica has fallen asleep or renewed its sleep.
     rests: u64,
-    /// Counts what was asked, so that no agreement is taken for another question's.
+    /// The number of the current sleep request, so that stale agreements are ignored.
     round: u64,
 }
 
-/// When a driver looks at a sleeping replica again.
+/// The tick at which the driver must next check a sleeping replica.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm(Option<Set>);
 
 #[derive(Debug)]
 struct Set {
-    /// For the how-manieth rest.
+    /// The value of `Quiescence::sleeps` when the timer was set.
     rest: u64,
     tick: u64,
 }
 
 impl Alarm {
-    /// Notes whether the replica sleeps, at tick `now`. If it has fallen asleep since, or agreed to sleep on: when this rings.
+    /// Updates the timer at tick `now`. Returns the new deadline if the replica has fallen asleep
+    /// or renewed its sleep since the last call.
     pub(crate) fn note(&mut self, core: &Core, now: u64) -> Option<u64> {
         let rest = core.quiescence.rests;
         if !core.is_asleep() {
@@ -84,7 +91,7 @@ impl Alarm {
         None
     }
 
-    /// Whether its time has come.
+    /// Returns whether the deadline has passed.
     pub(crate) fn rings(&self, now: u64) -> bool {
         self.0.as_ref().is_some_and(|set| set.tick <= now)
     }
@@ -97,12 +104,13 @@ impl Quiescence {
 }
 
 impl Core {
-    /// Whether it sleeps: then it need not tick before its [`Alarm`] rings.
+    /// Returns whether the replica is asleep, in which case it needs no ticks until its
+    /// [`WakeTimer`] expires.
     pub(crate) fn is_asleep(&self) -> bool {
         matches!(self.quiescence.rest, Rest::Leading { .. } | Rest::Following)
     }
 
-    /// How many ticks it may sleep.
+    /// Returns how many ticks the replica may sleep.
     fn rest_ticks(&self) -> u64 {
         let ask_again = ASK_AGAIN_TIMEOUTS * self.election_ticks as u64;
         match self.quiescence.rest {
@@ -112,7 +120,8 @@ impl Core {
         }
     }
 
-    /// The ticks that it may sleep are over: a leader asks again, a follower was forgotten.
+    /// Handles the end of a sleep period: a leader renews its request if it can, and a follower
+    /// wakes up.
     pub(crate) fn rest_is_over(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         match self.quiescence.rest {
             Rest::Leading { .. } if self.may_sleep(live) => self.ask(live, effects),
@@ -121,8 +130,9 @@ impl Core {
         }
     }
 
-    /// Notes how long nothing has happened, and asks the others to sleep when that is long enough. True if this tick is not to be
-    /// counted by raft: a heartbeat would wake those who have agreed.
+    /// Tracks idle time, and sends a sleep request once the group has been idle long enough.
+    /// Returns true if raft must skip this tick, because a heartbeat would wake the followers that
+    /// have agreed.
     pub(super) fn tick_towards_sleep(
         &mut self,
         live: &BTreeSet<u64>,
@@ -150,13 +160,14 @@ impl Core {
         !matches!(self.quiescence.rest, Rest::Awake)
     }
 
-    /// How many idle ticks it takes. Not the same for all groups: many that became idle at once should not all ask at once.
+    /// Returns the idle ticks required before a sleep request. It varies by group, so that groups
+    /// that became idle together do not send their requests together.
     fn patience(&self, quiet_ticks: u64) -> u64 {
         (quiet_ticks + self.group % quiet_ticks) << self.quiescence.failures
     }
 
-    /// On the leader: nothing is under way, and every member whose node is reachable holds all that there is; with this one they
-    /// are a majority.
+    /// Returns whether this leader may sleep: nothing is in flight, every reachable member has the
+    /// whole log, and those members form a majority, counting the leader.
     fn may_sleep(&self, live: &BTreeSet<u64>) -> bool {
         let raft = &self.raw.raft;
         let last_index = self.log.last_index();
@@ -188,7 +199,7 @@ impl Core {
         self.raw.raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.replica)
     }
 
-    /// All that is in the log is durable, committed and applied, and nobody waits.
+    /// Returns whether the whole log is durable, committed and applied, and no request is pending.
     fn is_level(&self) -> bool {
         let last_index = self.log.last_index();
         let ends = [self.committed, self.log.durable_index(), self.raw.raft.raft_log.applied];
@@ -209,7 +220,7 @@ impl Core {
         if waiting.is_empty() {
             self.fall_asleep(absent);
         } else {
-            // Raft's clock stands still meanwhile: no longer than followers can do without heartbeats.
+            // Raft does not tick while waiting, so stay well below the followers' election timeout.
             let ticks_left = (self.election_ticks as u64 / 2).max(1);
             self.quiescence.rest = Rest::Asking { waiting, absent, ticks_left };
         }
@@ -227,7 +238,7 @@ impl Core {
         }
     }
 
-    /// Takes what another replica says about sleeping.
+    /// Handles a quiescence message from another replica.
     pub(crate) fn step_quiesce(&mut self, heard: &Quiesce, effects: &mut Effects) {
         if self.broken.is_some() || heard.to_replica != self.replica {
             return;
@@ -273,21 +284,22 @@ impl Core {
         self.committed_before = [self.committed; 2];
     }
 
-    /// Time passes again. A leader lets the others know at once: they may have been woken by what woke it.
+    /// Resumes ticking. A leader sends heartbeats immediately, because the same event may have
+    /// woken its followers.
     pub(super) fn wake(&mut self, effects: &mut Effects) {
         let rest = std::mem::take(&mut self.quiescence.rest);
         self.quiescence.idle_ticks = 0;
         if matches!(rest, Rest::Awake) {
             return;
         }
-        // Answers from before it slept say nothing now: it gets a whole timeout to hear from a majority again, and a
-        // follower from its leader.
+        // Responses from before the sleep are stale. Give a leader a full timeout to reach a
+        // majority, and a follower to receive a heartbeat.
         self.raw.raft.election_elapsed = 0;
         self.raw.ping();
         self.settle(effects);
     }
 
-    /// Before a leader goes out of service: its followers would sleep on.
+    /// Wakes the followers before a leader goes out of service. They would otherwise keep sleeping.
     pub(crate) fn wake_others(&mut self, effects: &mut Effects) {
         let rest = std::mem::take(&mut self.quiescence.rest);
         if matches!(rest, Rest::Leading { .. } | Rest::Asking { .. }) {
@@ -295,19 +307,20 @@ impl Core {
         }
     }
 
-    /// A node has been unreachable for an election timeout.
+    /// Handles a node that has been unreachable for an election timeout.
     pub(crate) fn node_is_silent(&mut self, node: u64, effects: &mut Effects) {
         match self.quiescence.rest {
             Rest::Following if self.leader_node() == Some(node) => self.leader_lost(node, effects),
             Rest::Leading { .. } if self.state.nodes.values().any(|on| *on == node) => {
-                // If that was one too many, it must find out that it does not lead any more.
+                // The leader may have lost its majority, and must tick to detect that.
                 self.wake(effects);
             }
             _ => {}
         }
     }
 
-    /// A node is reachable again: members there may lack what was written meanwhile, or the news that they sleep.
+    /// Handles a node that is reachable again. Its replicas may have missed entries or the sleep
+    /// request.
     pub(crate) fn node_is_back(&mut self, node: u64, effects: &mut Effects) {
         if let Rest::Leading { absent } = &self.quiescence.rest
             && absent.iter().any(|id| self.node_of(*id) == Some(node))

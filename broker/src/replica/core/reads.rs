@@ -1,32 +1,34 @@
-//! Proof that this replica leads, for whoever asks where the partition ends.
+//! Confirms leadership with Raft's ReadIndex before the end of a partition is reported.
 //!
-//! A leader that was deposed and does not know it yet would answer with an end that others have long passed. So it answers only after
-//! a majority has replied, in its term, to heartbeats that left after the question: whoever leads by then had not committed anything
-//! before that. The raft crate's ReadIndex does the counting. What its callers have to see to is here:
-//! - A leader that has not committed an entry of its own term drops the request without a word: it waits here until then.
-//! - Requests are forgotten when the role changes: those who wait are told.
-//! - Every request sends heartbeats to everybody: those that come while a round is on its way share the next one. If heartbeats
-//!   are lost, the next regular ones repeat the question.
+//! A deposed leader that is unaware of it would report a stale end offset. So the leader responds
+//! only after a majority has acknowledged, in its term, heartbeats sent after the request arrived.
+//! No newer leader can have committed anything before that. The raft crate counts the
+//! acknowledgements, and this module handles the rest:
+//! - The crate silently drops a request until the leader has committed an entry in its own term, so
+//!   requests wait here until then.
+//! - The crate forgets requests when the role changes, so they are failed here.
+//! - Every ReadIndex broadcasts heartbeats, so requests that arrive during a round share the next
+//!   one. If heartbeats are lost, the regular ones repeat the round.
 //!
-//! Every question is answered: a leader that hears from no majority finds out within two election timeouts that it leads no more.
-//!
-//! Owns: who waits for which round. Never: reads anything.
+//! Every request gets a response, because a leader without a majority steps down within two
+//! election timeouts.
 
 use raft::ReadState;
 
 use super::{Answer, Core, Effects};
 use crate::error::BrokerError;
 
-/// Questions that have not been answered.
+/// Pending ReadIndex requests, by token.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// For the next round.
+    /// Requests that wait for the next round.
     waiting: Vec<u64>,
-    /// On its way.
+    /// The round in flight.
     round: Option<Round>,
-    /// Answered with what holds once this Ready is handled.
+    /// Confirmed requests, which get their response once the current `Ready` is handled.
     proved: Vec<u64>,
-    /// Rounds so far: no two of a process have the same number, so that no reply is taken for another's.
+    /// Number of rounds started. Each round has a unique number, so that responses cannot be mixed
+    /// up.
     rounds: u64,
 }
 
@@ -41,7 +43,7 @@ impl Reads {
         self.waiting.is_empty() && self.round.is_none() && self.proved.is_empty()
     }
 
-    /// Takes note of what raft says was confirmed.
+    /// Marks the round in flight as confirmed if it is among raft's read states.
     pub(super) fn proved(&mut self, states: &[ReadState]) {
         let is_proved = |round: &Round| {
             let context = round.number.to_be_bytes();
@@ -61,7 +63,8 @@ impl Reads {
 }
 
 impl Core {
-    /// Answers each of these with what this replica sees once it has proved that it still led after they were asked.
+    /// Responds to each token with this replica's state, after confirming that it was still the
+    /// leader when the request arrived.
     pub(crate) fn prove_leadership(&mut self, tokens: Vec<u64>, effects: &mut Effects) {
         self.reads.waiting.extend(tokens);
         if !self.is_leader() || self.broken.is_some() {
@@ -72,10 +75,10 @@ impl Core {
         self.settle(effects);
     }
 
-    /// Begins a round for those who wait, if none is on its way. True if raft has something to do then.
+    /// Starts a round for the waiting requests unless one is in flight. Returns true if it did.
     pub(super) fn begin_round(&mut self) -> bool {
-        // A leader that is no voter would be believed without a proof if there is one voter only; it steps down when it learns of it
-        // (`step_down_if_removed`).
+        // With a single voter, the raft crate confirms without a round trip, even on a leader that
+        // is no longer that voter. `step_down_if_removed` rules this out.
         let may_begin = !self.reads.waiting.is_empty()
             && self.reads.round.is_none()
             && self.broken.is_none()
@@ -91,7 +94,7 @@ impl Core {
         may_begin
     }
 
-    /// Answers those whose round has come back. The high watermark has followed the commit index by now.
+    /// Responds to confirmed requests. The high watermark must already reflect the commit index.
     pub(super) fn answer_reads(&mut self, effects: &mut Effects) {
         if self.reads.proved.is_empty() || self.broken.is_some() {
             return;
@@ -101,7 +104,7 @@ impl Core {
         effects.answers.extend(proved.map(|token| (token, Ok(Answer::Leads(visible)))));
     }
 
-    /// Nothing will be proved here.
+    /// Fails all pending requests.
     pub(super) fn refuse_reads(&mut self, effects: &mut Effects) {
         for token in self.reads.take_all() {
             let refusal = match &self.broken {

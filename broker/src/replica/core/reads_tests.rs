@@ -1,4 +1,4 @@
-//! Who asks where a partition ends is told by nobody who may have been deposed.
+//! Tests that a leader that may have been deposed never reports the end of a partition.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use super::{Answer, Effects, Visible};
 use crate::error::BrokerError;
 
 impl Group {
-    /// So many questions at once; their tokens.
+    /// Submits several ReadIndex requests together and returns their tokens.
     fn ask(&mut self, replica: u64, questions: u64) -> Vec<u64> {
         let tokens: Vec<u64> = (0..questions).map(|_| self.next_token()).collect();
         let asked = tokens.clone();
@@ -54,7 +54,7 @@ fn questions_that_come_while_a_round_is_on_its_way_wait_for_the_next_one() {
     assert_eq!(group.heartbeats(), before, "no round was begun");
     assert_eq!(group.end(first), None);
     group.cut.clear();
-    // The heartbeats of the first round are lost; the regular ones repeat the question.
+    // The first round's heartbeats were lost. The regular heartbeats repeat the round.
     group.ticks(2);
     assert_eq!(group.end(first), Some(0));
     assert!(later.iter().all(|token| group.end(*token) == Some(0)));
@@ -66,7 +66,7 @@ fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_
     let mut group = Group::new();
     group.publish(1, Acks::QuorumFsync);
     group.cut.insert(1);
-    // Time stands still for the old leader meanwhile.
+    // The old leader does not tick in the meantime.
     for _ in 0..200 {
         for replica in [2, 3] {
             let live = [2, 3].into();
@@ -80,7 +80,7 @@ fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_
     let stale = group.ask(1, 1)[0];
     let fresh = group.ask(new, 1)[0];
     assert_eq!((group.end(stale), group.end(fresh)), (None, Some(2)));
-    // Alone it finds out by itself; whoever waits is told.
+    // The isolated leader steps down and fails the pending request.
     group.ticks(25);
     assert!(group.is_refused(stale), "{:?}", group.answers[&stale]);
 }
@@ -113,7 +113,7 @@ fn a_group_that_sleeps_wakes_to_answer_and_sleeps_again() {
     assert_eq!(group.end(token), Some(1));
     assert!(!sleeps(&group));
     group.run(sleeps);
-    // One that is cut off while it sleeps does not answer from memory either.
+    // A leader that is cut off while asleep does not respond from its stale state either.
     group.cut.insert(1);
     let stale = group.ask(1, 1)[0];
     assert!(!group.core(1).is_asleep());

@@ -1,8 +1,9 @@
-//! Handling raft's Ready: append, hand over what must be synced, send, commit, apply.
+//! Handles raft's `Ready`: appends, requests an fsync, sends, commits and applies, in that order.
 //!
-//! Owns: the order of these steps. The asynchronous contract of the raft crate, in short: entries are readable in the log
-//! before `advance_append_async`; a leader's messages leave at once; everyone else's wait in `unpersisted` until
-//! [`Core::persisted`] says that this Ready and all before it are durable.
+//! The raft crate's asynchronous contract requires that entries are readable in the log before
+//! `advance_append_async`. A leader's messages are sent immediately. Other replicas' messages wait
+//! in `unpersisted` until [`Core::persisted`] reports that their `Ready` and all earlier ones are
+//! durable.
 
 use highwater_proto::batch::stamped_checksum;
 use highwater_proto::internal::{AdvanceLogStart, ReplicaCheckpoint};
@@ -20,25 +21,27 @@ use crate::replica::raft_log::decode_snapshot;
 
 /// Commands applied between two checkpoints of a state machine.
 const COMMANDS_PER_CHECKPOINT: u64 = if cfg!(test) { 64 } else { 1024 };
-/// What a frame takes beside its payload, at most.
+/// Upper bound on a frame's size beyond its payload.
 const FRAME_OVERHEAD_BYTES: u64 = 128;
-/// Kept free in the active segment for entries that raft adds by itself, so that a full disk does not stop an election.
+/// Kept free in the active segment for entries that raft adds by itself, so that a full disk does
+/// not stop an election.
 const SLACK_BYTES: u64 = 8 << 10;
 
-/// What is to be appended, which says whose room it may take.
+/// The kind of entries to append, which determines whether they may use the disk reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoomFor {
-    /// What runs the group.
+    /// Control entries, which keep the group running.
     Control,
-    /// Batches that a publisher can keep.
+    /// Batches proposed on this leader, which the producer can retry.
     OwnBatches,
-    /// Batches that the leader's log holds already. Behind them may stand the entry that makes room, a new log start, so that a
-    /// follower takes some of them into the reserve.
+    /// Batches that are already in the leader's log. The entry that frees space (a new log start)
+    /// may follow them, so a follower uses part of the reserve for them.
     LeadersBatches,
 }
 
 impl Core {
-    /// Handles everything that is ready. Called after every change, so that between calls all of raft's log is in the log.
+    /// Processes all pending `Ready`s. Called after every change, so that between calls the log
+    /// holds every entry known to raft.
     pub(super) fn handle_ready(&mut self, effects: &mut Effects) {
         loop {
             while self.broken.is_none() && self.raw.has_ready() {
@@ -46,7 +49,7 @@ impl Core {
                 if let Err(error) = self.handle_one(ready, effects) {
                     let why = format!("the log cannot be written: {error}");
                     self.take_out(Quarantine { why, is_damage: error.is_corrupt() });
-                    // What was about to be acknowledged may rest on what could not be written.
+                    // Pending acknowledgements may depend on the failed write.
                     effects.messages.clear();
                 }
                 self.notice_damage();
@@ -74,8 +77,9 @@ impl Core {
 
         let wants_appended = self.waiters.has_quorum_waiters();
         let mut leader_messages = ready.take_messages();
-        // A leader speaks at once: whoever voted for it knew that its term was durable. One that is the only voter leads before that.
-        // After a power loss it may lead in the same term again, with other entries, and learners must not have heard of these.
+        // A leader normally sends immediately, because its term was durable before it requested
+        // votes. A sole voter becomes leader earlier. After a power loss it may lead the same term
+        // again with different entries, so learners must not have received the first ones.
         let is_term_durable = self.durable_term >= self.raw.raft.term;
         if is_term_durable {
             self.send(std::mem::take(&mut leader_messages), wants_appended, effects);
@@ -86,22 +90,25 @@ impl Core {
             .take_persisted_messages()
             .into_iter()
             .partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
-        // An answer to a heartbeat promises nothing about the log. Waiting for a slow disk it would cost a healthy leader its
-        // majority. It may leave before the term in it is durable: it is no vote, and a leader proves by it only that this replica follows it
-        // now, which stays true after a power loss. Nobody leads by a lease.
+        // A heartbeat response promises nothing about the log, and delaying it for a slow disk
+        // would cost a healthy leader its quorum. It may be sent before its term is durable: it is
+        // not a vote, and only shows that this replica followed the leader at that moment, which a
+        // power loss does not change. Leader leases are not used.
         self.send(unhurried, false, effects);
         messages.append(&mut leader_messages);
         let committed = ready.take_committed_entries();
-        // Until here raft may be told nothing.
+        // The raft node must not be modified between `ready()` and this call.
         self.raw.advance_append_async(ready);
         if let Some(index) = installed {
-            // A snapshot is durable once installed. Raft must hear so at once: an election looks for entries behind `applied`,
-            // and those before the snapshot are gone. The messages of this Ready still wait for its hard state.
+            // An installed snapshot is already durable. Notify raft immediately, because an
+            // election scans the entries after `applied`, and those before the snapshot are gone.
+            // This `Ready`'s messages still wait for its hard state.
             self.raw.on_persist_ready(number);
             self.raw.advance_apply_to(index);
         }
         if must_sync || !self.unpersisted.is_empty() {
-            // Messages wait for this Ready *and* those before it: an answer may speak of entries that an earlier one brought.
+            // Messages wait for this `Ready` and all earlier ones, because a response may
+            // acknowledge entries from an earlier one.
             self.unpersisted.push_back(Unpersisted { number, term: self.raw.raft.term, messages });
             let hard_state = self.changed_hard_state();
             let merged = effects.persist.take().and_then(|earlier| earlier.hard_state);
@@ -118,8 +125,8 @@ impl Core {
         self.apply(&committed, effects)
     }
 
-    /// The hard state, if term or vote differ from what the journal holds. A commit alone is not worth a sync: it is found
-    /// again by the next election.
+    /// Returns the hard state if its term or vote differs from the journal's. A new commit index
+    /// alone is not worth an fsync, because the next election recovers it.
     fn changed_hard_state(&mut self) -> Option<HardState> {
         let now = self.hard_state();
         let changed = (now.term, now.vote) != (self.saved.term, self.saved.vote);
@@ -129,7 +136,7 @@ impl Core {
         })
     }
 
-    /// The hard state worth saving now: the commit never claims what is not durable here.
+    /// Returns the hard state to save. Its commit index never exceeds the durable index.
     pub(crate) fn hard_state(&self) -> HardState {
         let raft = &self.raw.raft;
         HardState {
@@ -139,7 +146,8 @@ impl Core {
         }
     }
 
-    /// How far this replica has come, to be noted beside the log; and whether that is all there is in the log.
+    /// Returns the progress to record in the journal, and whether its commit index covers the whole
+    /// log.
     pub(crate) fn reached(&self) -> (Reached, bool) {
         let commit = self.hard_state().commit;
         (Reached { commit, promised: self.log.promised() }, commit == self.log.last_index())
@@ -157,8 +165,9 @@ impl Core {
         }
     }
 
-    /// Raft waits to hear what became of a snapshot before it sends its peer anything else. Ours are small and travel as one message. Reporting
-    /// it as done at once only means that the peer is probed next; a lost one is sent again by that probe.
+    /// Reports outgoing snapshots as delivered, because raft pauses replication to a peer until
+    /// then. Our snapshots are small and fit in one message. Reporting early only makes raft probe
+    /// the peer next, which resends a lost snapshot.
     pub(super) fn report_snapshots(&mut self, effects: &Effects) {
         for outbound in &effects.messages {
             if outbound.message.get_msg_type() == MessageType::MsgSnapshot {
@@ -167,7 +176,7 @@ impl Core {
         }
     }
 
-    /// Appends entries in order. Those that replace others cut the log first.
+    /// Appends entries in order, first truncating any that they replace.
     fn append(&mut self, entries: &[Entry], effects: &mut Effects) -> Result<(), StorageError> {
         let first = entries[0].index;
         if first <= self.log.last_index() {
@@ -203,7 +212,7 @@ impl Core {
         Ok(())
     }
 
-    /// Seals the active segment, with a checkpoint of what holds before the next.
+    /// Seals the active segment and checkpoints the state at its end.
     pub(crate) fn roll(&mut self, effects: &mut Effects) -> Result<(), StorageError> {
         if self.log.last_index() >= self.log.first_index() {
             effects.checkpoints.extend(self.partition_checkpoint());
@@ -212,8 +221,9 @@ impl Core {
         Ok(())
     }
 
-    /// Makes sure that entries can be appended before raft takes them, since it cannot give them back. Rolls first
-    /// where they would not fit the segment. The reserve is for what runs the group: a leader takes no batches until it is whole again.
+    /// Reserves log space before raft accepts entries, because that cannot be undone. Rolls the
+    /// segment first if they would not fit. The disk reserve is meant for control entries, so a
+    /// leader rejects batches until it is refilled.
     pub(super) fn make_room(
         &mut self,
         bytes: u64,
@@ -244,8 +254,8 @@ impl Core {
         }
     }
 
-    /// Writes what must be written though the disk is full: with the room of the reserve. Only what may be tried again after
-    /// it failed.
+    /// Runs `write`, and if the disk is full, releases the reserve and retries once. `write` must
+    /// be safe to repeat after a failure.
     pub(super) fn retry_with_reserve<T>(
         &mut self,
         mut write: impl FnMut(&mut Self) -> Result<T, StorageError>,
@@ -256,7 +266,7 @@ impl Core {
                     let group = self.group;
                     tracing::warn!(group, %error, "the disk is full; publishing stops until there is room");
                 }
-                // Somebody else may have given the room away a moment ago: it is tried again in any case.
+                // Retry even if another replica has just released the reserve.
                 write(self)
             }
             outcome => outcome,
@@ -271,7 +281,7 @@ impl Core {
     ) -> Result<(), StorageError> {
         let overhead =
             u64::try_from(entries).unwrap_or(u64::MAX).saturating_mul(FRAME_OVERHEAD_BYTES);
-        // Beside what is asked for there is always room for the small entries that raft itself adds.
+        // Always leave space for the small entries that raft itself adds.
         let bytes = bytes.saturating_add(SLACK_BYTES);
         let needed = usize::try_from(bytes.saturating_add(overhead)).unwrap_or(usize::MAX);
         if self.log.will_roll(needed) {
@@ -283,11 +293,13 @@ impl Core {
     fn append_one(&mut self, entry: &Entry, described: &Described) -> Result<(), StorageError> {
         let base_offset = match described.header {
             Some(_) => {
-                // The stamp lies outside the batch's checksum, so the payload itself goes to the file untouched.
+                // The stamp lies outside the batch's checksum, so the payload itself goes to the
+                // file untouched.
                 let stamp = envelope::stamp(&entry.data, self.log.next_offset(), entry.term);
                 let parts: [&[u8]; 2] = [&stamp, &entry.data[stamp.len()..]];
-                // What the batch says of its records, checked when it came in, holds for the frame: they are not read again, and
-                // a bit that flips between there and the disk is found.
+                // Derive the frame's checksum from the batch's, which was verified on arrival. This
+                // avoids reading the records again, and detects a bit flip between then and the
+                // disk.
                 let sum = stamped_checksum(&stamp, &entry.data);
                 self.retry_with_reserve(|core| {
                     core.log.append_summed(&described.meta, &parts, sum)
@@ -303,7 +315,7 @@ impl Core {
         Ok(())
     }
 
-    /// Cuts a suffix that never committed, and what was derived from it.
+    /// Truncates an uncommitted suffix and rebuilds the derived state.
     fn truncate(&mut self, from: u64) -> Result<(), StorageError> {
         assert!(
             from > self.committed,
@@ -315,7 +327,7 @@ impl Core {
         self.rebuild_derived()
     }
 
-    /// Derived state that appends change, as of the last entry.
+    /// Rebuilds the derived state as of the last entry.
     fn rebuild_derived(&mut self) -> Result<(), StorageError> {
         self.derived = if self.machine.is_some() {
             PartitionState::of_machine(&self.raw.store().snapshot, &self.log)
@@ -325,13 +337,13 @@ impl Core {
         Ok(())
     }
 
-    /// Derived state as of the last appended entry.
+    /// Returns a checkpoint as of the last appended entry, or `None` for a state machine.
     fn partition_checkpoint(&self) -> Option<ReplicaCheckpoint> {
         if self.machine.is_some() {
             return None;
         }
         let index = self.log.last_index();
-        // What is only in memory would be lost if raft never handed it over again.
+        // Do not record unsaved changes as applied, or raft would not replay them after a crash.
         let applied = match self.state_unsaved {
             true => self.stored_applied,
             false => self.raw.raft.raft_log.applied.min(index),
@@ -339,7 +351,7 @@ impl Core {
         Some(self.derived.checkpoint(&self.log.reader(), index, applied))
     }
 
-    /// Tells the leader what is appended here, if it asked.
+    /// Acknowledges appended entries before their fsync, if the leader requested it.
     fn report_appended(&mut self, effects: &mut Effects) {
         let Some(asked) = self.wants_appended.take() else { return };
         let raft = &self.raw.raft;
@@ -355,8 +367,8 @@ impl Core {
         }
     }
 
-    /// The high watermark follows raft's commit index, not the entries handed over for applying: those wait for this
-    /// replica's own disk.
+    /// Advances the high watermark to raft's commit index. It does not wait for the entries to be
+    /// applied, which also requires the local fsync.
     pub(super) fn follow_commit(&mut self, effects: &mut Effects) {
         let committed = self.raw.raft.raft_log.committed.min(self.log.last_index());
         if committed <= self.committed {
@@ -366,7 +378,7 @@ impl Core {
         while let Some((_, passed)) = self.ends.pop_front_if(|(index, _)| *index <= committed) {
             end = Some(passed);
         }
-        // Entries from before the start of this process are not in `ends`.
+        // `ends` lacks entries that were appended before this process started.
         if let Some(end) = end.or_else(|| self.log.reader().end_offset(committed)) {
             self.high_watermark = self.high_watermark.max(end);
         }
@@ -419,17 +431,18 @@ impl Core {
         Ok(())
     }
 
-    /// Applies a new start of the log. What lies wholly below it is unlinked only after the new start is durable.
+    /// Applies a new log start offset. Segments below it are removed only after it is durable.
     fn advance_log_start(&mut self, offset: u64, index: u64, effects: &mut Effects) {
         let end = self.log.reader().end_offset(index).unwrap_or(self.high_watermark);
         self.state.log_start_offset = self.state.log_start_offset.max(offset.min(end));
         self.state.applied_index = index;
         self.state_unsaved = true;
-        // Nothing is lost if that fails: the entry is in the log, and the next look at retention tries again.
+        // A failure is harmless: the entry is in the log, and the next retention check retries.
         self.begin_discard(effects);
     }
 
-    /// Puts a new compacted part into place and drops what it covers from the log. False if it does not fit (any more).
+    /// Installs a new compacted part and starts dropping the segments that it covers. Returns false
+    /// if it no longer matches the log or cannot be installed.
     pub(crate) fn swap_compacted(
         &mut self,
         mut staged: StagedCompaction,
@@ -461,14 +474,14 @@ impl Core {
         }
     }
 
-    /// Writes the state machine's image down and drops the log below it.
+    /// Checkpoints the state machine and drops the log up to `index`.
     fn checkpoint_machine(
         &mut self,
         image: bytes::Bytes,
         index: u64,
         term: u64,
     ) -> Result<(), StorageError> {
-        // As of this entry: what stands behind it may be cut, and its time with it.
+        // Use this entry's append time, because later entries may still be truncated.
         let entry = self.log.reader().entries(index, index + 1, u64::MAX)?;
         let append_time_ms =
             entry.last().map_or(self.derived.append_time_ms, |e| e.meta.append_time_ms);
@@ -489,9 +502,11 @@ impl Core {
         self.files.remove_checkpoints(|other| other < index)
     }
 
-    /// Replaces log and derived state by a snapshot from the leader. Its checkpoint is durable before the log is reset to
-    /// it, and `open` finishes an installation that a crash interrupts after that. Answers the index it stands at; `None` if it
-    /// cannot be used and the replica is quarantined.
+    /// Replaces the log and the derived state with a snapshot from the leader. Returns its index,
+    /// or `None` if it is unusable and the replica was quarantined.
+    ///
+    /// The snapshot's checkpoint is durable before the log is reset, so `open` can complete an
+    /// installation that a crash interrupts after that point.
     fn install(&mut self, snapshot: &Snapshot) -> Result<Option<u64>, StorageError> {
         let mut checkpoint = match decode_snapshot(snapshot) {
             Ok(checkpoint) => checkpoint,
@@ -501,7 +516,8 @@ impl Core {
             }
         };
         tracing::info!(group = self.group, index = checkpoint.index, "installing a snapshot");
-        // Its segments are in place before the log is reset; `open` finds the checkpoint and finishes that, too.
+        // The compacted segments are installed before the log is reset. `open` also recovers from a
+        // crash between the two.
         let compacted = checkpoint.compacted.take();
         self.retry_with_reserve(|core| core.files.store_checkpoint(&checkpoint))?;
         match (compacted, self.received.take()) {

@@ -1,6 +1,5 @@
-//! Derived state of a partition from the newest checkpoint that fits its log and the entries behind it.
-//!
-//! Owns: which checkpoint may be believed. Never: changes anything.
+//! Rebuilds a partition's derived state from the newest checkpoint that matches its log, and the
+//! entries after it.
 
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::ReplicaCheckpoint;
@@ -10,24 +9,25 @@ use super::state::PartitionState;
 use crate::replica::checkpoint::SmallFiles;
 use crate::replica::envelope::EntryKind;
 
-/// Entries read at once.
+/// Bytes per read.
 const READ_BYTES: u64 = 4 << 20;
 
 /// Derived state as of one entry.
 pub(super) struct Rebuilt {
     pub(super) state: PartitionState,
-    /// Control entries up to here are known to be in the file `replica`.
+    /// The `replica` file is known to reflect the control entries up to this index.
     pub(super) applied_index: u64,
 }
 
-/// Derived state after entry `last`, which is in the log or stands right before it.
+/// Returns the derived state after entry `last`, which must be in the log or immediately precede
+/// it.
 pub(super) fn as_of(
     last: u64,
     files: &SmallFiles,
     reader: &LogReader,
 ) -> Result<Rebuilt, StorageError> {
     let before = reader.first_index() - 1;
-    // A checkpoint of a suffix that was cut since has another term at its index.
+    // A checkpoint from a truncated suffix has a different term at its index.
     let fits = |found: &ReplicaCheckpoint| reader.term(found.index) == Some(found.term);
     let checkpoint = files.newest_checkpoint(before..=last, before, fits)?;
     let mut rebuilt = Rebuilt {

@@ -1,6 +1,6 @@
-//! A replica that is left alone after its group has lost its majority: what makes it the only member.
+//! Rewrites a replica's files to make it the sole member of a group that has lost its majority.
 //!
-//! Owns: how its files say so. Never: decides that the others are gone for good; an operator has.
+//! This runs only after an operator has declared the other replicas permanently lost.
 
 use std::sync::Arc;
 
@@ -15,8 +15,9 @@ use crate::replica::checkpoint::SmallFiles;
 use crate::replica::convert;
 
 impl Core {
-    /// Makes the replica in this directory, which is out of service, the only member of its group, under another id: whoever was a
-    /// member before never speaks for the group again. All that is in its log counts as committed from now on.
+    /// Makes the stopped replica in this directory the sole member of its group. It gets a new ID,
+    /// so that no former member can act for the group again. Its whole log is considered committed
+    /// from now on.
     pub(crate) fn make_sole_member(
         config: &CoreConfig,
         floor: u64,
@@ -30,7 +31,8 @@ impl Core {
             return Err(StorageError::Corrupt { path, index: 0, detail }.into());
         };
         let (log, _) = Log::open(Arc::clone(&config.disk), &config.dir, config.log.clone(), floor)?;
-        // Finishes a snapshot that was being installed: its members must not come back with the next start.
+        // Complete any interrupted snapshot installation, or the next start would restore its
+        // membership.
         start_checkpoint(&files, &log, &mut state)?;
         alone(&mut state, log.last_index(), replica, node);
         files.store_state(&state)?;
@@ -43,7 +45,7 @@ fn alone(state: &mut ReplicaState, last_index: u64, replica: u64, node: u64) {
     state.replica_id = replica;
     state.members = Some(convert::members_to_wire(&members));
     state.nodes = [(replica, node)].into_map();
-    // Changes of members that are in the log and were not applied are about a group that is no more.
+    // Skip unapplied membership changes in the log: they refer to the old group.
     state.members_index = state.members_index.max(last_index);
     state.highest_replica_id = state.highest_replica_id.max(replica);
     state.joined = true;

@@ -1,4 +1,4 @@
-//! A core that is opened again: after its log's start has moved, and with a file of a newer release.
+//! Tests of reopening a core after its log start has moved, or with a file from a newer release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,8 @@ fn config_in(disk: &SimDisk, dir: &str) -> CoreConfig {
     }
 }
 
-/// Makes everything durable at once. A segment that has just got its first entry is sealed before that.
+/// Persists everything synchronously. First seals the initial segment if it has just received its
+/// first entry.
 fn carry_out(core: &mut Core, mut effects: Effects) {
     while let Some(persist) = effects.persist.take() {
         if core.log.last_index() == core.log.first_index() && core.log.segments().len() == 1 {
@@ -49,8 +50,8 @@ fn carry_out(core: &mut Core, mut effects: Effects) {
     }
 }
 
-/// The segment held nothing but an election's entry, and its checkpoint was made before that was applied: neither it nor the
-/// file `replica` says that it was.
+/// The dropped segment held only a new leader's empty entry, and was checkpointed before that was
+/// applied. Neither the checkpoint nor the `replica` file records it as applied.
 #[test]
 fn a_log_that_begins_behind_what_its_checkpoint_had_applied_opens() {
     let disk = SimDisk::new(1);
@@ -75,7 +76,7 @@ fn a_log_that_begins_behind_what_its_checkpoint_had_applied_opens() {
     assert_eq!(core.high_watermark, 0);
 }
 
-/// A partition alone on its node, with an old segment, and what must be durable before that goes.
+/// Returns a single-replica partition with an obsolete segment, and its pending discard request.
 fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, Discard) {
     let mut core = Core::create(config_in(disk, dir), NewCore::alone()).unwrap();
     let mut effects = Effects::default();
@@ -112,7 +113,7 @@ fn partitions_that_discard_together_open_again_whatever_fails_and_when_the_power
                 let is_stored = stored.is_ok();
                 assert!(is_stored, "{op:?} {skip}: what failed for all together is done for each");
                 let mut effects = Effects::default();
-                // One is not told any more before the power fails.
+                // The first core loses power before it receives the result.
                 if n > 0 {
                     core.discard(stored, &mut effects);
                     core.carry_out_discard(&mut effects);

@@ -1,7 +1,7 @@
-//! What follows from a partition's log: every replica that holds the same entries holds the same state.
+//! State derived from a partition's log. Replicas with the same entries have the same state.
 //!
-//! Owns: what an entry changes, and how the state is written down. Whatever else is to follow from the log belongs in here; then appending,
-//! recovery, truncation, checkpoints and snapshots carry it. Never: files, or entries that are not in the log yet.
+//! Any new log-derived state belongs here, so that appends, recovery, truncation, checkpoints and
+//! snapshots all maintain it.
 
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::ReplicaCheckpoint;
@@ -13,12 +13,13 @@ use crate::replica::producers::{Produced, Producers};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartitionState {
     pub(super) producers: Producers,
-    /// Highest append time in the log; never goes back.
+    /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
 }
 
 impl PartitionState {
-    /// That of a state machine's log, which says nothing beyond the time: who sent a command is the machine's affair.
+    /// Returns the state of a state machine's log, which is only the append time. The state machine
+    /// tracks the senders of commands itself.
     pub(super) fn of_machine(start: &ReplicaCheckpoint, log: &Log) -> Self {
         let segments = log.segments();
         let times = segments.iter().map(|segment| segment.last_append_time_ms);
@@ -26,7 +27,7 @@ impl PartitionState {
         Self { append_time_ms, ..Self::default() }
     }
 
-    /// The next entry is in the log, with its batch's header if it holds one.
+    /// Updates the state for a newly appended entry. `batch` is its header, if it is a batch.
     pub(super) fn apply(
         &mut self,
         meta: &EntryMeta,
@@ -40,7 +41,8 @@ impl PartitionState {
         }
     }
 
-    /// Written down as the state after entry `index`. Control entries up to `applied_index` are known to be in the file `replica`.
+    /// Returns this state as the checkpoint after entry `index`. The `replica` file must reflect
+    /// the control entries up to `applied_index`.
     pub(super) fn checkpoint(
         &self,
         reader: &LogReader,
@@ -65,7 +67,7 @@ impl PartitionState {
         }
     }
 
-    /// The state that a checkpoint holds.
+    /// Restores the state from a checkpoint.
     pub(super) fn restore(checkpoint: &ReplicaCheckpoint) -> Self {
         Self {
             producers: Producers::from_images(
@@ -85,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// An entry: whose batch it is, if it is one, in which epoch, how many records it has, and when it came.
+    /// An entry's producer ID (if it is a batch), producer epoch, record count and append time.
     type Made = (Option<i64>, i16, u8, i64);
 
     fn apply(state: &mut PartitionState, index: u64, (producer, epoch, records, time_ms): Made) {

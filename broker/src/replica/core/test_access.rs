@@ -1,6 +1,4 @@
-//! What tests look at, and the bugs that the simulation plants. Not part of the broker.
-//!
-//! Owns: nothing. Never: compiled into anything but tests.
+//! Test-only accessors, and hooks through which the simulator injects bugs.
 
 use bytes::Bytes;
 
@@ -9,7 +7,7 @@ use super::{Core, Discarded, Effects};
 use crate::replica::producers::Producers;
 
 impl Core {
-    /// The entry after which a group's first image stands.
+    /// The index of a group's bootstrap snapshot.
     pub(crate) const FOUNDED_AT: u64 = INITIAL_INDEX;
 
     /// The last entry that has been applied here.
@@ -17,7 +15,7 @@ impl Core {
         self.raw.raft.raft_log.applied
     }
 
-    /// What decides who can be elected.
+    /// Describes the state that determines whether this replica can be elected.
     pub(crate) fn standing(&self) -> String {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
@@ -34,7 +32,7 @@ impl Core {
         )
     }
 
-    /// The state machine's state, if there is one.
+    /// Returns a snapshot of the state machine, if there is one.
     pub(crate) fn image(&self) -> Option<Bytes> {
         self.machine.as_ref().map(|machine| machine.image())
     }
@@ -44,17 +42,17 @@ impl Core {
         self.committed
     }
 
-    /// Producers as this replica remembers them, to compare replicas.
+    /// Returns the producer states, for comparing replicas.
     pub(crate) fn producers(&self) -> Option<&Producers> {
         self.machine.is_none().then_some(&self.derived.producers)
     }
 
-    /// The last entry that this replica says is durable.
+    /// Returns the last index that this replica considers durable.
     pub(crate) fn durable_index(&self) -> u64 {
         self.log.durable_index()
     }
 
-    /// Does at once about old segments what a driver does at leisure.
+    /// Discards old segments synchronously, which a real driver does in the background.
     pub(crate) fn carry_out_discard(&mut self, effects: &mut Effects) {
         while let Some(discard) = effects.discard.take() {
             self.discard(discard.store(), effects);
@@ -62,19 +60,19 @@ impl Core {
         effects.discarded.drain(..).for_each(Discarded::remove_files);
     }
 
-    /// Drops the old segments that may go.
+    /// Drops all obsolete segments.
     pub(crate) fn drop_prefix(&mut self) {
         let mut effects = Effects::default();
         self.begin_discard(&mut effects);
         self.carry_out_discard(&mut effects);
     }
 
-    /// A bug: whoever asks next gets a vote of the same term.
+    /// Injects a bug: the replica can vote again in the same term.
     pub(crate) fn forget_vote(&mut self) {
         self.raw.raft.vote = 0;
     }
 
-    /// A bug, if these are not what the log says.
+    /// Injects a bug: overwrites the producer states regardless of the log.
     pub(crate) fn set_producers(&mut self, producers: Producers) {
         self.derived.producers = producers;
     }

@@ -1,6 +1,5 @@
-//! For tests: the cores of one group, and messages between them that arrive at once unless a replica is cut off.
-//!
-//! Owns: a disk and a journal for each. Never: threads, or time of its own.
+//! A test fixture with the cores of one group, each with its own simulated disk and journal. It has
+//! no threads or clock.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -26,7 +25,8 @@ pub(super) struct Member {
     journal: HardStateJournal,
 }
 
-/// Replicas of one group, each on a node of its own with the same number; messages arrive at once unless a replica is cut off.
+/// The replicas of one group. Replica N is on node N. Messages arrive immediately unless a replica
+/// is cut off.
 pub(super) struct Group {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) cut: BTreeSet<u64>,
@@ -43,7 +43,7 @@ pub(super) struct Group {
     quiet_ticks: u32,
 }
 
-/// What one replica says to another.
+/// A message between replicas.
 enum Packet {
     Raft(Box<Message>),
     Quiesce(Quiesce),
@@ -55,7 +55,7 @@ impl Group {
         Self::of(3, 0)
     }
 
-    /// So many replicas, of which the first leads, and which sleep after so many ticks in which nothing happens.
+    /// Creates a group led by replica 1 that sleeps after `quiet_ticks` idle ticks.
     pub(super) fn of(replicas: u64, quiet_ticks: u32) -> Self {
         let mut group = Self {
             members: BTreeMap::new(),
@@ -75,7 +75,7 @@ impl Group {
         group
     }
 
-    /// A replica that is to join.
+    /// Creates an empty replica that can join the group.
     pub(super) fn join(&mut self, replica: u64) {
         self.create(replica, BTreeMap::new());
     }
@@ -107,7 +107,7 @@ impl Group {
         self.call(replica, Core::begin);
     }
 
-    /// The power fails for one replica, and comes back.
+    /// Simulates a power loss and restart of one replica.
     pub(super) fn crash(&mut self, replica: u64) {
         let member = self.members.remove(&replica).unwrap();
         let (disk, key) = (member.disk.clone(), member.core.journal_key());
@@ -115,14 +115,14 @@ impl Group {
         disk.crash();
         let (_, saved) =
             HardStateJournal::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
-        // With the same election timeouts at every start, the same replica would be elected for ever.
+        // Vary the seed, or the same replica would win every election.
         self.boots += 1;
         let config = config(&disk, replica + 100 * self.boots, self.quiet_ticks);
         let core = Core::open(config, saved.get(&key).copied()).unwrap().unwrap();
         self.start(replica, disk, core);
     }
 
-    /// Calls a core and carries out everything that follows, at once.
+    /// Calls a core and synchronously executes all resulting effects.
     pub(super) fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).unwrap().core, &mut effects);
@@ -146,7 +146,7 @@ impl Group {
         }
     }
 
-    /// Answers what is to be sent, with who sends it to whom.
+    /// Executes `effects` and returns the packets to send as (from, to, packet).
     fn carry_out(&mut self, replica: u64, mut effects: Effects) -> VecDeque<(u64, u64, Packet)> {
         let Member { core, journal, .. } = self.members.get_mut(&replica).unwrap();
         while let Some(persist) = effects.persist.take() {
@@ -209,7 +209,7 @@ impl Group {
         &self.members[&replica].core
     }
 
-    /// Who leads among those that are not cut off.
+    /// Returns the leader among the connected replicas, once it has committed in its term.
     pub(super) fn leader(&self) -> Option<u64> {
         let able = self.members.iter().filter(|(id, _)| !self.cut.contains(id));
         let mut leaders = able.filter(|(_, member)| member.core.visible().is_settled);

@@ -1,6 +1,4 @@
-//! Who waits for which entry, and how durable it must be before they are told.
-//!
-//! Owns: the queue of waiters. Never: decides what is committed.
+//! Tracks pending proposals until their entries reach the requested durability or are applied.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,50 +8,50 @@ use highwater_proto::v1::Acks;
 use super::{Effects, Visible};
 use crate::error::BrokerError;
 
-/// A batch that reached the durability asked for.
+/// The result of appending a batch, once it has reached the requested durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
     pub base_offset: u64,
-    /// The leader epoch it was appended in.
+    /// The leader epoch in which the batch was appended.
     pub leader_epoch: u64,
-    /// It had been written before; `base_offset` is the original's.
+    /// The batch was already in the log, and `base_offset` is that of the original.
     pub duplicate: bool,
     /// When the leader appended it, in milliseconds since the Unix epoch.
     pub append_time_ms: i64,
 }
 
-/// What a proposal came to.
+/// A successful response from the core to a proposal or ReadIndex request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// A batch is as durable as was asked for.
+    /// A batch reached the requested durability.
     Appended(Appended),
     /// A command was applied, with this outcome.
     Applied(Bytes),
-    /// The log starts here now.
+    /// The new log start offset.
     LogStart(u64),
-    /// The members are as asked for.
+    /// A membership change was applied.
     MembersChanged,
-    /// This replica still led after it was asked, and sees this.
+    /// The replica was still the leader after the request arrived, and has this state.
     Leads(Visible),
 }
 
-/// A proposal in the log that has not been answered.
+/// A proposal that is in the log and awaits its response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiter {
     pub(super) token: u64,
     pub(super) index: u64,
     pub(super) acks: Acks,
     pub(super) appended: Appended,
-    /// Answered when applied, not when committed.
+    /// Respond when the entry is applied rather than when it is committed.
     pub(super) applies: bool,
 }
 
-/// Invariant: `batches` is ordered by index.
+/// All pending proposals of a replica. Invariant: `batches` is ordered by index.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     batches: VecDeque<Waiter>,
-    /// Waiters for the outcome of applying, by index.
+    /// Tokens of the proposals that wait to be applied, by index.
     applied: BTreeMap<u64, u64>,
     /// How many of `batches` wait for a quorum without fsync.
     quorum: usize,
@@ -66,7 +64,7 @@ impl Waiters {
             return;
         }
         self.quorum += usize::from(waiter.acks == Acks::Quorum);
-        // Nearly always the last; a duplicate joins its original further ahead.
+        // This is nearly always the end, but a duplicate is inserted next to its original.
         let at = self.batches.partition_point(|other| other.index <= waiter.index);
         self.batches.insert(at, waiter);
     }
@@ -79,7 +77,7 @@ impl Waiters {
         self.quorum > 0
     }
 
-    /// Everything up to `committed` is committed.
+    /// Acknowledges all batches up to the commit index.
     pub(super) fn answer_committed(&mut self, committed: u64, effects: &mut Effects) {
         while let Some(waiter) = self.batches.pop_front_if(|waiter| waiter.index <= committed) {
             self.quorum -= usize::from(waiter.acks == Acks::Quorum);
@@ -87,7 +85,7 @@ impl Waiters {
         }
     }
 
-    /// A majority has appended everything up to `index`.
+    /// Acknowledges the `acks=quorum` batches up to `index`, which a majority has appended.
     pub(super) fn answer_quorum(&mut self, index: u64, effects: &mut Effects) {
         self.batches.retain(|waiter| {
             let reached = waiter.acks == Acks::Quorum && waiter.index <= index;
@@ -99,12 +97,12 @@ impl Waiters {
         self.quorum = self.batches.iter().filter(|waiter| waiter.acks == Acks::Quorum).count();
     }
 
-    /// The entry at `index` was applied.
+    /// Responds to the proposal at `index`, which was applied successfully.
     pub(super) fn answer_applied(&mut self, index: u64, answer: Answer, effects: &mut Effects) {
         self.answer_outcome(index, Ok(answer), effects);
     }
 
-    /// The same, where applying may come to nothing.
+    /// Responds to the proposal at `index` with the result of applying it, which may be an error.
     pub(super) fn answer_outcome(
         &mut self,
         index: u64,
@@ -116,7 +114,7 @@ impl Waiters {
         }
     }
 
-    /// None of them will be known here.
+    /// Fails all waiters, because this replica will not learn their outcome.
     pub(super) fn fail_all(&mut self, effects: &mut Effects, error: impl Fn() -> BrokerError) {
         let batches = self.batches.drain(..).map(|waiter| waiter.token);
         let applied = std::mem::take(&mut self.applied).into_values();

@@ -1,14 +1,13 @@
-//! gRPC bodies whose payloads are not copied.
+//! Zero-copy gRPC bodies for streaming calls. Deadlines, statuses and trailers are left to tonic.
 //!
-//! Owns: messages in gRPC's wire format, both ways, and calls and answers that use them. Never: what a call means; deadlines, statuses
-//! and trailers are tonic's.
+//! tonic encodes each message into one buffer and collects received data in another, which copies
+//! every payload. Here an outgoing message is split into pieces: small fields are encoded into a
+//! buffer, and large `bytes` fields are passed on without a copy. Incoming messages are decoded
+//! from the pieces in which they arrived, and a field within one piece shares its memory. A payload
+//! should therefore be sent in a single HTTP/2 frame, and frames may be large.
 //!
-//! tonic encodes each message into one buffer, and gathers what arrives in one, which costs a copy of every payload each time and
-//! the memory for it. Here a message that is sent becomes pieces: what is small is encoded into a buffer, and a `bytes` field that is
-//! large goes along as it is, sharing its memory. What is received is decoded from the pieces it came in, and a field that lies
-//! within one shares that piece's memory; so it should be sent in one HTTP/2 frame, and frames may be large.
-//! The format is that of <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>: a byte that says "not compressed", the
-//! length in four bytes, the message.
+//! The format follows <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>: a
+//! compression flag (always 0), a four-byte length, and the message.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -30,27 +29,27 @@ use tonic::codegen::{StdError, http};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
-/// The methods that carry batches.
+/// The path of the streaming produce method.
 pub const PRODUCE_STREAM: &str = "/highwater.v1.ProducerService/ProduceStream";
-/// See [`PRODUCE_STREAM`].
+/// The path of the subscribe method.
 pub const SUBSCRIBE: &str = "/highwater.v1.ConsumerService/Subscribe";
-/// See [`PRODUCE_STREAM`].
+/// The path of the method that carries Raft messages between nodes.
 pub const EXCHANGE: &str = "/highwater.internal.v1.RaftTransportService/Exchange";
 
-/// Smaller fields are copied: a piece of its own costs more than that.
+/// Fields below this size are copied, which is cheaper than a separate piece.
 const PIECE_BYTES_MIN: usize = 4 << 10;
-/// Messages that are ready are gathered up to this.
+/// Ready messages are coalesced up to this size.
 const GATHERED_BYTES: usize = 32 << 10;
-/// Before each message: whether it is compressed, and its length.
+/// Size of the prefix of each message: the compression flag and the length.
 const HEADER_BYTES: usize = 5;
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// What has been encoded and not been sent.
+/// Encoded data that has not been sent yet.
 #[derive(Debug, Default)]
 struct Pieces {
     done: VecDeque<Bytes>,
     done_bytes: usize,
-    /// What comes after them.
+    /// The open buffer, which follows `done`.
     small: BytesMut,
 }
 
@@ -86,8 +85,8 @@ impl Pieces {
     }
 }
 
-// SAFETY: all that the trait requires of memory is handed on to a buffer that keeps it; `put`, which is not part of that, only
-// decides whether bytes go there at all.
+// SAFETY: every method with a memory-safety contract delegates to `BytesMut`, which upholds it.
+// `put` has no such contract, and only decides whether bytes go into that buffer.
 #[expect(unsafe_code, reason = "the trait is unsafe to implement")]
 unsafe impl BufMut for Pieces {
     fn remaining_mut(&self) -> usize {
@@ -95,7 +94,7 @@ unsafe impl BufMut for Pieces {
     }
 
     unsafe fn advance_mut(&mut self, count: usize) {
-        // SAFETY: our caller keeps this function's promise, which is the same.
+        // SAFETY: the caller upholds the same contract for this method.
         unsafe { self.small.advance_mut(count) };
     }
 
@@ -103,7 +102,7 @@ unsafe impl BufMut for Pieces {
         self.small.chunk_mut()
     }
 
-    /// prost hands `bytes` fields over whole.
+    /// Keeps a large `bytes` field as its own piece. prost passes each such field in one call.
     fn put<T: Buf>(&mut self, mut source: T) {
         let bytes = source.remaining();
         if bytes < PIECE_BYTES_MIN {
@@ -120,11 +119,11 @@ unsafe impl BufMut for Pieces {
     }
 }
 
-/// A stream of messages as a body. A server's ends with trailers that say how it went.
+/// An HTTP body that encodes a stream of messages. A server's body ends with status trailers.
 struct MessageBody<S> {
     messages: Option<S>,
     pieces: Pieces,
-    /// How it ended, if that is still to be said.
+    /// The final status, until it is sent.
     outcome: Option<Status>,
     is_servers: bool,
 }
@@ -180,12 +179,12 @@ where
     }
 }
 
-/// What has been received and not been decoded.
+/// Received data that has not been decoded yet.
 #[derive(Debug, Default)]
 struct Received {
     pieces: VecDeque<Bytes>,
     bytes: usize,
-    /// What a request says its compressed messages are compressed with.
+    /// The request's `grpc-encoding` header.
     encoding: Option<HeaderValue>,
 }
 
@@ -202,7 +201,7 @@ impl Received {
         }
     }
 
-    /// The length in the header of the next message, once that is there.
+    /// Returns the length of the next message, once its header has arrived.
     fn next_bytes(&self) -> Option<Result<usize, Status>> {
         let mut head = self.pieces.iter().flatten().copied();
         let (compressed, length) =
@@ -216,7 +215,7 @@ impl Received {
         })
     }
 
-    /// The next message, if all of it is there.
+    /// Decodes the next message, once all of it has arrived.
     fn decode<M: Message + Default>(&mut self, bytes_max: usize) -> Result<Option<M>, Status> {
         let Some(bytes) = self.next_bytes().transpose()? else { return Ok(None) };
         if bytes > bytes_max {
@@ -267,8 +266,8 @@ impl Buf for Received {
     }
 }
 
-/// Messages on their way from a body to tonic's `Streaming`, which is made to take them whole: for each, the body hands it an
-/// empty message and [`FromQueue`] puts this one in its place.
+/// Passes decoded messages to tonic's `Streaming` without a copy. For each one, the body yields an
+/// empty message, and [`FromQueue`] substitutes the real one.
 type Queue<M> = Arc<Mutex<VecDeque<M>>>;
 
 fn queue_of<M>(queue: &Queue<M>) -> MutexGuard<'_, VecDeque<M>> {
@@ -341,7 +340,7 @@ impl<M> Decoder for FromQueue<M> {
     }
 }
 
-/// A body with its decoder.
+/// Wraps a body, and returns it with the matching decoder.
 fn decoded<B, M>(
     body: B,
     bytes_max: usize,
@@ -353,7 +352,8 @@ fn decoded<B, M>(
     (decoder, DecodedBody { body, received, bytes_max, queue })
 }
 
-/// Says what would be understood, so that a client can send that instead.
+/// Returns the error for an unsupported compression. It lists the accepted encodings so that the
+/// client can retry.
 fn unknown_encoding(encoding: &HeaderValue) -> Status {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
@@ -361,7 +361,8 @@ fn unknown_encoding(encoding: &HeaderValue) -> Status {
     Status::with_metadata(Code::Unimplemented, text, metadata)
 }
 
-/// Opens a stream in both directions at `path`, `/package.Service/Method`. Answers are at most `bytes_max` long.
+/// Opens a bidirectional stream to `path` (`/package.Service/Method`). Each response message is
+/// limited to `bytes_max`.
 pub async fn open<T, Q, A>(
     mut channel: T,
     path: &'static str,
@@ -385,7 +386,7 @@ where
     request.headers_mut().insert(http::header::TE, HeaderValue::from_static("trailers"));
     request.headers_mut().insert(http::header::CONTENT_TYPE, CONTENT_TYPE);
     let (head, body) = channel.call(request).await.map_err(status)?.into_parts();
-    // An answer without messages has its outcome in the headers.
+    // A trailers-only response has its status in the headers.
     match Status::from_header_map(&head.headers) {
         Some(status) if status.code() != Code::Ok => Err(status),
         Some(_) => Ok(Streaming::new_empty(FromQueue(Queue::default()), body)),
@@ -396,7 +397,8 @@ where
     }
 }
 
-/// Takes a request with a stream of messages of at most `bytes_max` each, has `method` answer it, and sends its messages.
+/// Serves a bidirectional streaming call with `method`. Each request message is limited to
+/// `bytes_max`.
 pub async fn answer<Q, A, S, F>(
     request: http::Request<Body>,
     bytes_max: usize,
@@ -444,7 +446,7 @@ mod tests {
         v1::ProduceStreamRequest { message: Some(Kind::Batch(batch)) }
     }
 
-    /// As the format says, by way of one buffer.
+    /// Encodes the messages into one buffer, as a reference.
     fn expected(messages: &[v1::ProduceStreamRequest]) -> Vec<u8> {
         let mut all = Vec::new();
         for message in messages {
@@ -508,12 +510,12 @@ mod tests {
             received.decode::<v1::ProduceStreamRequest>(1 << 20).unwrap_err()
         };
         let cases: [(&[u8], Option<&str>, Code); 5] = [
-            // A length is believed only within the limit.
+            // The length exceeds the limit.
             (&[0, 0xff, 0xff, 0xff, 0xff], None, Code::ResourceExhausted),
             (&[1, 0, 0, 0, 0], Some("gzip"), Code::Unimplemented),
             (&[1, 0, 0, 0, 0], None, Code::Internal),
             (&[2, 0, 0, 0, 0], Some("gzip"), Code::Internal),
-            // A field that ends in the middle.
+            // A truncated field.
             (&[0, 0, 0, 0, 1, 0x0a], None, Code::Internal),
         ];
         for (head, encoding, code) in cases {

@@ -1,7 +1,7 @@
-//! What broker and client share of HTTP/2: bodies whose payloads are not copied, and tasks that find out by themselves that there is nothing
-//! left to do.
+//! HTTP/2 support shared by the broker and the client: zero-copy gRPC bodies, a task wrapper that
+//! avoids needless wakeups, and long Unix socket paths.
 //!
-//! Owns: both, and the code that is unsafe because of them. Never: knows a message, or what a call means.
+//! This crate contains the `unsafe` code that these need. It does not depend on any message type.
 
 pub mod grpc;
 pub mod socket_path;

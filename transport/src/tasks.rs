@@ -1,6 +1,4 @@
-//! How tasks that carry HTTP/2 streams are run.
-//!
-//! Owns: what happens when such a task wakes itself. Never: starts one; whoever does wraps it.
+//! A future wrapper that avoids rescheduling HTTP/2 stream tasks that wake themselves.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,25 +7,25 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures::task::AtomicWaker;
 
-/// Nobody polls: a wake goes on to the runtime.
+/// The future is not being polled, so a wake is forwarded to the runtime.
 const IDLE: u8 = 0;
 const POLLING: u8 = 1;
-/// Woken while it was polled.
+/// The future was woken during a poll.
 const WOKEN: u8 = 2;
 
-/// A future that is polled again at once, one time, if it was woken while it was polled.
+/// A future that is immediately polled once more if it was woken during a poll.
 ///
-/// hyper's task for the body of a stream wakes itself with every message that it hands to HTTP/2. tokio puts a task that did so at the end
-/// of its queue and wakes another thread to look for work, though there is nothing left to do: an eighth of what a small batch costs a
-/// broker. Here the task finds that out by itself.
+/// hyper's task for a stream body wakes itself for every message that it passes to HTTP/2. tokio
+/// then moves the task to the back of its queue and wakes another thread, although no work is left.
+/// That is an eighth of a broker's cost for a small batch. Polling again avoids it.
 pub struct RepollOnce {
     future: Pin<Box<dyn Future<Output = ()> + Send>>,
     wakes: Arc<Wakes>,
-    /// Of `wakes`.
+    /// A waker backed by `wakes`.
     waker: Waker,
 }
 
-/// The name that [`RepollOnce`] had.
+/// The former name of [`RepollOnce`].
 #[deprecated(note = "it is called RepollOnce")]
 pub type PolledAgain = RepollOnce;
 
@@ -38,13 +36,13 @@ struct Wakes {
 }
 
 impl RepollOnce {
-    /// Wraps a future that is to be a task.
+    /// Wraps a future that will be spawned as a task.
     pub fn new(future: impl Future<Output = ()> + Send + 'static) -> Self {
         let wakes = Arc::new(Wakes { state: AtomicU8::new(IDLE), runtime: AtomicWaker::new() });
         Self { future: Box::pin(future), waker: Waker::from(Arc::clone(&wakes)), wakes }
     }
 
-    /// `None` if it was woken meanwhile.
+    /// Polls the future. Returns `None` if it is pending and was woken during the poll.
     fn poll_once(&mut self) -> Option<Poll<()>> {
         let state = &self.wakes.state;
         state.store(POLLING, Ordering::Release);
@@ -61,7 +59,7 @@ impl Future for RepollOnce {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         self.wakes.runtime.register(context.waker());
         self.poll_once().or_else(|| self.poll_once()).unwrap_or_else(|| {
-            // There is more to it than that: others are to have their turn.
+            // It was woken twice, so yield to other tasks.
             context.waker().wake_by_ref();
             Poll::Pending
         })
@@ -74,7 +72,8 @@ impl Wake for Wakes {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // Written again though another had said so: who polls has to see what was done before this wake too.
+        // Write even if the state is already `WOKEN`, so that the poller also sees the writes that
+        // preceded this wake.
         let woken = |state| (state != IDLE).then_some(WOKEN);
         if self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, woken) == Err(IDLE) {
             self.runtime.wake();
@@ -89,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts how often the runtime is asked to run the task.
+    /// Counts the wakes that reach the runtime.
     #[derive(Default)]
     struct Runtime(AtomicUsize);
 
@@ -99,7 +98,8 @@ mod tests {
         }
     }
 
-    /// Polls a task that wakes itself in its first `times` polls: how often it was polled, and the runtime woken.
+    /// Polls a task that wakes itself in its first `times` polls. Returns the number of polls and
+    /// of runtime wakes.
     fn poll_one_that_wakes_itself(times: usize) -> (usize, usize) {
         let polls = Arc::new(AtomicUsize::new(0));
         let polled = Arc::clone(&polls);
@@ -126,7 +126,8 @@ mod tests {
         assert_eq!(poll_one_that_wakes_itself(usize::MAX), (2, 1));
     }
 
-    /// Each thread says that it has something, wakes the task and waits until it was taken: a wake that is lost stops everything.
+    /// Each thread sets a flag, wakes the task, and waits for it to clear the flag. A lost wake
+    /// hangs the test.
     #[test]
     fn no_wake_is_lost_of_several_threads_at_once() {
         const TURNS: u32 = 200_000;
@@ -135,7 +136,7 @@ mod tests {
         let (tell_waker, waker) = std::sync::mpsc::channel();
         let mut left = TURNS * 2;
         let task = RepollOnce::new(poll_fn(move |context| {
-            // All its life a task has the same.
+            // The waker is the same for the task's whole life.
             let _ = tell_waker.send(context.waker().clone());
             for one in offered.iter() {
                 left -= u32::from(one.swap(false, Ordering::Relaxed));

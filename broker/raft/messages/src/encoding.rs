@@ -1,7 +1,7 @@
-//! Messages as bytes, the way protobuf has them.
+//! Protobuf encoding of the messages that the raft crate serializes itself.
 //!
-//! Owns: the changes of a group's replicas, which raft reads from the entries that are proposed to it, and the size of an entry. Never:
-//! what goes over the network or into the log.
+//! Raft decodes configuration changes from proposed entries, and computes the size of entries. The
+//! network and the log use separate encodings.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -145,7 +145,7 @@ encoded_as!(Entry, EncodedEntry, entry_size);
 encoded_as!(ConfChangeV2, EncodedChangeV2, |it| EncodedChangeV2::from(it.clone()).encoded_len());
 encoded_as!(ConfChange, EncodedChange, |it| EncodedChange::from(it.clone()).encoded_len());
 
-/// Asked for each entry that is sent, so that it copies nothing.
+/// Computes an entry's encoded size without copying it, since this runs for every entry sent.
 #[inline]
 fn entry_size(entry: &Entry) -> usize {
     let number = |value: u64| if value == 0 { 0 } else { 1 + encoded_len_varint(value) };
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(read, old);
     }
 
-    /// The bytes are those that rust-protobuf 2.28 writes for the same change.
+    /// The expected bytes are what rust-protobuf 2.28 writes for the same change.
     #[test]
     fn a_change_has_the_bytes_that_it_always_had() {
         let change = ConfChangeV2 {

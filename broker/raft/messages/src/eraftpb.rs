@@ -1,8 +1,8 @@
-//! What raft sends, stores and changes, with the names that rust-protobuf gives, as far as raft and the broker call them.
+//! Raft's message types, with the rust-protobuf accessors that the raft crate and the broker use.
 
 use bytes::Bytes;
 
-/// An enumeration whose first case is the default.
+/// Defines an enum whose first variant is the default.
 macro_rules! numbers {
     ($(#[$what:meta])* $name:ident { $first:ident, $($case:ident,)* }) => {
         $(#[$what])*
@@ -15,7 +15,7 @@ macro_rules! numbers {
         }
 
         impl From<i32> for $name {
-            /// The first where no case has this number, as in protobuf.
+            /// Maps unknown numbers to the first variant, as protobuf does.
             fn from(number: i32) -> Self {
                 let mut cases = [Self::$first, $(Self::$case,)*].into_iter();
                 cases.find(|case| *case as i32 == number).unwrap_or_default()
@@ -25,12 +25,12 @@ macro_rules! numbers {
 }
 
 numbers! {
-    /// What an entry holds.
+    /// The type of a log entry.
     EntryType { EntryNormal, EntryConfChange, EntryConfChangeV2, }
 }
 
 numbers! {
-    /// What a message is for.
+    /// The type of a Raft message.
     MessageType {
         MsgHup, MsgBeat, MsgPropose, MsgAppend, MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse, MsgSnapshot, MsgHeartbeat,
         MsgHeartbeatResponse, MsgUnreachable, MsgSnapStatus, MsgCheckQuorum, MsgTransferLeader, MsgTimeoutNow, MsgReadIndex,
@@ -44,7 +44,7 @@ numbers! {
 }
 
 numbers! {
-    /// What happens to a replica.
+    /// The type of a change to one replica.
     ConfChangeType { AddNode, RemoveNode, AddLearnerNode, }
 }
 
@@ -147,7 +147,7 @@ impl ConfState {
     }
 }
 
-/// Where a snapshot stands.
+/// The index, term and membership of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct SnapshotMetadata {
@@ -174,7 +174,7 @@ impl SnapshotMetadata {
     }
 }
 
-/// What stands for the entries before the log.
+/// A snapshot, which replaces all entries up to its index.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct Snapshot {
@@ -204,7 +204,7 @@ impl Snapshot {
     }
 }
 
-/// What a message without a snapshot shows.
+/// The empty snapshot returned for a message that has none.
 static NO_SNAPSHOT: Snapshot = Snapshot {
     data: Bytes::new(),
     metadata: SnapshotMetadata {
@@ -220,7 +220,7 @@ static NO_SNAPSHOT: Snapshot = Snapshot {
     },
 };
 
-/// From one replica to another, or to itself.
+/// A Raft message to another replica, or a local one.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct Message {
@@ -233,7 +233,7 @@ pub struct Message {
     pub entries: Vec<Entry>,
     pub commit: u64,
     pub commit_term: u64,
-    /// Most messages have none, and are moved often.
+    /// Boxed, because messages are moved often and most have no snapshot.
     pub snapshot: Option<Box<Snapshot>>,
     pub request_snapshot: u64,
     pub reject: bool,
@@ -316,7 +316,7 @@ impl Message {
     }
 }
 
-/// What a replica must not forget.
+/// The state that a replica must persist.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct HardState {
@@ -325,7 +325,7 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// The old form of a change, of one replica.
+/// A legacy (V1) configuration change, which affects one replica.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct ConfChange {
@@ -335,7 +335,7 @@ pub struct ConfChange {
     pub id: u64,
 }
 
-/// What happens to one replica.
+/// A change to one replica.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct ConfChangeSingle {
@@ -351,7 +351,7 @@ impl ConfChangeSingle {
     }
 }
 
-/// A change of the replicas of a group.
+/// A configuration change, which may affect several replicas.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "raft describes its own fields")]
 pub struct ConfChangeV2 {

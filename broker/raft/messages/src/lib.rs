@@ -1,8 +1,7 @@
-//! The messages of the raft crate as plain types.
+//! A replacement for `raft-proto` that defines the messages of raft 0.7 as plain types.
 //!
-//! Owns: what raft 0.7 needs of its crate `raft-proto`, in whose place the workspace puts this one. That one brings a protobuf compiler
-//! and a second protobuf library, which took a tenth of a first build. Never: what goes over the network or into the log; that has an
-//! encoding of its own.
+//! The original needs a protobuf compiler and a second protobuf library, which took a tenth of a
+//! clean build. The network and the log use their own encodings, not these types.
 
 use std::borrow::Cow;
 
@@ -13,7 +12,7 @@ use eraftpb::{
     ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
 
-/// The messages by themselves.
+/// Re-exports the message types.
 pub mod prelude {
     pub use crate::eraftpb::{
         ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2,
@@ -21,12 +20,12 @@ pub mod prelude {
     };
 }
 
-/// What happens to one replica.
+/// Creates a change to one replica.
 pub fn new_conf_change_single(node_id: u64, change_type: ConfChangeType) -> ConfChangeSingle {
     ConfChangeSingle { change_type, node_id }
 }
 
-/// Whether both name the same replicas, in whichever order.
+/// Returns whether two configurations are equal, ignoring the order of replicas.
 pub fn conf_state_eq(one: &ConfState, other: &ConfState) -> bool {
     let same = |one: &[u64], other: &[u64]| {
         one.iter().all(|id| other.contains(id)) && other.iter().all(|id| one.contains(id))
@@ -38,15 +37,15 @@ pub fn conf_state_eq(one: &ConfState, other: &ConfState) -> bool {
         && one.auto_leave == other.auto_leave
 }
 
-/// A change of a group's replicas, in its old or its new form.
+/// A configuration change in either V1 or V2 form.
 pub trait ConfChangeI {
-    /// The new form.
+    /// Converts the change to V2.
     fn into_v2(self) -> ConfChangeV2;
 
-    /// The new form, borrowed if this is it.
+    /// Returns the change as V2, borrowed if possible.
     fn as_v2(&self) -> Cow<'_, ConfChangeV2>;
 
-    /// This, if it is the old form.
+    /// Returns the change if it is V1.
     fn as_v1(&self) -> Option<&ConfChange>;
 }
 
@@ -83,8 +82,8 @@ impl ConfChangeI for ConfChangeV2 {
 }
 
 impl ConfChangeV2 {
-    /// Whether the group goes through a joint configuration, and if so whether it leaves it by itself. One change alone needs none, unless
-    /// it was asked for.
+    /// Returns `Some(auto_leave)` if the change enters a joint configuration. A single change does
+    /// so only if its transition requests it.
     pub fn enter_joint(&self) -> Option<bool> {
         match self.transition {
             ConfChangeTransition::Auto if self.changes.len() <= 1 => None,
@@ -93,7 +92,7 @@ impl ConfChangeV2 {
         }
     }
 
-    /// Whether this ends a joint configuration: it changes nothing else.
+    /// Returns whether this is the empty change that leaves a joint configuration.
     pub fn leave_joint(&self) -> bool {
         self.transition == ConfChangeTransition::Auto && self.changes.is_empty()
     }

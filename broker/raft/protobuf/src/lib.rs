@@ -1,20 +1,19 @@
-//! The little that the raft crate takes from rust-protobuf, so that nobody compiles the rest of it.
-//!
-//! Owns: the names that raft 0.7 needs. Never: an encoding; the messages know theirs.
+//! A replacement for rust-protobuf with only the items that raft 0.7 uses, to save compile time.
+//! The message types implement their own encoding.
 
-/// A message that can say its size, and become bytes and back.
+/// A message that can be encoded and decoded.
 pub trait Message {
-    /// Bytes that it takes when encoded, or about as many.
+    /// Returns the encoded size in bytes, which may be approximate.
     fn compute_size(&self) -> u32;
 
-    /// Encodes it.
+    /// Encodes the message.
     fn write_to_bytes(&self) -> Result<Vec<u8>, ProtobufError>;
 
     /// Reads fields from `bytes` into this message.
     fn merge_from_bytes(&mut self, bytes: &[u8]) -> Result<(), ProtobufError>;
 }
 
-/// Bytes that are no message.
+/// An error from decoding an invalid message.
 #[derive(Debug)]
 pub struct ProtobufError(pub String);
 

@@ -1,6 +1,5 @@
-//! Publishers, who send until they know, and consumers, who read what they are given.
-//!
-//! Owns: what clients remember. Never: trusts an answer; the oracle judges each.
+//! Simulated producers, which retry until acknowledged, and consumers. The oracle checks every
+//! response.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +15,8 @@ use super::plan::{Kind, Plant};
 use crate::error::BrokerError;
 use crate::replica::core::{Answer, Conditions, Proposal, ProposalBody};
 
-/// A publisher with one batch (or command) in flight, which it sends again until it is acknowledged as synced.
+/// A producer with one batch or command in flight, which it retries until it is acknowledged as
+/// durable.
 #[derive(Debug)]
 pub(super) struct Producer {
     id: i64,
@@ -24,15 +24,15 @@ pub(super) struct Producer {
     body: Option<Bytes>,
     attempts: u32,
     next_at: u64,
-    /// Who led when it last asked.
+    /// The leader that acknowledged its last request.
     leader: Option<u64>,
     /// The last batch (or command) that was acknowledged.
     last: Option<Bytes>,
-    /// Batches acknowledged since the world began to heal.
+    /// Batches acknowledged since the faults stopped.
     pub(super) since_healing: u64,
 }
 
-/// An attempt that has not been answered.
+/// A request that awaits its response.
 #[derive(Debug)]
 struct Attempt {
     at: usize,
@@ -55,7 +55,7 @@ pub(super) struct Clients {
     /// By token.
     attempts: BTreeMap<u64, Attempt>,
     next_token: u64,
-    /// Nobody sends anything new any more.
+    /// Clients send no new requests.
     pub(super) quiet: bool,
 }
 
@@ -80,14 +80,14 @@ impl Clients {
         }
     }
 
-    /// Everything that was ever sent is acknowledged.
+    /// Returns whether every request has been acknowledged.
     pub(super) fn is_idle(&self) -> bool {
         self.producers.iter().all(|producer| producer.body.is_none())
     }
 }
 
 impl World {
-    /// Each producer whose time has come sends its next batch, or the last one again, to whoever leads.
+    /// Lets each due producer send its next batch, or retry the current one.
     pub(super) fn produce(&mut self) {
         for at in 0..self.clients.producers.len() {
             let producer = &self.clients.producers[at];
@@ -115,12 +115,13 @@ impl World {
         });
         let body = body.clone();
         producer.attempts += 1;
-        // As a client that gives up on an answer and asks again.
+        // The client times out and retries.
         producer.next_at = self.now + self.random.random_range(100..250);
         if producer.attempts > 1 {
             self.tally.count("sent again");
         }
-        // Weaker promises are for the first attempts only: in the end each batch is acknowledged as synced.
+        // Only the first attempts use weaker acks, so every batch is eventually acknowledged as
+        // durable.
         let acks = match self.random.random_range(0..10) {
             0 | 1 if producer.attempts < 3 => Acks::Quorum,
             2 | 3 if producer.attempts < 3 => Acks::Leader,
@@ -154,7 +155,7 @@ impl World {
         machine.proposals.push(Proposal { token, body: proposal });
     }
 
-    /// Mostly the newest leader; now and then another that still believes it leads, or anybody.
+    /// Picks a node for a request: usually the newest leader, sometimes a stale leader or any node.
     fn whom_to_ask(&mut self) -> Option<u64> {
         let up = |machine: &&Machine| machine.running.is_some();
         let term = |machine: &Machine| {
@@ -232,7 +233,7 @@ impl World {
         match error {
             BrokerError::DiskFull => self.tally.count("refused by a full disk"),
             BrokerError::UnknownProducer { .. } | BrokerError::OutOfOrderSequence { .. } => {
-                // Only a leader that has been deposed and does not know it may have missed what was acknowledged.
+                // Only a stale leader can be missing acknowledged batches.
                 let running = self.machines[&node].running.as_ref();
                 let term = running.map_or(0, |running| running.core().visible().term);
                 let current = self.clients.producers[at].sequence == sequence;
@@ -248,7 +249,7 @@ impl World {
         }
     }
 
-    /// Consumers read from any replica, as far as that one says.
+    /// Lets consumers read from a random replica, up to its high watermark.
     pub(super) fn consume(&mut self) {
         for at in 0..self.clients.consumers.len() {
             if self.clients.consumers[at].next_at > self.now {
@@ -283,7 +284,7 @@ impl World {
         }
     }
 
-    /// Each producer sends its last batch once more, as if the answer had been lost.
+    /// Makes each producer resend its last batch, as if the response had been lost.
     pub(super) fn send_last_again(&mut self) {
         let Some(leader) = self.machines.values().find(|machine| machine.leads()) else { return };
         let node = leader.node;
@@ -299,7 +300,7 @@ impl World {
         }
     }
 
-    /// Mean time between a producer's batches is far below this.
+    /// The deadline for making progress, far above the mean time between a producer's batches.
     pub(super) const SERVICE_SLICES: u64 = 20_000 / SLICE_MS as u64;
 }
 

@@ -1,6 +1,5 @@
-//! Users who ask where the partition ends, of anybody who believes to lead it.
-//!
-//! Owns: the questions that are on their way, and what had been acknowledged before each. Never: an answer's way through the replicas.
+//! Simulated clients that request the partition's end offset, including from stale leaders. Each
+//! response must cover everything acknowledged before the request.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +11,16 @@ use super::plan::Kind;
 use crate::error::BrokerError;
 use crate::replica::core::{Answer, Visible};
 
-/// Tokens of questions, from here on.
+/// The first token used for end offset requests.
 const END_TOKENS: u64 = 1 << 61;
 
-/// A question that has not been answered.
+/// A pending end offset request.
 #[derive(Debug)]
 struct Question {
     node: u64,
-    /// Which start of its process it is.
+    /// The node's boot count when the request was sent.
     boots: u64,
-    /// End of what had been acknowledged when it was asked.
+    /// The acknowledged end offset when the request was sent.
     acknowledged: u64,
 }
 
@@ -39,11 +38,12 @@ impl Ends {
 }
 
 impl World {
-    /// Asks somebody, if it is time: mostly one of those who believe that they lead, be it rightly or not.
+    /// Sends end offset requests if they are due, usually to a replica that considers itself the
+    /// leader.
     pub(super) fn ask_for_ends(&mut self) {
         let Self { ends, machines, .. } = self;
         ends.open.retain(|_, question| {
-            // With its process the connection ends, too.
+            // A request is lost when its node's process exits.
             let machine = &machines[&question.node];
             machine.running.is_some() && machine.boots == question.boots
         });
@@ -64,7 +64,7 @@ impl World {
         let node = able[self.random.random_range(0..able.len())];
         let acknowledged = self.oracle.acknowledged_end();
         let boots = self.machines[&node].boots;
-        // Often several at once.
+        // Often send several together.
         for _ in 0..self.random.random_range(1..4) {
             let token = END_TOKENS + self.ends.asked;
             self.ends.asked += 1;
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Whether an answer was one to such a question; the oracle judges it.
+    /// Checks a response with the oracle. Returns false if `token` is not an end offset request.
     pub(super) fn told_end(&mut self, token: u64, answer: &Result<Answer, BrokerError>) -> bool {
         let Some(question) = self.ends.open.remove(&token) else { return false };
         let Question { node, acknowledged, .. } = question;

@@ -1,7 +1,8 @@
-//! The committed history of a group that replicates commands, and the state machine that it makes.
+//! The reference state machine for a group that replicates commands.
 //!
-//! Owns: a machine that applies every committed command once, in order, and never restarts: replicas, which lose power, replay and
-//! install images, must come to the same state, and users must be told what came of their commands there. Never: knows a command.
+//! It applies every committed command once, in order, and never restarts. Replicas, which lose
+//! power, replay and install snapshots, must reach the same state, and clients must receive the
+//! same results.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,17 +13,18 @@ use rand::rngs::SmallRng;
 use crate::replica::StateMachine;
 use crate::replica::core::Core;
 
-/// A state machine under simulation: what its users ask, and what must hold of it beside that all replicas agree.
+/// A state machine under test, with its workload and its invariants beyond replica agreement.
 pub(crate) trait Subject {
-    /// A machine as a process makes it when it starts.
+    /// Creates the state machine as a starting process would.
     fn machine(&self) -> Box<dyn StateMachine>;
-    /// The image that the group is founded with.
+    /// Returns the group's bootstrap snapshot.
     fn founding_image(&self) -> Bytes;
-    /// What a user asks next. The user sends it again until it is answered.
+    /// Generates a client's next command, which is retried until it gets a response.
     fn next_command(&mut self, random: &mut SmallRng) -> Bytes;
-    /// The next command of the history is committed; what came of it, and the state since. Panics if that must not be.
+    /// Checks a newly committed command, its result and the resulting state. Panics on a violation.
     fn committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, image: &Bytes);
-    /// A user is told what came of a command. Panics if no user may see that; answers what to count.
+    /// Checks a result that a client received, and returns the name of the counter to increment.
+    /// Panics on a violation.
     fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str;
 }
 
@@ -33,7 +35,7 @@ pub(super) struct History {
     last: u64,
     /// The state's digest after each command, by its index.
     states: BTreeMap<u64, u64>,
-    /// What came of a command, each time that it was committed.
+    /// Each command's results, one per time that it was committed.
     outcomes: HashMap<Bytes, Vec<Bytes>>,
 }
 
@@ -47,7 +49,7 @@ impl History {
         Self { subject, machine, last: Core::FOUNDED_AT, states, outcomes: HashMap::new() }
     }
 
-    /// An entry is committed that nobody had committed before; `command` if it is one.
+    /// Records a newly committed entry, and applies its command if it has one.
     pub(super) fn commit(&mut self, index: u64, command: Option<&Bytes>) {
         if index <= self.last {
             return;
@@ -62,7 +64,8 @@ impl History {
         self.outcomes.entry(command.clone()).or_default().push(outcome);
     }
 
-    /// A replica has applied everything up to `index`. One that has joined and has no snapshot yet knows nothing.
+    /// Checks the state of a replica that has applied up to `index`. Skips a new replica that has
+    /// no snapshot yet.
     pub(super) fn check_state(&self, replica: u64, index: u64, image: &Bytes) {
         if let Some((after, state)) = self.states.range(..=index).next_back() {
             let own = digest(image);
@@ -70,7 +73,7 @@ impl History {
         }
     }
 
-    /// A user was told what came of a command: it is what came of it when it was committed.
+    /// Checks that a client's result matches one from the committed history.
     pub(super) fn check_answer(&self, command: &Bytes, outcome: &Bytes) {
         let known = self.outcomes.get(command);
         assert!(

@@ -1,6 +1,7 @@
-//! One simulated machine: its disk, its clocks, and the process on it, which is the worker of a broker.
+//! A simulated machine: a disk, clocks, and a process that runs a real broker worker.
 //!
-//! Owns: when the worker gets its turn, and when what its threads do on the disk is done. Never: decides when anything fails.
+//! This module schedules the worker and the disk operations of its helper threads. The world
+//! injects the faults.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,7 +46,7 @@ use crate::replica::wall_clock::WallClock;
 use crate::replica::worker::{BurstResult, Worker};
 
 pub(super) const GROUP: u64 = 7;
-/// The founding replica on node N is N + this.
+/// The initial replica on node N has ID `REPLICA_BASE + N`.
 pub(super) const REPLICA_BASE: u64 = 100;
 pub(super) const SLICE_MS: i64 = 10;
 pub(super) const SLICES_PER_TICK: u64 = 5;
@@ -53,24 +54,25 @@ const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
 const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
 pub(super) const ELECTION_TICKS: u32 = 10;
 const HEARTBEAT_TICKS: u32 = 2;
-/// Fewer than in a broker: the simulated users are rarely quiet for long.
+/// Lower than in a real broker, because simulated clients are rarely idle for long.
 const QUIET_TICKS: u32 = 4;
 const TICKS_PER_RETENTION_CHECK: u32 = 40;
-/// Kept back for what must be written on a full disk: that includes all of the message that finds out.
+/// The size of the disk reserve. It must hold the entire message that hits the full disk.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// Wall clock when the simulation begins.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 const DIR: &str = "/data/groups/7";
 const DATA_DIR: &str = "/data";
 
-/// Nobody looks at them; to make them takes longer than to start a machine.
+/// Shared by all machines, because metrics are unused here and take longer to create than a
+/// machine.
 static METRICS: LazyLock<Arc<Metrics>> = LazyLock::new(Arc::default);
 
 /// What all machines of a run have in common.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
     pub(super) kind: Kind,
-    /// Nodes with the first replicas, of all that there are.
+    /// The number of nodes with an initial replica.
     pub(super) nodes: u64,
     pub(super) partition: PartitionSettings,
     pub(super) plant: Option<Plant>,
@@ -79,15 +81,15 @@ pub(super) struct Setting {
 pub(super) struct Machine {
     pub(super) node: u64,
     pub(super) disk: SimDisk,
-    /// The replica that belongs here.
+    /// The replica assigned to this machine.
     pub(super) replica: Option<u64>,
     /// That replica has been in service: its files must be there.
     pub(super) was_created: bool,
     /// `None` while it is down.
     pub(super) running: Option<Running>,
-    /// Slice in which it starts again.
+    /// The slice in which it restarts.
     pub(super) restart_at: u64,
-    /// It never does.
+    /// It never restarts.
     pub(super) is_dead: bool,
     pub(super) boots: u64,
     pub(super) paused_until: u64,
@@ -96,29 +98,29 @@ pub(super) struct Machine {
     pub(super) clock_offset_ms: i64,
     pub(super) inbox: Vec<Packet>,
     pub(super) proposals: Vec<Proposal>,
-    /// Tokens of those who ask where the partition ends.
+    /// Tokens of queued ReadIndex requests.
     pub(super) questions: Vec<u64>,
-    /// Asked to hand its leadership over, to this replica or to the most caught-up one.
+    /// A requested leadership transfer, to the given replica or to the most caught-up one.
     pub(super) transfer: Option<Option<u64>>,
-    /// Nodes that do not hear what was sent to them.
+    /// Nodes to report to the worker as unreachable.
     pub(super) unreachable: Vec<u64>,
 }
 
-/// A process: a worker as in a broker, and what its threads do beside it, when the simulated clock says.
+/// A running process: a real worker, with its helper threads driven by the simulated clock.
 pub(super) struct Running {
     worker: Worker,
     clock: Arc<MachineClock>,
     /// What the worker has sent.
     sent: Arc<Sent>,
-    /// Why the process must end.
+    /// The reason for a fatal error, if any.
     fault: Arc<Mutex<Option<String>>>,
-    /// What the syncer's thread is at, and the slice in which it is done.
+    /// The running sync, and the slice in which it completes.
     syncing: Option<(u64, Gathered)>,
-    /// The same for the threads that look after small files.
+    /// The simulated file threads.
     files: Vec<FileThread>,
-    /// Who waits for an answer, by token.
+    /// Response channels, by token.
     waiting: Vec<(u64, oneshot::Receiver<Result<Answer, BrokerError>>)>,
-    /// Takes transfers of compacted segments, of which there are none here.
+    /// Receives segment transfer requests, which never occur here.
     _pulls: mpsc::UnboundedReceiver<SegmentTransfer>,
     pub(super) view: View,
     /// The members that the oracle has seen.
@@ -131,7 +133,7 @@ struct FileThread {
     at_work: Option<(u64, Vec<FileTask>)>,
 }
 
-/// What the worker takes for the machine's clocks.
+/// The clock that the worker sees.
 #[derive(Debug, Default)]
 struct MachineClock {
     monotonic_ms: AtomicU64,
@@ -155,7 +157,7 @@ impl MachineClock {
     }
 }
 
-/// Batches for other nodes, until the world takes them.
+/// Outgoing batches, until the world collects them.
 #[derive(Debug, Default)]
 struct Sent(Mutex<Vec<(u64, PeerBatch)>>);
 
@@ -172,7 +174,7 @@ impl Running {
         &self.worker.replicas[&GROUP].core
     }
 
-    /// What the oracle says of it. Of a broken one there is nothing to say.
+    /// Checks the replica with the oracle, unless it is quarantined.
     pub(super) fn observed(&mut self, oracle: &mut Oracle) -> Noticed {
         let core = &self.worker.replicas[&GROUP].core;
         match core.broken() {
@@ -185,7 +187,7 @@ impl Running {
         &mut self.worker.replicas.get_mut(&GROUP).expect("the process has one replica").core
     }
 
-    /// Its members, if they are others than at the last look.
+    /// Returns the membership if it has changed since the last call.
     pub(super) fn take_changed_members(&mut self) -> Option<Arc<Members>> {
         let now = Arc::clone(&self.worker.replicas[&GROUP].shared.members.read());
         if self.members.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &now)) {
@@ -205,7 +207,7 @@ impl Running {
         self.worker.inbox.push(input(answer));
     }
 
-    /// Ends what the threads beside the worker are done with by now, and lets them begin what waits.
+    /// Completes the disk operations that are due, and starts the queued ones.
     fn work_on_disk(&mut self, now: u64, is_slow: bool, lies: bool, random: &mut SmallRng) {
         let Self { worker, syncing, files, .. } = self;
         if let Some((_, mut gathered)) = syncing.take_if(|(due, _)| *due <= now) {
@@ -223,7 +225,8 @@ impl Running {
         }
         for thread in files {
             if let Some((_, tasks)) = thread.at_work.take_if(|(due, _)| *due <= now) {
-                // A broker would go on without a checkpoint; here only a full disk excuses it. Done once more, it is there.
+                // A broker tolerates a failed checkpoint, but here only a full disk may cause one.
+                // Writing it again below is a no-op.
                 for task in &tasks {
                     let FileTask::Checkpoint(files, log, checkpoint) = task else { continue };
                     let left = files.leave_checkpoint_of(log, checkpoint);
@@ -239,27 +242,28 @@ impl Running {
         }
     }
 
-    /// Lets the worker do what there is: on its own thread, or on that of somebody who brings it something and may sync it at once.
+    /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
+    /// inline.
     fn work(&mut self, stay: MaySync) {
         let left = self.worker.burst(stay, stay == MaySync::No);
         if let BurstResult::ToSync(here, points) = left
             && here.sync(&points)
         {
-            // For the next burst: the oracle looks at what each has done.
+            // Defer this to the next iteration, so that the oracle observes each one separately.
             self.worker.inbox.push(Input::Synced(points));
         }
     }
 }
 
-/// What a burst leaves for the world to carry out.
+/// The effects of an iteration, for the world to execute.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) packets: Vec<(u64, Packet)>,
     pub(super) answers: Vec<(u64, Result<Answer, crate::error::BrokerError>)>,
-    /// Every other machine should hear that this one lives.
+    /// A heartbeat is due to all other machines.
     pub(super) beats: bool,
     pub(super) installed: bool,
-    /// The node chosen to take the leadership over, and the term in which.
+    /// The target node and the term of a leadership transfer.
     pub(super) transferee: Option<(u64, u64)>,
     /// The replica or the node has stopped, for this reason.
     pub(super) stopped: Option<String>,
@@ -288,13 +292,13 @@ impl Machine {
         }
     }
 
-    /// Up, and neither paused nor with a disk in trouble.
+    /// Returns whether the machine is running, is not paused, and has no disk fault.
     pub(super) fn is_healthy(&self, now: u64) -> bool {
         let trouble = self.paused_until.max(self.slow_until).max(self.full_until);
         self.running.is_some() && trouble <= now
     }
 
-    /// What it is doing, for whoever looks for what went wrong.
+    /// Describes the machine for failure reports.
     pub(super) fn state(&self, now: u64) -> String {
         let Self { node, replica, is_dead, .. } = self;
         let (starts_in, stands_for) =
@@ -351,7 +355,7 @@ impl Machine {
         };
         let storage = |error: OpenError| match error {
             OpenError::Storage(error) => {
-                // The next attempt may have the room.
+                // Release the reserve so that a retry can succeed.
                 let _ = error.is_disk_full() && reserve.release();
                 error
             }
@@ -371,7 +375,7 @@ impl Machine {
         self.was_created = true;
         self.boots += 1;
         self.inbox.clear();
-        // A process that has just started does not stand still.
+        // A restart ends any pause.
         self.paused_until = self.paused_until.min(now);
         let clock = Arc::new(MachineClock::default());
         clock.set(now, self.wall_ms(now));
@@ -431,13 +435,13 @@ impl Machine {
         Ok(())
     }
 
-    /// The key under which the journal holds what the replica on the disk has promised.
+    /// Returns the journal key of the replica on disk.
     fn journal_key(&self) -> u64 {
         let files = SmallFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
         files.load_state().ok().flatten().map_or(GROUP, |state| journal_key(&state))
     }
 
-    /// Takes away all that is left of the replica; the process does not run.
+    /// Deletes the replica's files and hard state. The process must be stopped.
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {
         let key = self.journal_key();
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
@@ -451,7 +455,7 @@ impl Machine {
         Ok(())
     }
 
-    /// The disk breaks and an empty one takes its place.
+    /// Replaces the disk with an empty one.
     pub(super) fn lose_disk(&mut self, seed: u64, restart_at: u64) {
         self.stop(restart_at);
         self.disk = SimDisk::new(seed);
@@ -461,7 +465,7 @@ impl Machine {
         self.restart_at = restart_at;
     }
 
-    /// The checkpoints on the disk, by index and term, for whoever looks for what went wrong.
+    /// Returns the index and term of each checkpoint on disk, for failure reports.
     pub(super) fn checkpoints(&self) -> Vec<(u64, Option<u64>)> {
         let files = SmallFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
         let indexes = files.checkpoints().unwrap_or_default();
@@ -470,7 +474,7 @@ impl Machine {
         indexes.into_iter().map(|index| (index, term(index))).collect()
     }
 
-    /// What is noted beside the log of how far it had been durable, and the last entry that the file `replica` reflects.
+    /// Returns the replica's journal record, and the applied index in its `replica` file.
     pub(super) fn noted(&self) -> (Option<Saved>, Option<u64>) {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let journal = HardStateJournal::open(Arc::clone(&disk), DATA_DIR.as_ref()).ok();
@@ -479,7 +483,7 @@ impl Machine {
         (saved, state.map(|state| state.applied_index))
     }
 
-    /// Ends the process: with the power, or with what a clean end saves, or just so.
+    /// Stops the process and drops its queued inputs.
     pub(super) fn stop(&mut self, now: u64) {
         self.running = None;
         self.paused_until = self.paused_until.min(now);
@@ -488,7 +492,7 @@ impl Machine {
         self.inbox.clear();
     }
 
-    /// Lets the process do what there is to do now; `None` if that is nothing.
+    /// Runs one iteration of the process. Returns `None` if it has nothing to do.
     pub(super) fn burst(
         &mut self,
         now: u64,
@@ -507,7 +511,8 @@ impl Machine {
             && !begins
             && running.core().visible().is_settled
         {
-            // As by a thread that looks at what the replica has published, before it has taken in what has arrived.
+            // Injected bug: respond from the published state, before processing the incoming
+            // messages.
             let visible = running.core().visible();
             let answers = self.questions.drain(..).map(|token| (token, Ok(Answer::Leads(visible))));
             outcome.answers.extend(answers);
@@ -524,7 +529,7 @@ impl Machine {
             }
         }
         if setting.plant == Some(Plant::SleepOn) {
-            // A bug, if nobody listens: everybody seems to live, and nobody looks.
+            // Injected bug: all nodes appear alive, and sleep timers never fire.
             let nodes = 1..=setting.nodes + SPARE_MACHINES;
             nodes.for_each(|node| running.worker.pulses.heard(node, 1));
             running.worker.alarms.clear();
@@ -540,14 +545,14 @@ impl Machine {
         for token in self.questions.drain(..) {
             running.ask(token, |answer| Input::Prove { group: GROUP, answer });
         }
-        // Others leave retention to the worker's thread, which they wake.
+        // Retention runs only on the worker's own thread, which other threads wake for it.
         let is_due = running.worker.until_due().is_zero() || !running.worker.to_retain.is_empty();
         if !is_due && running.worker.inbox.is_empty() && outcome.answers.is_empty() {
             return None;
         }
         let before = (!begins).then(|| Before::of(running, setting.plant));
         let ticks = running.worker.ticks;
-        // Whoever brings something may have the time to sync it; the worker's thread never has.
+        // A submitting thread may sync inline. The worker's own thread never does.
         let may_stay =
             !is_due && !begins && !lies && self.slow_until <= now && random.random_range(0..2) == 0;
         running.work(if may_stay { MaySync::Yes } else { MaySync::No });
@@ -581,8 +586,9 @@ impl Machine {
         Some(outcome)
     }
 
-    /// Leaves only so much room on the disk until then. Not while the reserve is in use: whoever takes that too can stop a
-    /// replica until there is room and its process has started again.
+    /// Limits the disk to `room` free bytes until slice `until`. Does nothing while the reserve is
+    /// in use, because taking that space too can stop a replica until space is freed and it
+    /// restarts.
     pub(super) fn fill_disk(&mut self, until: u64, room: u64) -> bool {
         let is_whole =
             self.running.as_ref().is_some_and(|running| running.worker.reserve.is_whole());
@@ -594,12 +600,13 @@ impl Machine {
         fits
     }
 
-    /// Lets the process do what it does when it is asked to end: what makes the next start quick is saved.
+    /// Shuts the process down cleanly, saving the state that speeds up the next start.
     pub(super) fn end_in_order(&mut self, now: u64, random: &mut SmallRng) {
         let Some(running) = &mut self.running else { return };
         running.worker.inbox.push(Input::Stop);
         running.worker.burst(MaySync::No, true);
-        // Longer than anything takes, so that each time what was under way is done, and what came of it begins.
+        // Each step outlasts any disk operation, so it completes the running ones and starts their
+        // successors.
         for time in 1..=4 {
             running.work_on_disk(now + time * 1_000, false, false, random);
         }
@@ -609,7 +616,7 @@ impl Machine {
 }
 
 impl Running {
-    /// Takes in what another machine has sent.
+    /// Delivers a packet from another machine.
     fn hear(&mut self, packet: Packet, plant: Option<Plant>, snapshots: &mut Vec<u64>) {
         let worker = &self.worker;
         let input = match packet {
@@ -632,7 +639,7 @@ impl Running {
     }
 }
 
-/// What the worker has sent to one node, as packets that can be lost one by one.
+/// Splits a batch into packets that can be lost individually.
 fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
     let PeerBatch { messages, appended, quiesces, clock_ms, .. } = batch;
     let raft = messages.into_iter().map(move |sent| {
@@ -645,14 +652,14 @@ fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
     raft.chain(appended).chain(quiesces).chain(clock)
 }
 
-/// A replica before a burst.
+/// A replica's state before an iteration.
 struct Before {
     first_index: u64,
     last: (u64, Option<u64>),
     is_asleep: bool,
-    /// Nobody has sent it anything.
+    /// Its inbox was empty.
     is_alone: bool,
-    /// Where a bug keeps them.
+    /// The producer states, saved only for the `ReuseOffset` bug.
     producers: Option<Producers>,
 }
 
@@ -671,7 +678,7 @@ impl Before {
         }
     }
 
-    /// Counts what the burst has changed, and does what a bug would.
+    /// Counts the iteration's changes, and applies the injected bug, if any.
     fn compare(self, core: &mut Core, snapshots: &[u64], outcome: &mut Outcome, tally: &mut Tally) {
         let reader = core.reader();
         let first = reader.first_index();
@@ -693,7 +700,7 @@ impl Before {
 fn birth(replica: u64, setting: &Setting, image: Bytes) -> NewCore {
     let founders: BTreeMap<u64, u64> =
         (1..=setting.nodes).map(|node| (node + REPLICA_BASE, node)).collect();
-    // One that joins gets its members with a snapshot.
+    // A joining replica receives the membership in a snapshot.
     let voters = if founders.contains_key(&replica) { founders } else { BTreeMap::new() };
     NewCore {
         group: GROUP,

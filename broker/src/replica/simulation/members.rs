@@ -1,7 +1,8 @@
-//! Membership changes in the simulation: who is to belong to the group, and the machines and leaders that make it so.
+//! Simulated membership changes.
 //!
-//! Owns: what the metadata group would say of the partition, and the parts of the reconciler and `cluster::reassignment` that follow it. Never: the
-//! steps themselves; those are the ones that the broker takes.
+//! This module models the metadata group's placement of the partition, and the parts of the
+//! reconciler and `cluster::reassignment` that act on it. The individual steps come from the
+//! broker's real code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,20 +16,20 @@ use crate::error::BrokerError;
 use crate::replica::core::{Answer, Proposal, ProposalBody};
 use crate::replica::members::{Members, Step};
 
-/// Replicas that one run may see: the oracle keeps a bit for each.
+/// Maximum replicas per run, because the oracle keeps one bit for each.
 pub(super) const REPLICAS_MAX: u64 = 120;
-/// Tokens of a leader's proof that it still leads, from here on.
+/// The first token used for leadership confirmations.
 const PROOF_TOKENS: u64 = 1 << 62;
 
-/// Where the group's replicas are, and are to be: replica ids with their nodes.
+/// The current and target placement of the group, as maps from replica ID to node.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     pub(super) replicas: BTreeMap<u64, u64>,
-    /// Empty while nothing changes.
+    /// Empty while no change is in progress.
     pub(super) target: BTreeMap<u64, u64>,
-    /// Of targets that were given up.
+    /// Replicas of abandoned targets.
     leaving: BTreeMap<u64, u64>,
-    /// Were members and are not any more.
+    /// Former members.
     removed: BTreeSet<u64>,
     changes: u64,
     next_replica: u64,
@@ -43,7 +44,7 @@ impl Placement {
         }
     }
 
-    /// The replica that a node is to hold.
+    /// Returns the replica assigned to a node.
     pub(super) fn assigned_to(&self, node: u64) -> Option<u64> {
         let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
         all.filter(|(_, on)| **on == node).map(|(id, _)| *id).max()
@@ -54,13 +55,14 @@ impl Placement {
         self.next_replica
     }
 
-    /// The nodes with replicas once the change that is on its way is done.
+    /// Returns the nodes that will hold replicas once the current change completes.
     pub(super) fn destined(&self) -> Vec<u64> {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
         placed.values().copied().collect()
     }
 
-    /// As the metadata group does it: replicas that are there are kept, but for those on `replace`.
+    /// Sets a new target as the metadata group would: existing replicas are kept, except on node
+    /// `replace`.
     fn reassign(&mut self, nodes: &[u64], replace: Option<u64>) {
         let mut target = BTreeMap::new();
         for node in nodes {
@@ -87,7 +89,7 @@ impl Placement {
 }
 
 impl World {
-    /// Somebody decides on other members.
+    /// Starts a random membership change.
     pub(super) fn reassign(&mut self) {
         if self.placement.next_replica + 8 > REPLICA_BASE + REPLICAS_MAX {
             return;
@@ -101,14 +103,14 @@ impl World {
         let is_moving = !self.placement.target.is_empty();
         let mut lost = None;
         match self.random.random_range(0..8) {
-            // Back to where it was.
+            // Revert to the current placement.
             0 | 1 if is_moving => {
                 nodes = self.placement.replicas.values().copied().collect();
                 self.tally.count("targets given up");
             }
             0 if self.can_do_without(nodes.first().copied()) => lost = nodes.first().copied(),
             1 if self.can_do_without(nodes.first().copied()) => {
-                // A replica is given up though its data is there.
+                // Replace a replica although its data is intact.
                 self.tally.count("replicas replaced in place");
                 let one = nodes[0];
                 return self.decide(&nodes, Some(one));
@@ -118,7 +120,7 @@ impl World {
                 nodes.pop();
             }
             4 => {
-                // All at once, as far as there are others.
+                // Move all replicas, as far as there are free nodes.
                 for (node, other) in nodes.iter_mut().zip(free) {
                     *node = other;
                 }
@@ -145,7 +147,7 @@ impl World {
         self.note(format_args!("target {target}, replaced on {replace:?}"));
     }
 
-    /// Gives each machine the replica that belongs there, and takes away what was removed.
+    /// Creates each machine's assigned replica, and deletes removed ones.
     pub(super) fn reconcile(&mut self) {
         for node in self.nodes() {
             let assigned = self.placement.assigned_to(node);
@@ -153,20 +155,20 @@ impl World {
             let held = machine.replica;
             let is_up = machine.restart_at <= self.now && machine.paused_until <= self.now;
             let is_removed = held.is_some_and(|held| self.placement.removed.contains(&held));
-            // Nothing is deleted, or put aside, but for a replica that is newer or for one that was removed.
+            // Data is deleted only if its replica was superseded or removed.
             let is_due = match (held, assigned) {
                 (None, assigned) => assigned.is_some(),
                 (Some(held), Some(assigned)) => held < assigned,
                 (Some(_), None) => is_removed,
             };
             if machine.is_dead && assigned.is_none() {
-                // Nobody waits for it any more.
+                // The run no longer waits for this machine.
                 self.machine(node).replica = None;
             }
             if !is_due || !is_up || !self.chance(100) {
                 continue;
             }
-            // As the reconciler asks before it sets a replica aside.
+            // The real reconciler makes the same check before it sets a replica aside.
             let makes_room = held.is_some() && !is_removed;
             if makes_room
                 && !self.can_do_without(None)
@@ -179,7 +181,7 @@ impl World {
             let machine = self.machine(node);
             machine.stop(now);
             if held.is_some() && machine.clear().is_err() {
-                // The disk is full; at the next look there may be room.
+                // The disk is full, so retry later.
                 continue;
             }
             machine.replica = assigned;
@@ -191,7 +193,7 @@ impl World {
         }
     }
 
-    /// Every replica that leads, or believes it does, takes the next step.
+    /// Lets every leader, including stale ones, take the next step of the change.
     pub(super) fn move_members(&mut self) {
         if self.placement.target.is_empty() {
             return;
@@ -226,7 +228,8 @@ impl World {
         }
     }
 
-    /// A leader that sees the target reached may be one that was deposed: only a majority proves that it is not.
+    /// Confirms leadership with a quorum, because a leader that sees the target reached may have
+    /// been deposed.
     fn prove(&mut self, node: u64, log_start: u64) {
         let token = PROOF_TOKENS + self.placement.changes * 100 + node;
         match self.setting.kind {
@@ -238,7 +241,8 @@ impl World {
         }
     }
 
-    /// Whether an answer was one to a proof, and what follows from it.
+    /// Completes the change if its leadership confirmation succeeded. Returns false if `token`
+    /// belongs to another request.
     pub(super) fn proved(&mut self, token: u64, answer: &Result<Answer, BrokerError>) -> bool {
         if token < PROOF_TOKENS {
             return false;
@@ -260,7 +264,7 @@ impl World {
         true
     }
 
-    /// Whether nothing is on its way any more, on any machine.
+    /// Returns whether no change is in progress and every machine holds its assigned replica.
     pub(super) fn is_settled(&self) -> bool {
         self.placement.target.is_empty()
             && self

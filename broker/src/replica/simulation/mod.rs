@@ -1,7 +1,8 @@
-//! A deterministic simulation: the replicas of one group over a simulated network, clock and disk, all from one seed.
+//! A deterministic simulation of one group's replicas over a simulated network, clock and disk,
+//! with fault injection.
 //!
-//! Owns: the world around the cores, and what goes wrong in it. Never: threads, sockets, the machine's clock; the same seed gives
-//! the same trace, byte for byte.
+//! It uses no threads, sockets or real clocks, so the same seed gives the same trace, byte for
+//! byte. Time advances in slices of 10 ms.
 
 mod clients;
 mod ends;
@@ -34,7 +35,7 @@ use super::options::PartitionSettings;
 pub(crate) use history::Subject;
 pub(crate) use runs::Runs;
 
-/// Slices of a second of simulated time.
+/// Slices per simulated second.
 const SLICES_PER_SECOND: u64 = 100;
 /// Machines beyond those with the first replicas.
 const SPARE_MACHINES: u64 = 3;
@@ -57,23 +58,23 @@ pub(super) struct World {
     clients: Clients,
     ends: Ends,
     oracle: Oracle,
-    /// A handover that was begun: to whom, and in which term.
+    /// The target node and the term of a leadership transfer in progress.
     transfer: Option<(u64, u64)>,
-    /// Since when these nodes, a majority, are healthy and hear one another.
+    /// The slice since which a majority has been healthy and connected, and its nodes as a bit set.
     healthy: (u64, u64),
     last_progress: u64,
     /// The newest term in which there was a leader; it may be down by now.
     newest_term: u64,
-    /// When a quiet time ends, with an accident.
+    /// The end of the current idle period, at which the leader is paused.
     quiet_until: Option<u64>,
-    /// Over every message that arrived.
+    /// A hash of all delivered messages.
     digest: u64,
     tally: Tally,
     trace: String,
 }
 
 impl World {
-    /// A world as its seed decides, with the bug planted in it. Its group replicates record batches if there is no `subject`.
+    /// Creates a world from a seed. Without a `subject`, the group replicates record batches.
     fn new(
         seed: u64,
         subject: Option<Box<dyn Subject>>,
@@ -127,7 +128,7 @@ impl World {
         world
     }
 
-    /// Runs for so long with faults, then lets everything heal and checks that it did.
+    /// Runs with faults for `seconds`, then heals all faults and checks that the group recovers.
     fn run(&mut self, seconds: u64) {
         while self.now < seconds * SLICES_PER_SECOND {
             self.slice();
@@ -174,7 +175,7 @@ impl World {
         self.replace_the_dead();
     }
 
-    /// Lets everything that is under way come to its end, on every replica.
+    /// Runs until all requests are complete and the replicas have converged.
     fn settle(&mut self) {
         let until = self.now + Self::SERVICE_SLICES;
         while !self.clients.is_idle() || !self.ends.is_empty() || !self.is_level() {
@@ -209,9 +210,9 @@ impl World {
         let _ = writeln!(self.trace, "{:>6} {what}", self.now);
     }
 
-    /// The end of the trace, for whoever looks for what went wrong.
+    /// Returns the end of the trace and the state of all machines.
     fn last_words(&self) -> String {
-        // Clients that find no leader fill a trace, and say nothing of why there is none.
+        // `NOT_LEADER` lines flood the trace without explaining why there is no leader.
         let lines = self.trace.lines().filter(|line| !line.ends_with("NOT_LEADER"));
         let lines: Vec<&str> = lines.collect();
         let last = lines[lines.len().saturating_sub(TRACE_LINES)..].join("\n");
@@ -224,7 +225,7 @@ impl World {
         self.machines.keys().copied().collect()
     }
 
-    /// A node to have an accident: every other time the one that leads.
+    /// Picks a node for a fault, choosing the leader half of the time.
     fn any_node(&mut self) -> u64 {
         let leader = self.machines.values().find(|machine| machine.leads()).map(|m| m.node);
         match leader {
@@ -237,7 +238,7 @@ impl World {
         }
     }
 
-    /// One slice of time: what arrives, what is due, and what goes wrong.
+    /// Advances by one slice: injects faults, delivers packets, and runs the clients and machines.
     fn slice(&mut self) {
         self.now += 1;
         self.network.mend(self.now);
@@ -287,12 +288,13 @@ impl World {
         }
     }
 
-    /// Service is back within a bounded time wherever a majority is healthy and hears one another.
+    /// Checks liveness: a healthy, connected majority must commit within a bounded time.
     fn watch_service(&mut self) {
         let healthy: Vec<u64> =
             self.machines.values().filter(|m| m.is_healthy(self.now)).map(|m| m.node).collect();
         let open = |a: u64, b: u64| self.network.is_open(a, b) && self.network.is_open(b, a);
-        // Those that hear one another: grown from each node in turn, which for five nodes finds one where there is one.
+        // Find a fully connected set by growing one greedily from each node, which suffices for
+        // five nodes.
         let mut found = 0;
         for first in &healthy {
             let mut group = vec![*first];
@@ -315,7 +317,7 @@ impl World {
         assert!(is_served, "nodes {found:b} are healthy, and nothing was committed since {since}");
     }
 
-    /// Whether these nodes have a majority by whatever any running replica takes for the members.
+    /// Returns whether these nodes form a quorum in the membership of every running replica.
     fn can_decide(&self, nodes: &[u64]) -> bool {
         let running = || self.machines.values().filter_map(|machine| machine.running.as_ref());
         let there: Vec<u64> = nodes
@@ -327,7 +329,7 @@ impl World {
         known.peek().is_some() && known.all(|members| is_quorum(members, |id| there.contains(&id)))
     }
 
-    /// Lets a machine do what there is to do, and carries out what follows from it.
+    /// Runs one iteration on a machine, checks it with the oracle, and executes its effects.
     fn burst(&mut self, node: u64) {
         let Self { machines, setting, random, tally, oracle, .. } = self;
         let machine = machines.get_mut(&node).expect("a known node");
@@ -462,7 +464,7 @@ impl World {
             Accident::Trim => self.trim(),
             Accident::Quiet => {
                 let until = self.now + self.random.random_range(100..600);
-                // Not before the one before has shown whether there was service after it.
+                // Wait until the previous pause is over, so that its liveness check can finish.
                 if self.machines.values().all(|machine| machine.paused_until <= self.now) {
                     self.quiet_until.get_or_insert(until);
                 }
@@ -472,7 +474,7 @@ impl World {
         }
     }
 
-    /// The users come back, and find that their leader does not answer.
+    /// Ends an idle period: clients resume just as the leader is paused.
     fn end_quiet_time(&mut self) {
         if self.quiet_until.is_none_or(|until| until > self.now) {
             return;
@@ -480,7 +482,7 @@ impl World {
         self.quiet_until = None;
         self.last_progress = self.now;
         if let Some(leader) = self.machines.values_mut().find(|machine| machine.leads()) {
-            // Longer than it may take until there is another one.
+            // Pause beyond the liveness deadline, so that a new leader must be elected.
             leader.paused_until = self.now + Self::SERVICE_SLICES * 3 / 2;
             self.tally.count("leaders that stood still after a quiet time");
         }
@@ -516,7 +518,7 @@ impl World {
         if machine.running.is_some() {
             if is_orderly {
                 machine.end_in_order(self.now, &mut self.random);
-                // What the last burst did is on disk, too.
+                // The final iteration also changed the disk.
                 if let Some(running) = &mut machine.running {
                     running.observed(&mut self.oracle);
                 }
@@ -527,7 +529,7 @@ impl World {
         }
     }
 
-    /// A user moves the start of the log up.
+    /// Advances the log start offset, as a client would.
     fn trim(&mut self) {
         if self.setting.kind == Kind::Machine {
             return;

@@ -1,6 +1,4 @@
-//! The simulated network: delay, loss, doubles, and which machine hears which.
-//!
-//! Owns: messages on their way. Never: looks into them.
+//! The simulated network, with delays, loss, duplication and partitions.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +8,7 @@ use rand::rngs::SmallRng;
 
 use super::plan::{Faults, Tally};
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(super) enum Packet {
     Raft {
@@ -26,36 +24,36 @@ pub(super) enum Packet {
         heard: Quiesce,
         from_node: u64,
     },
-    /// What the sender's clock says.
+    /// The sender's wall-clock time.
     Clock {
         from_node: u64,
         clock_ms: i64,
     },
-    /// The sender lives.
+    /// A node heartbeat.
     Beat {
         from_node: u64,
         boots: u64,
     },
 }
 
-/// A part of the network that failed.
+/// A network partition.
 #[derive(Clone, Debug)]
 struct Cut {
-    /// (from, to) that do not hear each other.
+    /// The (from, to) links that are down.
     links: Vec<(u64, u64)>,
     until: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Network {
-    /// By arrival and then by number, so that the order is total.
+    /// Keyed by arrival time and then sequence number, so that the order is total.
     on_their_way: BTreeMap<(u64, u64), (u64, Packet)>,
     packets: u64,
     cuts: Vec<Cut>,
 }
 
 impl Network {
-    /// Sends a packet; false if no link carries it now.
+    /// Sends a packet. Returns false if the link is down.
     pub(super) fn send(
         &mut self,
         (from, to): (u64, u64),
@@ -103,7 +101,7 @@ impl Network {
         !self.cuts.iter().any(|cut| cut.links.contains(&(from, to)))
     }
 
-    /// Ends the cuts whose time has come.
+    /// Removes the partitions that have expired.
     pub(super) fn mend(&mut self, now: u64) {
         self.cuts.retain(|cut| cut.until > now);
     }
@@ -112,7 +110,8 @@ impl Network {
         self.cuts.clear();
     }
 
-    /// Cuts some links until then, of this node first of all; says which kind of cut it is.
+    /// Cuts a random set of links around node `one` until slice `until`. Returns the kind of
+    /// partition and its links.
     pub(super) fn cut(
         &mut self,
         one: u64,
@@ -129,7 +128,7 @@ impl Network {
             0 | 1 => ("machines cut off", others.iter().flat_map(|b| both(one, *b)).collect()),
             2 => ("one-way cuts", others.iter().map(|b| (one, *b)).collect()),
             3 => ("one-way cuts", others.iter().map(|b| (*b, one)).collect()),
-            // Everybody hears the first one, and the two sides do not hear each other.
+            // Node `one` reaches both sides, which cannot reach each other.
             4 if others.len() >= 2 => {
                 let (left, right) = others.split_at(others.len() / 2);
                 let links = left.iter().flat_map(|a| right.iter().flat_map(|b| both(*a, *b)));

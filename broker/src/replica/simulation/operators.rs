@@ -1,7 +1,7 @@
-//! Operators in the simulation: commands at random, several before the first is done and also towards machines that stay dead.
+//! Simulated operators, whose random commands may overlap or target dead machines.
 //!
-//! Owns: what they ask for, and the questions that the cluster layer puts to a group's leader before it agrees. Never: the steps that follow;
-//! those are the ones that the broker takes.
+//! This module also models the safety checks that the cluster layer makes with a group's leader
+//! before it accepts a command.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -13,11 +13,11 @@ use super::plan::Plant;
 use crate::replica::core::{Proposal, ProposalBody};
 use crate::replica::members::Members;
 
-/// Replica ids that are kept back for the end, when the dead are replaced.
+/// Replica IDs reserved for replacing dead machines at the end of a run.
 const REPLICAS_KEPT: u64 = 16;
 
 impl World {
-    /// Somebody gives one command after the other, or a machine dies for good.
+    /// Issues a few commands in a row, or kills a machine permanently.
     pub(super) fn operate(&mut self) {
         if self.random.random_range(0..4) == 0 {
             return self.lose_machine();
@@ -40,8 +40,9 @@ impl World {
         }
     }
 
-    /// One machine at a time dies for good, and only one that the group can do without, now and where it is on its way to: a vote may move to a machine
-    /// that died a moment ago. Else only `cluster recover` would help, and there would be nothing left to check.
+    /// Kills a machine permanently, if none is dead yet and both the current and the target
+    /// membership can spare it. The target matters because a vote may move to a machine that has
+    /// just died. Otherwise only `cluster recover` would help, and nothing would be left to check.
     fn lose_machine(&mut self) {
         let node = self.any_node();
         let is_first = self.machines.values().all(|machine| !machine.is_dead);
@@ -68,7 +69,7 @@ impl World {
         }
     }
 
-    /// As `Node::reassign_partition` decides.
+    /// Mirrors the checks of `Node::reassign_partition`.
     fn is_accepted(&self, nodes: &[u64], replace: Option<u64>) -> bool {
         let holders = self.placement.destined();
         let is_dead = |node: &u64| self.machines[node].is_dead;
@@ -80,8 +81,8 @@ impl World {
             && (replace.is_none() || self.can_do_without(replace) || plant == Some(Plant::Unasked))
     }
 
-    /// Whether the group has a majority of complete, living replicas without the one on a node, by what its leader knows. Replicas that
-    /// make room for newer ones do not count.
+    /// Returns whether, in the leader's view, the group has a majority of live, caught-up replicas
+    /// without `node`. Replicas that are being replaced are excluded.
     pub(super) fn can_do_without(&self, node: Option<u64>) -> bool {
         let leaders = self.machines.values().filter(|machine| machine.leads());
         let newest = leaders.max_by_key(|machine| {
@@ -91,7 +92,7 @@ impl World {
             return false;
         };
         let core = running.core();
-        // What the leader has been asked to propose comes before the question.
+        // Proposals queued on the leader would be processed before this check.
         let leader = self.machines.values().find(|it| it.replica == Some(core.replica()));
         let is_members = |it: &Proposal| matches!(it.body, ProposalBody::Members(_));
         let is_changing = core.is_changing_members()
@@ -111,7 +112,7 @@ impl World {
         })
     }
 
-    /// The last command: other machines take the places of the dead.
+    /// Issues the final command, which replaces the dead machines.
     pub(super) fn replace_the_dead(&mut self) {
         let is_dead = |node: &u64| self.machines[node].is_dead;
         let mut nodes = self.placement.destined();
@@ -120,7 +121,7 @@ impl World {
         }
         let free = self.nodes().into_iter().filter(|node| !nodes.contains(node) && !is_dead(node));
         let mut free: Vec<u64> = free.collect();
-        // Where no machine is left, the group becomes smaller.
+        // The group shrinks if no spare machine is left.
         nodes.retain_mut(|node| !is_dead(node) || free.pop().map(|spare| *node = spare).is_some());
         self.decide(&nodes, None);
     }

@@ -1,6 +1,7 @@
-//! What must be true in every run, under every fault.
+//! Checks the invariants that must hold in every run, under every fault.
 //!
-//! Owns: the record of everything that was ever appended, committed, acknowledged and read. Never: influences a run.
+//! The oracle records everything that was appended, committed, acknowledged and read. It never
+//! influences a run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,12 +20,14 @@ use crate::replica::core::{Appended, Core};
 use crate::replica::envelope::EntryKind;
 use crate::replica::members::Members;
 
-/// An entry that some replica has appended. Log matching: whoever has one with this index and term has this very one.
+/// An entry that some replica has appended. By Log Matching, all entries with the same index and
+/// term are identical.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     fingerprint: u64,
     prev_term: u64,
-    /// Replicas that have ever appended it, and that have ever said it was durable, as bits.
+    /// Bit set of the replicas that have ever appended it. `synced` has those that reported it
+    /// durable.
     appended: u128,
     synced: u128,
 }
@@ -37,7 +40,7 @@ struct Committed {
     by_term: u64,
 }
 
-/// What was seen of a replica since it last started.
+/// The oracle's observations of a replica since it last started.
 #[derive(Debug, Default)]
 pub(super) struct View {
     /// Index of the first of `terms`.
@@ -47,12 +50,12 @@ pub(super) struct View {
     committed: u64,
     high_watermark: u64,
     log_start: u64,
-    /// Where its state machine stood.
+    /// The state machine's applied index.
     applied: u64,
     /// The term in which it led.
     leads_in: Option<u64>,
     is_new: bool,
-    /// The members of the group as this replica has applied them, and those before if they changed just now.
+    /// The replica's applied membership. `before` is the previous one, if it has just changed.
     members: Arc<Members>,
     before: Option<Arc<Members>>,
 }
@@ -62,7 +65,7 @@ impl View {
         Self { is_new: true, ..Self::default() }
     }
 
-    /// Takes note of other members; true if that is a joint configuration.
+    /// Records a membership change, if any. Returns true if it enters a joint configuration.
     pub(super) fn note_members(&mut self, changed: Option<Arc<Members>>) -> bool {
         self.before = None;
         let Some(members) = changed else { return false };
@@ -75,7 +78,8 @@ impl View {
         &self.members
     }
 
-    /// Whether these replicas are enough to decide, by the members that counted at the last look or now.
+    /// Returns whether `holders` form a quorum in the current membership, or in the one at the
+    /// previous observation.
     fn is_quorum(&self, holders: u128) -> bool {
         let enough = |members: &Arc<Members>| is_quorum(members, |id| holders & bit(id) != 0);
         enough(&self.members) || self.before.as_ref().is_some_and(enough)
@@ -86,21 +90,21 @@ impl View {
     }
 }
 
-/// What [`Oracle::observe`] noticed beside violations, which are panics.
+/// Events seen by [`Oracle::observe`]. Violations panic instead.
 #[derive(Debug, Default)]
 pub(super) struct Noticed {
     pub(super) truncated: bool,
     /// A new leader, with its term.
     pub(super) elected: Option<u64>,
-    /// Something was committed that nobody had committed before.
+    /// An entry was committed for the first time.
     pub(super) progress: bool,
     pub(super) log_start_moved: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// Whether acknowledgements are also held against what the replicas have said before, and not only against what is left
-    /// in the end. Off, to show that what users would see is enough to find a bug.
+    /// Whether to check acknowledgements against the replicas' internal state too, not only against
+    /// the final logs. Tests turn it off to show that a bug is visible to clients.
     pub(super) omniscient: bool,
     entries: HashMap<(u64, u64), Known>,
     /// Batches by base offset and term: index and checksum.
@@ -109,9 +113,9 @@ pub(super) struct Oracle {
     leaders: BTreeMap<u64, u64>,
     /// By (producer, sequence): base offset, term, index.
     acknowledged: BTreeMap<(i64, i32), (u64, u64, u64)>,
-    /// Where the last of them ends.
+    /// The highest end offset in `acknowledged`.
     acknowledged_end: u64,
-    /// Commands by index and term, of a group that has such.
+    /// Commands by index and term, if the group has a state machine.
     commands: HashMap<(u64, u64), Bytes>,
     history: Option<History>,
 }
@@ -121,7 +125,7 @@ impl Oracle {
         Self { omniscient: true, history: subject.map(History::new), ..Self::default() }
     }
 
-    /// What the group's commands are about, if it has such.
+    /// Returns the state machine under test, if any.
     pub(super) fn subject(&self) -> Option<&dyn Subject> {
         self.history.as_ref().map(|history| &*history.subject)
     }
@@ -131,12 +135,13 @@ impl Oracle {
         self.committed.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// Looks at a replica after anything may have changed: log matching, one leader a term, leader completeness; what is
-    /// committed was durable on a majority, never changes, and never goes back.
+    /// Checks a replica after any change for Log Matching, Election Safety and Leader Completeness.
+    /// Also checks that committed entries were durable on a majority and never change, and that the
+    /// commit index never decreases.
     pub(super) fn observe(&mut self, core: &Core, view: &mut View) -> Noticed {
         let visible = core.visible();
         let is_first = view.is_new;
-        // Whoever led at the last look may have committed something and stepped down since.
+        // The leader at the previous observation may have committed entries and then stepped down.
         let led_in = view.leads_in;
         view.leads_in = visible.is_leader.then_some(visible.term);
         let leads_in = view.leads_in.or(led_in);
@@ -165,7 +170,8 @@ impl Oracle {
         noticed
     }
 
-    /// What a leader has committed, applied, and dropped from the head of its log since the last look.
+    /// Records the entries that a leader has committed, applied and dropped from its log since the
+    /// previous observation.
     fn observe_dropped(&mut self, core: &Core, view: &mut View, by_term: u64) {
         let dropped = core.reader().first_index().min(view.end());
         for index in (view.committed + 1).max(view.base)..dropped {
@@ -180,7 +186,7 @@ impl Oracle {
         }
     }
 
-    /// Learns what was appended and what became durable; true if a suffix was cut.
+    /// Records newly appended and newly durable entries. Returns true if a suffix was truncated.
     fn observe_log(&mut self, core: &Core, view: &mut View) -> bool {
         let reader = core.reader();
         let (first, last) = (reader.first_index(), reader.last_index());
@@ -247,7 +253,8 @@ impl Oracle {
         }
     }
 
-    /// State machines are equal after the same entry, be it applied, replayed or installed.
+    /// Checks that state machines are equal at the same index, whether applied, replayed or
+    /// installed.
     fn observe_machine(&self, core: &Core, view: &mut View) {
         let applied = core.applied();
         let history = self.history.as_ref().filter(|_| self.omniscient && view.applied != applied);
@@ -312,15 +319,15 @@ impl Oracle {
         }
     }
 
-    /// A replica lost what it had not synced. What nobody else had appended either was never there: a voter that is alone may lead in
-    /// the same term again, and begin it with another entry.
+    /// Forgets unsynced entries that only this replica had, after it lost power. A sole voter may
+    /// lead the same term again and write different entries.
     pub(super) fn power_lost(&mut self, replica: u64) {
         let own = bit(replica);
         self.entries.retain(|_, known| known.appended != own || known.synced & own != 0);
         self.commands.retain(|entry, _| self.entries.contains_key(entry));
     }
 
-    /// A batch was acknowledged: it is where the publisher is told, and as durable as it is told.
+    /// Checks that an acknowledged batch has the reported offset and the requested durability.
     pub(super) fn acknowledged(
         &mut self,
         (replica, view): (u64, &View),
@@ -361,12 +368,12 @@ impl Oracle {
         }
     }
 
-    /// Where the last batch that was acknowledged as durable ends.
+    /// Returns the end offset of the last batch acknowledged as durable.
     pub(super) fn acknowledged_end(&self) -> u64 {
         self.acknowledged_end
     }
 
-    /// A node said where the partition ends, which is not before anything that had been acknowledged before it was asked.
+    /// Checks that a reported end offset covers everything acknowledged before the request.
     pub(super) fn told_end(&self, node: u64, end: u64, acknowledged: u64) {
         assert!(
             end >= acknowledged,
@@ -374,12 +381,12 @@ impl Oracle {
         );
     }
 
-    /// What a user of the state machine asks next.
+    /// Generates the next state machine command.
     pub(super) fn next_command(&mut self, random: &mut SmallRng) -> Bytes {
         self.commanded().subject.next_command(random)
     }
 
-    /// A user was told what came of a command; answers what to count.
+    /// Checks a command's result, and returns the name of the counter to increment.
     pub(super) fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
         let omniscient = self.omniscient;
         let history = self.commanded();
@@ -393,7 +400,8 @@ impl Oracle {
         self.history.as_mut().expect("a group that takes commands")
     }
 
-    /// A consumer was given this: it is committed, it is what was appended, and it is what comes next.
+    /// Checks that an entry returned to a consumer is committed, unchanged, and contains the
+    /// requested offset.
     pub(super) fn read(&self, entry: &StoredEntry, position: u64) {
         let (index, term) = (entry.meta.index, entry.meta.term);
         let committed = self.committed.get(&index);
@@ -416,8 +424,9 @@ impl Oracle {
         assert_eq!(known.fingerprint, fingerprint(entry), "{key:?} has changed");
     }
 
-    /// After healing and quiet: all replicas hold the same; every acknowledged record that is retained is there once, where it
-    /// was acknowledged, each producer's in order; nothing else is there twice.
+    /// Checks the final state. All replicas are identical. Every retained, acknowledged record
+    /// appears once, at its acknowledged offset and in producer order. No other record is
+    /// duplicated.
     pub(super) fn check_end<'a>(&self, cores: impl Iterator<Item = &'a Core>, tally: &mut Tally) {
         let cores: Vec<&Core> = cores.collect();
         for core in &cores {
@@ -484,7 +493,8 @@ impl Oracle {
     }
 }
 
-/// Whether so many voters are a majority, in a joint configuration of both halves.
+/// Returns whether the voters that satisfy `holds` form a majority, of both halves in a joint
+/// configuration.
 pub(super) fn is_quorum(members: &Members, holds: impl Fn(u64) -> bool) -> bool {
     let majority =
         |half: &BTreeSet<u64>| half.iter().filter(|id| holds(**id)).count() > half.len() / 2;

@@ -1,6 +1,5 @@
-//! What a seed decides before its run begins: the group's kind and size, the network's quality, which accidents happen how often.
-//!
-//! Owns: the names of everything that is counted. Never: makes any of it happen.
+//! The parameters of a run (group kind, network quality, fault rates, injected bugs), and the
+//! counters of what happened in it.
 
 use std::collections::BTreeMap;
 
@@ -16,39 +15,39 @@ pub(super) enum Kind {
     Machine,
 }
 
-/// A known bug, planted to show that the oracle finds it.
+/// A known bug, injected to show that the oracle detects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plant {
-    /// A sync is reported as done and was not.
+    /// A sync is reported as done without being performed.
     SkipSync,
-    /// The publisher is told "synced by a majority" as soon as its leader has appended.
+    /// A `quorum-fsync` batch is acknowledged as soon as the leader has appended it.
     AckAtAppend,
-    /// Producers' states survive the truncation of what they speak of, so that an offset is given out twice.
+    /// Producer states survive the truncation of their batches, so an offset is assigned twice.
     ReuseOffset,
-    /// A replica forgets whom it voted for.
+    /// A replica forgets its vote.
     VoteTwice,
-    /// A sleeping replica takes no notice of a leader's node that is gone.
+    /// A sleeping replica ignores the failure of its leader's node.
     SleepOn,
-    /// Where the partition ends is told by whoever believes to lead it.
+    /// A leader reports the end offset without confirming its leadership.
     AnswerUnproved,
-    /// Consumers are given what a replica has appended, committed or not.
+    /// Consumers receive uncommitted entries.
     ReadAhead,
-    /// An operator's command may replace a replica without which the group has no complete majority.
+    /// An operator can replace a replica that the group needs for a caught-up majority.
     Unasked,
-    /// An operator's command may send a group to machines that are dead.
+    /// An operator can move a group to dead machines.
     MoveToTheDead,
 }
 
-/// What goes wrong in a run.
+/// The faults of a run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Faults {
-    /// Each in parts of a thousand messages.
+    /// Messages lost per thousand. `duplicate` and `delay` use the same unit.
     pub(super) lose: u32,
     pub(super) duplicate: u32,
     pub(super) delay: u32,
-    /// Mean time between accidents, in slices; `None` for none at all.
+    /// Mean time between fault events, in slices. `None` disables them.
     pub(super) accident_slices: Option<u64>,
-    /// The only accident, if not all of them happen.
+    /// Restricts the run to one kind of fault event.
     pub(super) only: Option<Accident>,
     pub(super) plant: Option<Plant>,
 }
@@ -57,7 +56,7 @@ impl Faults {
     pub(super) const NONE: Self =
         Self { lose: 0, duplicate: 0, delay: 0, accident_slices: None, only: None, plant: None };
 
-    /// All kinds of faults; how bad the network is and how often there are accidents differs from seed to seed.
+    /// Enables all kinds of faults, at rates that depend on the seed.
     pub(super) fn all(random: &mut SmallRng) -> Self {
         let pick = |random: &mut SmallRng, from: [u32; 3]| from[random.random_range(0..from.len())];
         Self {
@@ -71,29 +70,29 @@ impl Faults {
     }
 }
 
-/// The accidents, each with its weight.
+/// A disruptive event. `WEIGHTS` has the relative frequencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Accident {
-    /// The power of one machine fails: what was not synced is lost, or part of it.
+    /// One machine loses power, and with it some or all unsynced writes.
     Crash,
-    /// The power of all machines fails.
+    /// All machines lose power.
     CrashAll,
-    /// The process of one machine is killed; what it wrote stays.
+    /// One process is killed. Its writes survive.
     Kill,
-    /// A part of the network fails.
+    /// The network is partitioned.
     Cut,
-    /// A process stands still and goes on later.
+    /// A process is paused and later resumes.
     Pause,
     SlowDisk,
     FullDisk,
     ClockJump,
     Transfer,
     Trim,
-    /// Nobody publishes for a while, and then the leader stands still for long.
+    /// Producers go idle for a while, and then the leader is paused for a long time.
     Quiet,
-    /// Other members, or a replica in the place of one whose disk is lost.
+    /// The membership changes, or a replica with a lost disk is replaced.
     Members,
-    /// Commands of operators, one after the other, or a machine that stays dead.
+    /// Operators issue several commands in a row, or a machine dies permanently.
     Operators,
 }
 
@@ -127,11 +126,11 @@ impl Accident {
     }
 }
 
-/// What happened in a run, by name.
+/// Event counts of a run, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally(BTreeMap<&'static str, u64>);
 
-/// What must not be rare whatever is replicated, with how often it must happen in an hour of simulated time.
+/// Expected events per simulated hour, for every kind of group.
 pub(super) const EXPECTED: &[(&str, u64)] = &[
     ("sent again", 3_000),
     ("elections begun", 200),
@@ -167,7 +166,7 @@ pub(super) const EXPECTED: &[(&str, u64)] = &[
     ("messages delayed", 1_000),
 ];
 
-/// The same for partitions.
+/// Additional expected events per simulated hour, for partitions.
 pub(super) const OF_PARTITIONS: &[(&str, u64)] = &[
     ("acknowledged: synced by a majority", 4_000),
     ("acknowledged: appended by a majority", 1_000),
@@ -204,7 +203,7 @@ impl Tally {
         }
     }
 
-    /// What of these happened less than half as often as expected.
+    /// Returns the events that occurred less than half as often as expected.
     pub(super) fn rare(&self, always: &[(&str, u64)], here: &[(&str, u64)]) -> Vec<String> {
         let seconds = self.get("simulated seconds");
         let expected = always.iter().chain(here);

@@ -1,25 +1,24 @@
-//! Runs of the simulation by seed, for every kind of group.
-//!
-//! Owns: which seeds run for how long, what is printed of them, and the command that replays one. Never: what the group replicates.
+//! Runs the simulation over a range of seeds, and prints statistics and the command that replays a
+//! failure.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::plan::{Accident, EXPECTED, Faults, Plant, Tally};
 use super::{Subject, World};
 
-/// Seeds of one `cargo test`, and how long each runs; `scripts/simulate` asks for others.
+/// The number of seeds in `cargo test`. `scripts/simulate` overrides it and `SECONDS`.
 const SEEDS: u64 = 30;
 const SECONDS: u64 = 60;
-/// Fewer runs than this may happen to miss a kind of fault.
+/// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const RUNS_FOR_RARITY: u64 = 10;
 
 /// A kind of group to simulate.
 pub(crate) struct Runs {
-    /// What `scripts/simulate --group` calls it.
+    /// The value for `scripts/simulate --group`.
     pub(crate) group: &'static str,
-    /// What its commands are about; none for record batches.
+    /// Creates the state machine under test, or returns `None` for record batches.
     pub(crate) subject: fn() -> Option<Box<dyn Subject>>,
-    /// What must not be rare beside what never may be, with how often it must happen in an hour of simulated time.
+    /// Expected events per simulated hour, in addition to `EXPECTED`.
     pub(crate) expected: &'static [(&'static str, u64)],
 }
 
@@ -28,7 +27,7 @@ impl Runs {
         World::new(seed, (self.subject)(), |random| Faults { plant, ..Faults::all(random) })
     }
 
-    /// Runs as many seeds as the environment says, and prints what happened how often.
+    /// Runs the seeds selected by the environment, and prints the event counts.
     pub(crate) fn check_seeds(&self) {
         let first = variable("HIGHWATER_SIMULATION_FIRST", 1);
         let seeds = variable("HIGHWATER_SIMULATION_SEEDS", SEEDS);
@@ -53,7 +52,7 @@ impl Runs {
         assert!(seeds < RUNS_FOR_RARITY || rare.is_empty(), "too rare: {rare:#?}");
     }
 
-    /// The same seed gives the same trace, byte for byte, and another seed another.
+    /// Checks that the same seed gives an identical trace, and another seed a different one.
     pub(crate) fn check_traces(&self) {
         let trace = |seed| {
             let world = run(self.world(seed, None), 30).unwrap_or_else(|why| panic!("{why}"));
@@ -65,8 +64,8 @@ impl Runs {
         assert_ne!(a.0, trace(43).0);
     }
 
-    /// The oracle must be able to fail: a bug that the subject plants is found in one of a few runs, with these words. Unless
-    /// `omniscient`, by what users would see of it.
+    /// Checks that a bug injected by the subject fails one of `seeds` runs with a message that
+    /// contains `words`. Unless `omniscient`, only client-visible behaviour is checked.
     pub(crate) fn finds(&self, bug: &str, words: &str, seeds: u64, omniscient: bool) {
         let world = |seed| {
             let mut world = self.world(seed, None);
@@ -77,7 +76,8 @@ impl Runs {
         assert!(why.contains(words), "{why}");
     }
 
-    /// The same for a bug in what is under every group, by what users would see of it.
+    /// Checks that a bug injected into the replication layer is detected from client-visible
+    /// behaviour.
     pub(super) fn finds_planted(&self, plant: Plant, only: Option<Accident>, seeds: u64) {
         let world = |seed| {
             let mut world = self.world(seed, Some(plant));
@@ -89,7 +89,7 @@ impl Runs {
     }
 }
 
-/// The first failure of these worlds.
+/// Returns the first failure among the seeds, and panics if all pass.
 fn find(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -100,7 +100,7 @@ fn find(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
     why
 }
 
-/// Runs a seed; what went wrong, with the end of the trace, if anything did.
+/// Runs a world. On failure, returns the end of the trace and the panic message.
 pub(super) fn run(mut world: World, seconds: u64) -> Result<World, String> {
     match catch_unwind(AssertUnwindSafe(|| world.run(seconds))) {
         Ok(()) => Ok(world),

@@ -45,13 +45,13 @@ fn an_offset_given_out_twice_after_a_truncation_is_found() {
 
 #[test]
 fn a_group_that_sleeps_on_without_its_leader_is_found() {
-    // Other accidents would wake it.
+    // Other faults would wake the group.
     PARTITION.finds_planted(Plant::SleepOn, Some(Accident::Quiet), 20);
 }
 
 #[test]
 fn an_end_told_by_a_deposed_leader_is_found() {
-    // Others lead when it goes on, and it is asked before it has heard of them.
+    // The paused leader resumes after a new election, and gets a request before it learns of that.
     PARTITION.finds_planted(Plant::AnswerUnproved, Some(Accident::Pause), 20);
 }
 

@@ -520,7 +520,7 @@ pub(crate) fn said(value: String) -> Option<String> {
 fn parse_pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("write KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 
@@ -550,7 +550,7 @@ mod tests {
     fn a_verbs_own_options_stand_apart_from_the_global_ones() {
         let mut cli = Cli::command();
         cli.build();
-        let consume = cli.find_subcommand_mut("consume").expect("a verb");
+        let consume = cli.find_subcommand_mut("consume").expect("a subcommand");
         let help = consume.render_long_help().to_string();
         let (own, global) = help.split_once("Global options:").expect("a heading");
         assert!(own.contains("--follow") && own.contains("--rack"), "{help}");

@@ -59,7 +59,7 @@ impl Session {
     pub(crate) fn new(global: Global, output: Option<Format>) -> Result<Self, Failure> {
         if variable(MISTYPED).is_some() && variable(SERVERS_VARIABLE).is_none() {
             output::notice(&format!(
-                "the variable {MISTYPED} counts for nothing; the name is {SERVERS_VARIABLE}"
+                "the variable {MISTYPED} is ignored; did you mean {SERVERS_VARIABLE}?"
             ));
         }
         let profile = profiles::servers(
@@ -103,7 +103,7 @@ impl Session {
         // reason.
         match self.profile.shows_no_certificate() && failure.is(reason::CONNECTION) {
             true => failure.and_mend(
-                "if the brokers ask for a certificate (tls.client_ca_file), give yours with --cert-file and --key-file",
+                "if the brokers require a client certificate (tls.client_ca_file), pass it with --cert-file and --key-file",
             ),
             false => failure,
         }
@@ -161,10 +161,9 @@ impl Session {
         match tokio::time::timeout(patience, answer).await {
             Ok(answer) => answer.map_err(|error| error.into().context(doing)),
             Err(_elapsed) => {
-                let what = format!("{doing}: no answer within {:?}", self.timeout);
-                Err(Failure::new(Exit::TimedOut, what).mend(
-                    "'broker-cli cluster health' says what is missing; try a longer --timeout",
-                ))
+                let what = format!("{doing}: no response within {:?}", self.timeout);
+                Err(Failure::new(Exit::TimedOut, what)
+                    .mend("check 'broker-cli cluster health', or try a longer --timeout"))
             }
         }
     }

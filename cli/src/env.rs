@@ -1,5 +1,5 @@
 //! The clocks. No other module of the CLI reads the time directly.
-#![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
+#![expect(clippy::disallowed_methods, reason = "the only module that may read the clocks")]
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

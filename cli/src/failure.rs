@@ -120,51 +120,47 @@ impl Failure {
 /// Returns the exit code and default hint for a reason code.
 fn judge(word: &str) -> (Exit, Option<&'static str>) {
     match word {
-        reason::UNKNOWN_TOPIC => {
-            (Exit::NotFound, Some("'broker-cli topic list' shows what exists"))
-        }
+        reason::UNKNOWN_TOPIC => (Exit::NotFound, Some("'broker-cli topic list' shows the topics")),
         reason::UNKNOWN_PARTITION => {
             (Exit::NotFound, Some("'broker-cli topic describe TOPIC' shows the partitions"))
         }
-        reason::UNKNOWN_GROUP => {
-            (Exit::NotFound, Some("'broker-cli group list' shows what exists"))
-        }
+        reason::UNKNOWN_GROUP => (Exit::NotFound, Some("'broker-cli group list' shows the groups")),
         "NOT_FOUND" => (Exit::NotFound, None),
         reason::NO_RESPONDERS => {
-            (Exit::NotFound, Some("'broker-cli service list' shows who is there"))
+            (Exit::NotFound, Some("'broker-cli service list' shows the registered services"))
         }
         reason::BUSY | reason::RESPONDER_LOST => (Exit::TimedOut, None),
         reason::NOT_AUTHENTICATED => (
             Exit::NotAllowed,
             Some(
-                "give --api-key-file (or HIGHWATER_API_KEY), --user with --password-file, or --cert-file with --key-file",
+                "pass --api-key-file (or HIGHWATER_API_KEY), --user with --password-file, or --cert-file with --key-file",
             ),
         ),
         // The broker's message already has the missing permission and the command that grants it.
         reason::NOT_ALLOWED => (Exit::NotAllowed, None),
         "PERMISSION_DENIED" | "UNAUTHENTICATED" => {
-            (Exit::NotAllowed, Some("ask whoever runs the cluster for access"))
+            (Exit::NotAllowed, Some("ask the cluster's administrator for access"))
         }
         reason::INVALID_ARGUMENT => (Exit::Usage, None),
         reason::CONNECTION => (
             Exit::TimedOut,
             Some(
-                "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker runs there; one with TLS takes https:// only",
+                "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker is running there; a broker with TLS requires https://",
             ),
         ),
         reason::TIMEOUT
         | "DEADLINE_EXCEEDED"
         | reason::NOT_LEADER
         | reason::NOT_COORDINATOR
-        | reason::NOT_READY => (
-            Exit::TimedOut,
-            Some("'broker-cli cluster health' says what is missing; try a longer --timeout"),
-        ),
-        reason::OUTCOME_UNKNOWN => {
-            (Exit::TimedOut, Some("it may have been written: read before you send it again"))
+        | reason::NOT_READY => {
+            (Exit::TimedOut, Some("check 'broker-cli cluster health', or try a longer --timeout"))
         }
+        reason::OUTCOME_UNKNOWN => (
+            Exit::TimedOut,
+            Some("it may have been written: check the topic before you send it again"),
+        ),
         reason::TOPIC_EXISTS => {
-            (Exit::Error, Some("choose another name, or 'topic alter' this one"))
+            (Exit::Error, Some("choose another name, or change the topic with 'topic alter'"))
         }
         reason::GROUP_NOT_EMPTY => {
             (Exit::Error, Some("stop its members, which 'broker-cli group describe' shows"))

@@ -141,7 +141,7 @@ pub(crate) fn text(mut raw: Vec<u8>) -> io::Result<String> {
         Encoding::Bytes => text = raw,
         Encoding::Utf16(unit) => decode(&mut raw, unit, true, &mut text)?,
     }
-    String::from_utf8(text).map_err(|_| io::Error::other("is no text: save it as UTF-8"))
+    String::from_utf8(text).map_err(|_| io::Error::other("is not valid text: save it as UTF-8"))
 }
 
 /// Detects the encoding and strips the byte order mark, if any.
@@ -170,7 +170,9 @@ fn decode(
     if is_half && !is_end {
         units.pop();
     }
-    let broken = || io::Error::other("begins as UTF-16 and does not go on so: save it as UTF-8");
+    let broken = || {
+        io::Error::other("has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")
+    };
     if is_end && !odd.is_empty() {
         return Err(broken());
     }

@@ -155,7 +155,7 @@ impl<'de> Deserialize<'de> for Setting {
             Value::Bool(value) => Ok(value.to_string()),
             Value::Number(value) => Ok(value.to_string()),
             Value::String(value) => Ok(value.clone()),
-            _ => Err(D::Error::custom("expected a number, a word, or a list of words")),
+            _ => Err(D::Error::custom("expected a number, a string, or a list of strings")),
         };
         match Value::deserialize(deserializer)? {
             Value::Null => Ok(Self(None)),
@@ -217,7 +217,10 @@ impl Manifest {
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             for name in names.chain(read.users.keys().map(|name| format!("user '{name}'"))) {
                 if let Some(first) = said.insert(name.clone(), path.clone()) {
-                    return Err(wrong(format!("{name} is in {} already", first.display())));
+                    return Err(wrong(format!(
+                        "{name} is already declared in {}",
+                        first.display()
+                    )));
                 }
             }
             whole.topics.extend(read.topics);
@@ -271,7 +274,7 @@ fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
         let mut within: Vec<PathBuf> =
             entries.into_iter().map(|entry| entry.path()).filter(is_ours).collect();
         if within.is_empty() {
-            return Err(wrong(&"holds no .yaml, .yml or .json file"));
+            return Err(wrong(&"contains no .yaml, .yml or .json file"));
         }
         within.sort();
         files.extend(within);
@@ -335,7 +338,10 @@ mod tests {
         let again = write("c.yml", "topics: {a: {}}");
         let failure = Manifest::read(&[folder.path().to_owned()]).unwrap_err();
         let said = format!("{failure:?}");
-        assert!(said.contains("topic 'a' is in") && said.contains("c.yml"), "{said}");
+        assert!(
+            said.contains("topic 'a' is already declared in") && said.contains("c.yml"),
+            "{said}"
+        );
         fs::remove_file(again).unwrap();
     }
 }

@@ -210,7 +210,7 @@ pub(crate) fn human_setting(key: &str, value: &str) -> String {
 
 /// Parses a duration such as `500ms`, `5s`, `2m`, `1h` or `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("cannot read '{text}' as a duration: write 500ms, 5s, 2m, 1h or 7d");
+    let wrong = || format!("'{text}' is not a valid duration: write 500ms, 5s, 2m, 1h or 7d");
     let Some(digits) = text.find(|c: char| !c.is_ascii_digit()) else {
         let is_bare = !text.is_empty();
         return Err(if is_bare { format!("'{text}' has no unit: write {text}s") } else { wrong() });
@@ -244,7 +244,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(digits);
     let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim()));
     let bytes = factor.and_then(|(_, one)| number.parse::<u64>().ok()?.checked_mul(*one));
-    bytes.ok_or_else(|| format!("cannot read '{text}' as a size: write 500, 64KiB or 10MB"))
+    bytes.ok_or_else(|| format!("'{text}' is not a valid size: write 500, 64KiB or 10MB"))
 }
 
 /// Whether a user can be asked for confirmation.
@@ -261,7 +261,7 @@ pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
         let what = format!(
             "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
         );
-        return Err(Failure::usage(what).mend("add --yes if that is what you want"));
+        return Err(Failure::usage(what).mend("add --yes to confirm"));
     }
     let mut stderr = io::stderr();
     write!(stderr, "This {loss}. Continue? [y/N] ")?;
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_table_on_a_terminal_is_folded_between_words() {
-        let text = "How long tombstones are kept in compacted topics, which is a day unless somebody says otherwise.";
+        let text = "How long tombstones are kept in compacted topics, which is a day unless it is set otherwise.";
         let rows = || [["delete.retention.ms".to_owned(), text.to_owned()]];
         let shown = table_within(80, &["key", "description"], rows());
         assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");

@@ -199,8 +199,7 @@ impl Step {
         };
         let none = Quota::new(wanted.user.clone());
         let (before, after) = (limits(now.unwrap_or(&none)), limits(&wanted));
-        let names =
-            ["publishes each second", "reads each second", "calls each second", "connections"];
+        let names = ["publish rate", "consume rate", "request rate", "connections"];
         let changes =
             names.iter().zip(before.iter().zip(&after)).filter(|(_, (old, new))| old != new);
         let how: Vec<String> =

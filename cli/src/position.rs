@@ -35,10 +35,10 @@ impl Position {
             Self::TimeMs(timestamp_ms) => Ok(Start::Timestamp(timestamp_ms)),
             Self::BeforeEnd(count) => {
                 let what = format!(
-                    "-{count} counts from the end, which only 'consume' without a group does"
+                    "-{count} is relative to the end, which only 'consume' without a group supports"
                 );
                 Err(Failure::usage(what)
-                    .mend("give the offset itself: 'topic describe' shows where partitions end"))
+                    .mend("use an absolute offset: 'topic describe' shows where partitions end"))
             }
         }
     }
@@ -64,7 +64,7 @@ impl FromStr for Position {
                 Err(_) if parse_time(text, 0).is_ok() => {
                     Err(format!("'{text}' is a time: write @{text}"))
                 }
-                Err(_) => Err(format!("'{text}' is none of start, end, OFFSET, -COUNT, @TIME")),
+                Err(_) => Err(format!("'{text}' is not one of start, end, OFFSET, -COUNT, @TIME")),
             },
         }
     }
@@ -84,7 +84,7 @@ pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
 /// Parses a time into milliseconds since the Unix epoch. Accepts a duration before now (`-15m`), a
 /// number, a date, or a date and time in UTC or with an offset.
 fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
-    let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");
+    let unreadable = || format!("'{text}' is not a valid time: {TIMES}");
     if let Some(ago) = text.strip_prefix('-') {
         let ago_ms = parse_duration(ago).ok().and_then(|ago| i64::try_from(ago.as_millis()).ok());
         return ago_ms.and_then(|ago_ms| now_ms.checked_sub(ago_ms)).ok_or_else(unreadable);
@@ -121,7 +121,7 @@ fn parse_moment(digits: &str) -> Result<i64, String> {
     } else if let Some(days) = days_since_epoch_undashed(digits) {
         Ok(days * 86_400_000)
     } else {
-        Err(format!("'{digits}' would be a moment in {}: {TIMES}", nearest_year(number)))
+        Err(format!("'{digits}' would be a time in {}: {TIMES}", nearest_year(number)))
     }
 }
 

@@ -88,8 +88,8 @@ impl Profile {
             (Some(path), ..) => builder.api_key(secret(path)?),
             (None, Some(user), Some(path)) => builder.user(user, secret(path)?),
             (None, Some(_), None) => {
-                return Err(Failure::usage("a user shows a password")
-                    .mend("name the file that holds it: --password-file FILE"));
+                return Err(Failure::usage("--user requires a password")
+                    .mend("pass it with --password-file FILE"));
             }
             (None, None, _) => match variable {
                 Some(key) => builder.api_key(key),
@@ -102,8 +102,11 @@ impl Profile {
         match (&self.cert_file, &self.key_file) {
             (None, None) => Ok(builder),
             (Some(certificate), Some(key)) => Ok(builder.tls_identity_files(certificate, key)),
-            _ => Err(Failure::new(Exit::Usage, "a certificate goes with its key")
-                .mend("give both --cert-file and --key-file, or none")),
+            _ => Err(Failure::new(
+                Exit::Usage,
+                "a client certificate and its key must be given together",
+            )
+            .mend("pass both --cert-file and --key-file, or neither")),
         }
     }
 }
@@ -151,8 +154,8 @@ impl Profiles {
     /// Returns the profile with this name.
     pub(crate) fn get(&self, name: &str) -> Result<&Profile, Failure> {
         self.profiles.get(name).ok_or_else(|| {
-            Failure::new(Exit::NotFound, format!("there is no profile '{name}'"))
-                .mend("'broker-cli profile list' shows what exists")
+            Failure::new(Exit::NotFound, format!("profile '{name}' does not exist"))
+                .mend("'broker-cli profile list' shows the profiles")
         })
     }
 }
@@ -172,8 +175,8 @@ pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
 /// Returns the path of the profile file.
 pub(crate) fn file() -> Result<PathBuf, Failure> {
     args::config_file().ok_or_else(|| {
-        Failure::error("there is no place for profiles: HOME is not set")
-            .mend("set HIGHWATER_CLI_CONFIG to a file's path")
+        Failure::error("cannot locate the profile file: HOME is not set")
+            .mend("set HIGHWATER_CLI_CONFIG to its path")
     })
 }
 

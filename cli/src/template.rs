@@ -99,7 +99,7 @@ impl Template {
 fn unknown(sign: char, letter: Option<char>) -> String {
     let found = letter.map_or_else(|| sign.to_string(), |letter| format!("{sign}{letter}"));
     format!(
-        "'{found}' means nothing in a template; there are %t %p %o %k %v %h %T %% \\n \\t \\r \\0 \\\\"
+        "'{found}' is not valid in a template; use %t %p %o %k %v %h %T %% \\n \\t \\r \\0 \\\\"
     )
 }
 

@@ -76,7 +76,7 @@ impl Folder {
         match &folder.index {
             Err(damage) if !has_no_index || !entries(&path.join(TOPICS))?.is_empty() => {
                 Err(Failure::from(damage.clone()).mend(
-                    "nothing was changed; put back a copy of that file, or use another folder",
+                    "nothing was changed; restore a copy of that file, or use another directory",
                 ))
             }
             _ if access == Access::Create => Ok(folder),

@@ -16,7 +16,8 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
     let admin = session.connect().await?.admin();
     let state = match verb {
         Auth::Status { out } => {
-            let (auth, principal) = session.within("asking for the state", admin.auth()).await?;
+            let (auth, principal) =
+                session.within("reading the authorization state", admin.auth()).await?;
             let shape = AuthShape::new(auth, principal);
             return output::show(session.format(out), &shape, |it| {
                 format!("{}: {}\nyou are {}\n", it.state, it.meaning(), it.principal)
@@ -29,7 +30,9 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
                 // Every broker version supports this form.
                 (Ok(right), None) => {
                     let explained = admin.explain(Some(user), &right);
-                    ExplanationShape::from(session.within("asking about a right", explained).await?)
+                    ExplanationShape::from(
+                        session.within("checking a permission", explained).await?,
+                    )
                 }
                 _ => {
                     let host = host.map(|host| host.to_canonical().to_string());
@@ -44,7 +47,7 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
         Auth::Observe => client::Auth::Observe,
         Auth::On => client::Auth::On,
     };
-    session.within("changing the state", admin.set_auth(state)).await
+    session.within("changing the authorization state", admin.set_auth(state)).await
 }
 
 fn read(right: &RightArgs) -> Result<client::Right, Failure> {
@@ -60,9 +63,9 @@ pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failur
             session.within("adding a user", added).await
         }
         User::Password { name, new_password_file } => {
-            let password = session.new_password(new_password_file)?.ok_or_else(|| {
-                Failure::usage("name a file with the new password: --password-file FILE")
-            })?;
+            let password = session
+                .new_password(new_password_file)?
+                .ok_or_else(|| Failure::usage("no new password: pass --new-password-file FILE"))?;
             session.within("changing a password", admin.set_password(&name, &password)).await
         }
         User::List { out } => {
@@ -73,7 +76,7 @@ pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failur
                     let rights: Vec<String> = rights.cloned().collect();
                     vec![user.name.clone(), user.shows(), rights.join(", ")]
                 };
-                table(&["user", "shows", "may"], users.iter().map(row))
+                table(&["user", "credentials", "permissions"], users.iter().map(row))
             })
         }
         User::Describe { name, out } => {
@@ -81,21 +84,26 @@ pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failur
             output::show(session.format(out), &user, |user| {
                 let rights = user.rights.iter().chain(&user.other_rights);
                 let rights: String = rights.map(|right| format!("  {right}\n")).collect();
-                format!("{} ({})\nmay:\n{rights}{}", user.name, user.shows(), keys(&user.keys))
+                format!(
+                    "{} ({})\npermissions:\n{rights}{}",
+                    user.name,
+                    user.shows(),
+                    keys(&user.keys)
+                )
             })
         }
         User::Remove { name } => {
             output::confirm(
                 session.yes,
-                &format!("removes user '{name}' with its keys and rights"),
+                &format!("removes user '{name}' with its API keys and permissions"),
             )?;
             session.within("removing a user", admin.remove_user(&name)).await
         }
         User::May { name, right } => {
-            session.within("giving a right", admin.grant(&name, &read(&right)?)).await
+            session.within("granting a permission", admin.grant(&name, &read(&right)?)).await
         }
         User::MayNot { name, right } => {
-            session.within("taking a right away", admin.withdraw(&name, &read(&right)?)).await
+            session.within("revoking a permission", admin.withdraw(&name, &read(&right)?)).await
         }
         User::Key(verb) => run_key(session, &admin, verb).await,
     }
@@ -104,7 +112,7 @@ pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failur
 async fn run_key(session: &Session, admin: &client::Admin, verb: Key) -> Result<(), Failure> {
     match verb {
         Key::Add { name, expires, out } => {
-            let new = session.within("making a key", admin.create_key(&name, expires)).await?;
+            let new = session.within("creating a key", admin.create_key(&name, expires)).await?;
             let shape = NewKeyShape { id: new.id, key: new.key };
             output::show(session.format(out), &shape, |it| format!("{}\n", it.key))
         }
@@ -134,10 +142,11 @@ pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Fail
         Quota::Unset { user } => {
             if !listed.iter().any(|quota| quota.user == user) {
                 let what = format!("'{user}' has no quota");
-                return Err(Failure::new(Exit::NotFound, what).mend("'quota list' shows them"));
+                return Err(Failure::new(Exit::NotFound, what)
+                    .mend("'broker-cli quota list' shows the quotas"));
             }
             let none = client::Quota::new(user);
-            session.within("taking a quota away", admin.set_quota(&none)).await
+            session.within("removing a quota", admin.set_quota(&none)).await
         }
         Quota::List { out } => {
             let quotas: Vec<QuotaShape> = listed.into_iter().map(QuotaShape::from).collect();
@@ -149,7 +158,7 @@ pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Fail
                         (or_dash(it.requests_per_s), or_dash(it.connections));
                     [it.user.clone(), bytes(publish), bytes(consume), calls, connections]
                 };
-                let heads = ["user", "publishes/s", "reads/s", "calls/s", "connections"];
+                let heads = ["user", "publish/s", "consume/s", "requests/s", "connections"];
                 table(&heads, quotas.iter().map(row))
             })
         }
@@ -164,7 +173,7 @@ pub(super) fn set_limit(
 ) -> Result<(), Failure> {
     let number = match limit {
         "requests_per_s" | "connections" => {
-            value.parse().map_err(|_| format!("'{value}' is no number"))
+            value.parse().map_err(|_| format!("'{value}' is not a valid number"))
         }
         _ => output::parse_size(value),
     };
@@ -175,8 +184,8 @@ pub(super) fn set_limit(
         "connections" => &mut quota.connections,
         _ => {
             let mend =
-                "write publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections";
-            return Err(Failure::usage(format!("there is no limit '{limit}'")).mend(mend));
+                "use publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections";
+            return Err(Failure::usage(format!("unknown limit '{limit}'")).mend(mend));
         }
     };
     *place = Some(number.map_err(Failure::usage)?).filter(|number| *number > 0);
@@ -191,20 +200,19 @@ async fn users(session: &Session, admin: &client::Admin) -> Result<Vec<UserShape
 async fn one(session: &Session, admin: &client::Admin, name: &str) -> Result<UserShape, Failure> {
     let found = users(session, admin).await?.into_iter().find(|user| user.name == name);
     found.ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("there is no user '{name}'"))
-            .mend("'broker-cli user list' shows them")
+        Failure::new(Exit::NotFound, format!("user '{name}' does not exist"))
+            .mend("'broker-cli user list' shows the users")
     })
 }
 
 fn keys(keys: &[KeyShape]) -> String {
     let row = |key: &KeyShape| {
-        let ends = key
-            .expires_at_ms
-            .map_or_else(|| "when revoked".to_owned(), |at| Moment(at).to_string());
+        let ends =
+            key.expires_at_ms.map_or_else(|| "never".to_owned(), |at| Moment(at).to_string());
         vec![key.id.clone(), Moment(key.created_at_ms).to_string(), ends]
     };
     match keys.is_empty() {
         true => String::new(),
-        false => table(&["key", "made", "ends"], keys.iter().map(row)),
+        false => table(&["key", "created", "expires"], keys.iter().map(row)),
     }
 }

@@ -60,7 +60,9 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     for (done, batch) in batches.enumerate() {
         take(session, &admin, batch).await.map_err(|failure| match done {
             0 => failure,
-            _ => failure.and_mend("what is printed above is done; the same command does the rest"),
+            _ => failure.and_mend(
+                "the steps printed above were applied; run the command again to apply the rest",
+            ),
         })?;
         if format == Format::Table {
             output::print(&batch.iter().map(|step| step.line(width) + "\n").collect::<String>())?;
@@ -110,7 +112,7 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     let mut what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
     what.dedup();
     if !what.is_empty() {
-        losses.push(format!("removes what is named for {}", what.join(", ")));
+        losses.push(format!("makes the planned removals for {}", what.join(", ")));
     }
     confirm(yes, &losses.join(", and "))
 }
@@ -191,9 +193,9 @@ async fn plan_topic(
     };
     if let Some(wanted) = entry.replication_factor.filter(|it| *it != now.replication_factor) {
         let has = now.replication_factor;
-        let what = format!("{doing}: it has {has} replicas and cannot get {wanted}");
+        let what = format!("{doing}: cannot change the replication factor from {has} to {wanted}");
         return Err(Failure::usage(what)
-            .mend(format!("write 'replication-factor: {has}', or leave the line out")));
+            .mend(format!("set 'replication-factor: {has}', or remove that line")));
     }
     let unset = entry.config.iter().filter(|(_, value)| value.0.is_none());
     let unset = unset.map(|(key, _)| key.clone());
@@ -209,7 +211,8 @@ async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<St
     let records = topic.records().expect("a complete topic has the offsets of every partition");
     let mut readers = Vec::new();
     for group in session.within("listing groups", admin.list_groups()).await? {
-        let offsets = session.within("looking who reads it", admin.group_offsets(&group.group));
+        let offsets =
+            session.within("reading committed offsets", admin.group_offsets(&group.group));
         if offsets.await?.iter().any(|offset| offset.topic == name) {
             readers.push(format!("group '{}'", group.group));
         }

@@ -14,7 +14,7 @@ const READY_ANSWER_BYTES_MAX: u64 = 64 << 10;
 
 pub(crate) async fn info(session: &Session, out: Out) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("asking for the cluster", admin.cluster_info()).await?;
+    let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
     output::show(session.format(out), &ClusterShape::from(cluster), |cluster| {
         format!(
             "cluster          {}\nversion          {} (feature level {})\nmetadata leader  {}\n\
@@ -33,7 +33,7 @@ pub(crate) async fn info(session: &Session, out: Out) -> Result<(), Failure> {
 
 pub(crate) async fn members(session: &Session, out: Out) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
+    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
     let removed = cluster.removed_nodes.into_iter().map(NodeShape::removed);
     let nodes: Vec<NodeShape> = cluster.nodes.into_iter().map(Into::into).chain(removed).collect();
     output::show(session.format(out), &nodes, |nodes| {
@@ -66,10 +66,10 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => {
             return Err(Failure::new(Exit::Unhealthy, format!("{address}: {error}"))
-                .mend("check that the broker runs and that this is its HTTP address"));
+                .mend("check that the broker is running and that this is its HTTP address"));
         }
         Err(_elapsed) => {
-            let what = format!("{address}: no answer within {:?}", session.timeout);
+            let what = format!("{address}: no response within {:?}", session.timeout);
             return Err(Failure::new(Exit::TimedOut, what));
         }
     };
@@ -116,7 +116,7 @@ pub(crate) async fn move_partition(
     let admin = session.connect().await?.admin();
     let doing = format!("moving partition {partition} of '{topic}'");
     session.within(&doing, admin.reassign_partition(topic, partition, to, &[])).await?;
-    output::notice("decided; 'topic describe' shows the new replicas once they have the data");
+    output::notice("move started; 'topic describe' shows the new replicas once they have the data");
     Ok(())
 }
 
@@ -128,12 +128,12 @@ pub(crate) async fn replace_replica(
 ) -> Result<(), Failure> {
     output::confirm(
         session.yes,
-        &format!("gives up the data that node {node} holds of partition {partition} of '{topic}'"),
+        &format!("discards node {node}'s replica of partition {partition} of '{topic}'"),
     )?;
     let admin = session.connect().await?.admin();
     let doing =
         format!("replacing the replica of partition {partition} of '{topic}' on node {node}");
     session.within(&doing, admin.reassign_partition(topic, partition, &[], &[node])).await?;
-    output::notice("decided; 'cluster health' says when the new replica has the data");
+    output::notice("replacement started; 'cluster health' shows its progress");
     Ok(())
 }

@@ -29,7 +29,7 @@ enum Style {
 pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failure> {
     let (position, format) = choose(&consume.position_or_format)?;
     if consume.from_beginning && position != Position::Start {
-        return Err(Failure::usage("--from-beginning and -o name two positions"));
+        return Err(Failure::usage("--from-beginning conflicts with the position in -o"));
     }
     let style = style(format.or(session.output()), consume.format.as_deref())?;
     if let Some(group) = &consume.group {
@@ -37,7 +37,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     }
     let client = session.connect().await?;
     let admin = client.admin();
-    let topic = session.within("looking for the topic", admin.get_topic(&consume.topic)).await?;
+    let topic = session.within("looking up the topic", admin.get_topic(&consume.topic)).await?;
     let mut partitions = consume.partitions.clone();
     if partitions.is_empty() {
         partitions = topic.partitions.iter().map(|partition| partition.partition).collect();
@@ -51,7 +51,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         return Err(Failure::new(Exit::NotFound, what));
     }
     let found = begin(&admin, &consume.topic, &partitions, position, consume.follow);
-    let found = session.within("looking for the end", found).await;
+    let found = session.within("reading the partitions' offsets", found).await;
     let Begun { starts, ends } = match found {
         Ok(begun) => begun,
         // Only connection failures need a diagnosis of the cluster.
@@ -144,7 +144,7 @@ fn choose(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Fai
             PositionOrFormat::Format(new) => format.replace(new).is_some(),
         };
         if twice {
-            return Err(Failure::usage("-o gives two positions or two formats")
+            return Err(Failure::usage("-o was given two positions or two formats")
                 .mend("give at most one of each, for example '-o end -o json'"));
         }
     }
@@ -154,7 +154,7 @@ fn choose(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Fai
 fn style(format: Option<Format>, template: Option<&str>) -> Result<Style, Failure> {
     match (format, template) {
         (Some(Format::Json | Format::Yaml), Some(_)) => {
-            Err(Failure::usage("-f goes with neither json nor yaml"))
+            Err(Failure::usage("-f cannot be combined with -o json or -o yaml"))
         }
         (_, Some(text)) => Ok(Style::Template(Template::parse(text).map_err(Failure::usage)?)),
         (Some(Format::Json), None) => Ok(Style::Json),
@@ -165,8 +165,7 @@ fn style(format: Option<Format>, template: Option<&str>) -> Result<Style, Failur
 }
 
 /// The hint for an offset outside a partition's range.
-const OUT_OF_RANGE: &str =
-    "start inside the range, with one partition (-p), or at '-o start' or '-o end'";
+const OUT_OF_RANGE: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
 
 /// The start of each partition and, without `--follow`, its end.
 #[derive(Debug, Default)]

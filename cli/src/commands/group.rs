@@ -40,7 +40,7 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
         }
         Group::ResetOffsets(reset) => reset_offsets(session, reset).await,
         Group::Delete { name, wait } => {
-            confirm(session.yes, &format!("deletes group '{name}' and its saved position"))?;
+            confirm(session.yes, &format!("deletes group '{name}' and its committed offsets"))?;
             let admin = session.connect().await?.admin();
             let doing = format!("deleting group '{name}'");
             let delete = async || Ok(admin.delete_group(&name).await?);
@@ -133,15 +133,15 @@ async fn once_empty<T>(
 fn how_to_empty(members: &[GroupMember]) -> String {
     let connected = members.iter().filter(|member| member.is_connected).count();
     let gone = members.len() - connected;
-    let wait = "their session ends by itself (after 10 s, unless they or groups.session_timeout_ms say otherwise): try again then, or add --wait --timeout 30s";
+    let wait = "their sessions will expire (after 10 s by default; see groups.session_timeout_ms): try again then, or add --wait --timeout 30s";
     match (connected, gone) {
         (0, 0) => "the last member has just left: try again".to_owned(),
-        (0, gone) => format!("{gone} of its members are not connected any more, and {wait}"),
+        (0, gone) => format!("{gone} of its members are disconnected, and {wait}"),
         (connected, 0) => format!(
-            "stop the {connected} that are connected, which 'broker-cli group describe' shows, or add --wait"
+            "stop the {connected} connected member(s) that 'broker-cli group describe' lists, or add --wait"
         ),
         (connected, gone) => format!(
-            "stop the {connected} that are connected, which 'broker-cli group describe' shows; {gone} are not connected any more, and {wait}"
+            "stop the {connected} connected member(s) that 'broker-cli group describe' lists; {gone} more are disconnected, and {wait}"
         ),
     }
 }
@@ -154,9 +154,10 @@ async fn moves(admin: &Admin, reset: &Reset, to: Start) -> Result<Vec<MovedShape
         None => before.iter().map(|offset| offset.topic.clone()).collect(),
     };
     if topics.is_empty() {
-        let what = format!("group '{}' has no saved position", reset.name);
-        return Err(Failure::new(Exit::NotFound, what)
-            .mend("name a topic with --topic to begin with one, or look with 'group list'"));
+        let what = format!("group '{}' has no committed offsets", reset.name);
+        return Err(Failure::new(Exit::NotFound, what).mend(
+            "pass --topic to set its first offsets, or check the name with 'broker-cli group list'",
+        ));
     }
     let before: BTreeMap<(String, u32), i64> = before
         .into_iter()
@@ -253,7 +254,7 @@ fn lag(lag: &LagShape) -> String {
         }),
     );
     let time = lag.lag_ms.map(|ms| format!(", {}", behind(Some(ms)))).unwrap_or_default();
-    format!("{partitions}\nin all: {} records{time} behind\n", lag.lag)
+    format!("{partitions}\ntotal: {} records{time} behind\n", lag.lag)
 }
 
 fn behind(lag_ms: Option<i64>) -> String {

@@ -28,7 +28,7 @@ const IN_VAIN_MIN: Duration = Duration::from_secs(10);
 /// How long a node may take to accept a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-const ASKING: &str = "asking for the cluster's health";
+const ASKING: &str = "checking the cluster's health";
 
 /// What `cluster health --without` prints.
 #[derive(Debug, Serialize)]
@@ -69,14 +69,14 @@ pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<()
     output::show(session.format(out), &health, |health| {
         let mut text = match (health.healthy, health.problems.is_empty()) {
             (true, _) => "healthy\n".to_owned(),
-            (false, true) => "not done yet\n".to_owned(),
+            (false, true) => "changes are still in progress\n".to_owned(),
             (false, false) => format!("unhealthy\n{}", lines(&health.problems)),
         };
         if !health.in_progress.is_empty() {
-            text += &format!("on its way\n{}", lines(&health.in_progress));
+            text += &format!("in progress\n{}", lines(&health.in_progress));
         }
         if !health.notices.is_empty() {
-            text += &format!("to know\n{}", lines(&health.notices));
+            text += &format!("notices\n{}", lines(&health.notices));
         }
         text
     })?;
@@ -120,7 +120,7 @@ async fn unreachable_nodes(
     admin: &Admin,
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
-    let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
+    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
     // Through the admin socket, all nodes are listed with that socket's address, so skip them.
     let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_told(&node.address));
@@ -129,10 +129,10 @@ async fn unreachable_nodes(
         let why = match connected {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {CONNECT_MAX:?}"),
+            Err(_) => format!("no response within {CONNECT_MAX:?}"),
         };
         Some(format!(
-            "node {} tells clients to use {}, which cannot be reached from here ({why}): look at its listen.advertise",
+            "node {} advertises {} to clients, which cannot be reached from here ({why}): check its listen.advertise",
             node.id, node.address
         ))
     });
@@ -182,7 +182,7 @@ async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Atte
             spinner.set_message(match &last {
                 Ok(last) if last.problems().is_empty() => last.check.in_progress.join("; "),
                 Ok(last) => last.problems().join("; "),
-                Err(_) => "no node answers yet".to_owned(),
+                Err(_) => "waiting for a node to respond".to_owned(),
             });
             spinner.tick();
         }

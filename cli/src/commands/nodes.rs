@@ -17,20 +17,22 @@ const POLL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
+    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
     let known = cluster.nodes.iter().find(|known| known.id == node);
     if known.is_some_and(|known| known.state == highwater_client::NodeState::Active) {
         output::confirm(
             session.yes,
-            &format!("gives up what the lost data directory of node {node} held"),
+            &format!("discards the replicas in the lost data directory of node {node}"),
         )?;
     }
     session.within(&format!("admitting node {node}"), admin.add_node(node)).await?;
     output::notice(&match known {
         Some(known) if known.state == highwater_client::NodeState::Draining => {
-            format!("node {node} stays; what has moved away does not come back by itself")
+            format!(
+                "node {node} stays in the cluster; replicas that have already moved are not moved back"
+            )
         }
-        _ => format!("node {node} may come back once with an empty data directory"),
+        _ => format!("node {node} may rejoin once with an empty data directory"),
     });
     Ok(())
 }
@@ -38,18 +40,18 @@ pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
 pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(), Failure> {
     output::confirm(
         session.yes,
-        &format!("moves everything away from node {node} and removes it for good"),
+        &format!("moves all replicas off node {node} and removes it permanently"),
     )?;
     let admin = session.connect().await?.admin();
     session.within(&format!("removing node {node}"), admin.remove_node(node)).await?;
     if !wait {
-        output::notice("decided; 'cluster members' and 'cluster health' show how far it is");
+        output::notice("removal started; 'cluster members' and 'cluster health' show its progress");
         return Ok(());
     }
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     loop {
-        let cluster = session.within("asking for the nodes", admin.cluster_info()).await?;
+        let cluster = session.within("listing nodes", admin.cluster_info()).await?;
         let left = cluster.nodes.iter().find(|known| known.id == node);
         let Some(left) = left else {
             if let Some(spinner) = spinner {
@@ -61,11 +63,11 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
         if env::now() + POLL >= deadline {
             let what = format!("node {node} still has {} replicas", left.replicas);
             return Err(Failure::new(Exit::TimedOut, what).mend(
-                "it goes on in the background: 'broker-cli cluster health' shows how far it is",
+                "the removal continues in the background; 'broker-cli cluster health' shows its progress",
             ));
         }
         if let Some(spinner) = &spinner {
-            spinner.set_message(format!("{} replicas are still to move", left.replicas));
+            spinner.set_message(format!("{} replicas left to move", left.replicas));
             spinner.tick();
         }
         tokio::time::sleep(POLL).await;
@@ -83,10 +85,10 @@ pub(crate) async fn rebalance(session: &Session, execute: bool, out: Out) -> Res
     if execute {
         let (started, planned) = (shape.started, shape.moves.len());
         output::notice(&format!(
-            "{started} of {planned} moves are on their way; 'cluster health' shows them"
+            "{started} of {planned} moves started; 'cluster health' shows their progress"
         ));
     } else if !shape.moves.is_empty() {
-        output::notice("nothing has moved; add --execute to do it");
+        output::notice("nothing has moved; add --execute to start the moves");
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ pub(super) async fn explained(client: &Client, failure: Failure) -> Failure {
         return failure;
     };
     if !unreachable.is_empty() {
-        let mend = "set listen.advertise (--advertise) of these brokers to addresses that their clients reach, and see that they run";
+        let mend = "check that these brokers are running, and that their listen.advertise (--advertise) is an address that clients can reach";
         return failure.because(&unreachable.join("; ")).mend(mend);
     }
     match problems.is_empty() {
@@ -39,7 +39,7 @@ async fn unreachable(client: &Client) -> Vec<String> {
         let why = match connecting.await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
-            Err(_late) => "no answer".to_owned(),
+            Err(_late) => "no response".to_owned(),
         };
         let (id, address) = (node.id, node.address);
         Some(format!(

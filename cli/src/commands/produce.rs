@@ -44,7 +44,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     let records = records(&produce)?;
     let client = session.connect().await?;
     // Fail immediately, with exit code 3, if the topic does not exist.
-    session.within("looking for the topic", client.admin().get_topic(&produce.topic)).await?;
+    session.within("looking up the topic", client.admin().get_topic(&produce.topic)).await?;
     let mut builder = client
         .producer(&produce.topic)
         .acks(produce.acks)
@@ -184,18 +184,18 @@ impl Publishing<'_> {
         }
         if self.no_text > 0 {
             notice(&format!(
-                "{} not in UTF-8, written as the bytes that came: if this is text, save the file as UTF-8",
+                "{} not in UTF-8, published as raw bytes: if the input is text, save it as UTF-8",
                 counted(self.no_text)
             ));
         }
         if lines.has_only_returns() {
             notice(
-                "the input has carriage returns and no line feed, and was written as one record: if each ends a line, put tr '\\r' '\\n' in between",
+                "the input has carriage returns and no line feed, and was written as one record: if they are line endings, pipe it through tr '\\r' '\\n'",
             );
         }
         if lines.marks_within() > 0 {
             notice(&format!(
-                "{} behind the first began with a byte order mark, which is in the record now: the input was joined from files that have one",
+                "{} after the first started with a byte order mark, which was kept in the record: the input may be several concatenated files",
                 counted(lines.marks_within())
             ));
         }
@@ -253,7 +253,7 @@ impl Publishing<'_> {
         let line = self.heard + 1;
         let what = format!("{}: not acknowledged in time, and it may have been written", at(line));
         let why = Failure::new(Exit::TimedOut, what)
-            .mend("'broker-cli cluster health' says what is missing; try a longer --timeout");
+            .mend("check 'broker-cli cluster health', or try a longer --timeout");
         self.failed = Some(Failed { line, why, is_stall: true });
     }
 
@@ -263,10 +263,10 @@ impl Publishing<'_> {
         let why = match (self.written_behind, line) {
             (0, 1) => why,
             (0, line) => why.and_mend(format!(
-                "every line before it is written: to go on from there, begin with 'tail -n +{line} FILE'"
+                "all earlier lines were written: resume with 'tail -n +{line} FILE'"
             )),
             (behind, _) => why.and_mend(format!(
-                "every line before it is written, and {behind} behind it: compare with 'broker-cli consume {}'",
+                "all earlier lines were written, and {behind} after it: check with 'broker-cli consume {}'",
                 self.producer.topic()
             )),
         };

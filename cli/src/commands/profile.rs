@@ -15,8 +15,8 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
     match verb {
         Verb::Create { name, servers } => {
             if profiles.profiles.contains_key(&name) {
-                return Err(Failure::error(format!("there is a profile '{name}' already"))
-                    .mend(format!("'broker-cli profile delete {name}' first")));
+                return Err(Failure::error(format!("profile '{name}' already exists"))
+                    .mend(format!("run 'broker-cli profile delete {name}' first")));
             }
             // Store absolute paths, because the profile will be used from other directories.
             let proof = Proof {
@@ -41,7 +41,10 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
         }
         Verb::Delete { name } => {
             if profiles.profiles.remove(&name).is_none() {
-                return Err(Failure::new(Exit::NotFound, format!("there is no profile '{name}'")));
+                return Err(Failure::new(
+                    Exit::NotFound,
+                    format!("profile '{name}' does not exist"),
+                ));
             }
             if profiles.current.as_deref() == Some(name.as_str()) {
                 profiles.current = None;

@@ -66,7 +66,7 @@ pub(crate) async fn run(
     let recovered =
         session.within(&format!("recovering {name}"), admin.recover(lost, from)).await?;
     output::notice(&format!(
-        "{name} goes on with what node {from} has; 'cluster health --wait' ends when it has all its replicas again"
+        "{name} was recovered from node {from}; 'cluster health --wait' returns once it is fully replicated"
     ));
     show(session, out, recovered.into())
 }
@@ -81,14 +81,14 @@ fn question(name: &str, from: u64, copies: &Copies) -> String {
         .filter(|copy| chosen.is_none_or(|chosen| rank(copy) > rank(chosen)))
         .map(|copy| copy.node)
         .collect();
-    let mut text = format!("makes what node {from} has of {name} the whole truth");
+    let mut text = format!("resets {name} to the copy on node {from}");
     if !better.is_empty() {
-        text += &format!(", though node {} has more", list(&better));
+        text += &format!(", although node {} has more data", list(&better));
     }
     if !copies.silent_nodes.is_empty() {
         let silent = list(&copies.silent_nodes);
         text += &format!(
-            "; what was acknowledged and only node {silent} had is lost. Keep those nodes stopped, or able to reach node {from}: cut off together, they accept events that are then lost"
+            "; acknowledged data that only node {silent} had is lost. Keep those nodes stopped, or able to reach node {from}: if they run isolated from it, they can accept events that are later lost"
         );
     }
     text
@@ -112,7 +112,8 @@ fn show(session: &Session, out: Out, copies: CopiesShape) -> Result<(), Failure>
         let mut text = table(&["node", "leader epoch", "last entry", "next offset", "state"], rows);
         if !copies.silent_nodes.is_empty() {
             let silent = list(&copies.silent_nodes);
-            text += &format!("node {silent} held a copy and does not answer: it may have more\n");
+            text +=
+                &format!("node {silent} held a copy but is unreachable: it may have more data\n");
         }
         text
     })

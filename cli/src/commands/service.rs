@@ -23,7 +23,7 @@ pub(crate) async fn run(session: &Session, verb: Service) -> Result<(), Failure>
             if instances.is_empty() {
                 let what = format!("service '{name}' has no instances");
                 return Err(Failure::new(Exit::NotFound, what)
-                    .mend("'broker-cli service list' shows every service that has some"));
+                    .mend("'broker-cli service list' shows the registered services"));
             }
             let shape = ServiceShape { service: name, instances };
             output::show(session.format(out), &shape, |shape| lines(&shape.instances))

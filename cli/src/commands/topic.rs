@@ -89,12 +89,10 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             if let Position::TimeMs(time_ms) = to
                 && time_ms > env::wall_ms()
             {
-                let what = format!(
-                    "{} lies in the future: that would delete every record",
-                    Moment(time_ms)
-                );
+                let what =
+                    format!("{} is in the future: that would delete every record", Moment(time_ms));
                 return Err(
-                    Failure::usage(what).mend("to delete all there is now, say so with '--to end'")
+                    Failure::usage(what).mend("to delete all current records, use '--to end'")
                 );
             }
             let to = to.start()?;
@@ -197,7 +195,7 @@ async fn trimmed_records(
 fn at_a_limit(why: Failure) -> Failure {
     why.mend_if(
         reason::OVERLOADED,
-        "delete topics that nobody needs, or raise the limit in the configuration of every broker",
+        "delete unused topics, or raise the limit in the configuration of every broker",
     )
 }
 
@@ -206,11 +204,13 @@ fn at_a_limit(why: Failure) -> Failure {
 fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic: &TopicShape) {
     for (key, value) in wanted {
         match topic.config.get(&key) {
-            None => notice(&format!("{key} is a setting of Kafka's; nothing needs to be set here")),
+            None => notice(&format!(
+                "{key} is a Kafka setting that Highwater does not need; it was ignored"
+            )),
             Some(held) => {
                 let numbers = value.parse::<i64>().ok().zip(held.parse::<i64>().ok());
                 if numbers.is_some_and(|(value, held)| value != held) {
-                    notice(&format!("{key} is {held}, as much as there can be, not {value}"));
+                    notice(&format!("{key} was set to its maximum, {held}, instead of {value}"));
                 }
             }
         }
@@ -308,7 +308,7 @@ fn option_table(options: &[OptionShape]) -> String {
         text += &format!("{} = {default}\n", option.key);
         for line in folded(&option.description, OPTION_COLUMNS)
             .into_iter()
-            .chain(folded(&format!("Takes {}", option.bounds), OPTION_COLUMNS))
+            .chain(folded(&format!("Values: {}", option.bounds), OPTION_COLUMNS))
         {
             text += &format!("    {line}\n");
         }

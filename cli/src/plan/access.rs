@@ -122,7 +122,7 @@ impl<'a> Planner<'a> {
         }
         let may: Vec<Right> = entry.rights().cloned().collect();
         let how = match (may.is_empty(), has_rules) {
-            (true, false) => "may do nothing yet".to_owned(),
+            (true, false) => "has no permissions yet".to_owned(),
             (true, true) => "has rules under 'acls' only".to_owned(),
             (false, _) => may_text(&may),
         };

@@ -22,9 +22,9 @@ impl AuthShape {
     /// Returns a human-readable explanation of the state.
     pub(crate) fn meaning(&self) -> &'static str {
         match self.state {
-            "on" => "what is not allowed is refused",
-            "observe" => "everything is allowed; the brokers log what would be refused",
-            _ => "everybody who reaches a port may do everything",
+            "on" => "requests without permission are denied",
+            "observe" => "everything is allowed; the brokers log what would be denied",
+            _ => "authorization is off; every client has full access",
         }
     }
 }

@@ -71,14 +71,14 @@ fn topic_describe_prints_partitions_and_configuration() {
                 state: PartitionState::Quarantined,
                 quarantined: vec![QuarantinedReplica {
                     node: 1,
-                    why: "rot".to_owned(),
+                    why: "corrupt".to_owned(),
                     repair: String::new(),
                 }],
             },
         ],
         config: BTreeMap::from([("retention.ms".to_owned(), "604800000".to_owned())]),
     };
-    assert_snapshot!(json(&TopicShape::from(topic)), @r#"{"name":"orders","id":"7a6c","partitions":[{"partition":0,"leader":2,"epoch":5,"replicas":[2,3,1],"in_sync":[2,3],"log_start_offset":10,"high_watermark":42,"size_bytes":65536,"state":"under-replicated"},{"partition":1,"leader":null,"epoch":0,"replicas":[3,1,2],"in_sync":[],"log_start_offset":0,"high_watermark":0,"size_bytes":0,"state":"quarantined","quarantined":[{"node":1,"why":"rot","repair":""}]}],"config":{"retention.ms":"604800000"}}"#);
+    assert_snapshot!(json(&TopicShape::from(topic)), @r#"{"name":"orders","id":"7a6c","partitions":[{"partition":0,"leader":2,"epoch":5,"replicas":[2,3,1],"in_sync":[2,3],"log_start_offset":10,"high_watermark":42,"size_bytes":65536,"state":"under-replicated"},{"partition":1,"leader":null,"epoch":0,"replicas":[3,1,2],"in_sync":[],"log_start_offset":0,"high_watermark":0,"size_bytes":0,"state":"quarantined","quarantined":[{"node":1,"why":"corrupt","repair":""}]}],"config":{"retention.ms":"604800000"}}"#);
 }
 
 #[test]
@@ -133,13 +133,13 @@ fn cluster_verbs_have_their_keys() {
     assert_snapshot!(json(&NodeShape::removed(7)), @r#"{"id":7,"address":"","internal_address":"","alive":false,"leaders":0,"replicas":0,"version":"","state":"removed","rack":""}"#);
     let health = ClusterHealth {
         healthy: false,
-        problems: vec!["node 2 does not answer".to_owned()],
+        problems: vec!["node 2 does not respond".to_owned()],
         leaderless_partitions: 0,
         under_replicated_partitions: 6,
         dead_nodes: vec![2],
         in_progress: vec!["node 3 is draining".to_owned()],
     };
-    assert_snapshot!(json(&HealthShape::from(health)), @r#"{"healthy":false,"problems":["node 2 does not answer"],"leaderless_partitions":0,"under_replicated_partitions":6,"dead_nodes":[2],"in_progress":["node 3 is draining"],"notices":[]}"#);
+    assert_snapshot!(json(&HealthShape::from(health)), @r#"{"healthy":false,"problems":["node 2 does not respond"],"leaderless_partitions":0,"under_replicated_partitions":6,"dead_nodes":[2],"in_progress":["node 3 is draining"],"notices":[]}"#);
     let plan = RebalancePlan {
         moves: vec![PlannedMove {
             topic: "orders".to_owned(),

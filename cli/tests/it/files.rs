@@ -29,8 +29,8 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
     + topic bills   1 partition, 1 replica
     + topic orders  3 partitions, 1 replica, retention.ms: 604800000 (7d), segment.bytes: 64000000 (61.0 MiB)
     + user billing  may consume topic orders, publish topic bills
-    ~ user *        calls each second: - -> 500
-    ~ user billing  publishes each second: - -> 976.6 KiB
+    ~ user *        request rate: - -> 500
+    ~ user billing  publish rate: - -> 976.6 KiB
     ");
     assert_eq!(cluster.done(&["topic", "list", "-o", "json"]), "[]\n", "a plan changes nothing");
     assert_eq!(cluster.done(&["apply", path]), stdout(&plan));
@@ -93,7 +93,7 @@ fn what_cannot_be_is_said_before_anything_is_done() {
     cluster.done(&["topic", "create", "orders", "-p", "3"]);
     for (entry, why) in [
         ("orders: {partitions: 2}", "not taken away"),
-        ("orders: {replication-factor: 2}", "cannot get 2"),
+        ("orders: {replication-factor: 2}", "replication factor from 1 to 2"),
         ("orders: {config: {retention: 1}}", "retention"),
         ("a/b: {}", "a/b"),
     ] {

@@ -108,7 +108,7 @@ fn what_people_of_other_brokers_type_gets_an_answer() {
     let output =
         cli(folder.path(), &["topic", "trim", "t", "-p", "0", "--to", "@2999-01-01", "--yes"]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
-    assert!(stderr(&output).contains("lies in the future"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("is in the future"), "{}", stderr(&output));
 }
 
 #[test]

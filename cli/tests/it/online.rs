@@ -262,7 +262,7 @@ fn a_variable_without_its_last_letter_does_not_go_unnoticed() {
     tool.env_remove("HIGHWATER_SERVERS").env("HIGHWATER_SERVER", "prod:7420");
     let output = tool.args(["--server", &crate::nobody(), "--timeout", "1ms", "cluster", "info"]);
     let said = stderr(&output.output().expect("broker-cli starts"));
-    assert!(said.contains("the name is HIGHWATER_SERVERS"), "{said}");
+    assert!(said.contains("did you mean HIGHWATER_SERVERS"), "{said}");
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn a_group_whose_member_was_killed_can_be_waited_for() {
     let mut said = String::new();
     for _ in 0..deadline.as_millis() / 100 {
         said = stderr(&cluster.cli(&reset));
-        if said.contains("not connected any more") {
+        if said.contains("disconnected") {
             break;
         }
         std::thread::sleep(std::time::Duration::from_millis(100));

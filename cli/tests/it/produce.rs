@@ -128,7 +128,7 @@ fn settings_copied_from_kafka_are_taken_and_what_differs_is_said() {
     let output = cluster.cli(&create);
     let said = stderr(&output);
     assert!(output.status.success(), "{said}");
-    assert!(said.contains("max.message.bytes is 1048576"), "{said}");
+    assert!(said.contains("max.message.bytes was set to its maximum, 1048576"), "{said}");
     let output = cluster.cli(&["topic", "alter", "orders", "-c", "retention.ms=2d"]);
     assert!(stdout(&output).contains("172800000 (2d)"), "{}", stdout(&output));
 }

@@ -63,7 +63,7 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
         (&["group", "lag", group, "-o", "json"], "orders/0".to_owned()),
         (&["apply", "--plan", "--prune", file.to_str().unwrap()], "partition 0".to_owned()),
         (&["group", "reset-offsets", group, "--to", "end"], group.to_owned()),
-        (&["consume", "orders", "-o", "-5"], "looking for the end".to_owned()),
+        (&["consume", "orders", "-o", "-5"], "reading the partitions' offsets".to_owned()),
         (&["topic", "trim", "orders", "-p", "0", "--to", "end", "--yes"], "orders".to_owned()),
     ] {
         let output = run(arguments);

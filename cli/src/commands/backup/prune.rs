@@ -61,7 +61,7 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
             Err(_) if is_named => Run::default(),
             // The files that it uses are unknown, so none can be deleted safely.
             Err(damage) => {
-                let hint = format!("put back a copy of it, or delete that run with --run {number}");
+                let hint = format!("restore a copy of it, or delete that run with --run {number}");
                 return Err(Failure::from(damage).context("nothing was deleted").mend(hint));
             }
         };
@@ -78,7 +78,7 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
     }
     if pruned.kept_runs.is_empty() {
         return Err(Failure::usage("nothing was deleted: no run would remain")
-            .mend("to delete the whole backup, delete its folder"));
+            .mend("to delete the whole backup, delete its directory"));
     }
     let files = folder.unused_files(&used_files)?;
     pruned.deleted_topics = pruned_topics.difference(&kept_topics).map(|it| it.0.clone()).collect();

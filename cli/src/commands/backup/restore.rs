@@ -100,9 +100,13 @@ impl Restorer<'_> {
             };
             match delete.await {
                 Ok(true) => {}
-                Ok(false) => warn(format!("'{name}' was created and stays: it is in use")),
+                Ok(false) => warn(format!(
+                    "'{name}' was created and not removed again, because it is in use"
+                )),
                 Err(error) => {
-                    return warn(format!("'{name}' and later topics stay, empty: {error}"));
+                    return warn(format!(
+                        "'{name}' and later topics were created empty and could not be removed: {error}"
+                    ));
                 }
             }
         }

@@ -87,7 +87,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
             other => {
                 let name: String = other.chars().take(40).collect();
                 return Err(format!(
-                    "has the field '{}', and a record has key, value, headers and timestamp_ms",
+                    "has the unknown field '{}': expected key, value, headers or timestamp_ms",
                     name.escape_default()
                 ));
             }
@@ -106,7 +106,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
 fn text(field: &str, value: Value) -> Result<Option<Bytes>, String> {
     let wrong = || {
         format!(
-            r#"has a {field} that is no text: write "..." (with {{ and }} inside, if it is JSON itself), null, or {{"base64": "..."}}"#
+            r#"has a {field} that is not a string: write "..." (encode nested JSON as a string), null, or {{"base64": "..."}}"#
         )
     };
     match value {
@@ -123,8 +123,7 @@ fn base64(fields: &Map<String, Value>) -> Option<Bytes> {
 }
 
 fn headers(value: Value) -> Result<Vec<Header>, String> {
-    let wrong =
-        || r#"has headers that cannot be read: write [{"key": "a", "value": "text"}]"#.to_owned();
+    let wrong = || r#"has invalid headers: write [{"key": "a", "value": "text"}]"#.to_owned();
     let Value::Array(all) = value else {
         return if value.is_null() { Ok(Vec::new()) } else { Err(wrong()) };
     };
@@ -218,9 +217,9 @@ mod tests {
             ("secret", "not one JSON object (column 1)"),
             (r#"{"value": "secret"#, "not one JSON object"),
             (r#"["secret"]"#, "not an object"),
-            (r#"{"value": {"secret": 1}}"#, "no text"),
-            (r#"{"value": {"base64": "sec"}}"#, "no text"),
-            (r#"{"value": 5}"#, "no text"),
+            (r#"{"value": {"secret": 1}}"#, "not a string"),
+            (r#"{"value": {"base64": "sec"}}"#, "not a string"),
+            (r#"{"value": 5}"#, "not a string"),
             (r#"{"kay": "secret", "value": ""}"#, "'kay'"),
             (r#"{"value": "", "headers": {"a": "secret"}}"#, "headers"),
             (r#"{"value": "", "timestamp_ms": "secret"}"#, "timestamp_ms"),

@@ -47,8 +47,8 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     match answers.silent() {
         [] => last,
         silent => {
-            let what = format!("no answer in time from: {}", silent.join(", "));
-            Err(Failure::new(Exit::TimedOut, what).context(&format!("asking service '{name}'")))
+            let what = format!("no response in time from: {}", silent.join(", "));
+            Err(Failure::new(Exit::TimedOut, what).context(&format!("calling service '{name}'")))
         }
     }
 }
@@ -68,8 +68,8 @@ fn print(format: Format, answer: &Payload) -> Result<(), Failure> {
 }
 
 fn failed(name: &str, timeout: Duration, error: AskError) -> Failure {
-    let late = format!("it had {timeout:?}; give it more with --timeout");
+    let late = format!("the timeout was {timeout:?}; try a longer --timeout");
     Failure::from(error)
         .mend_if(reason::DEADLINE_EXCEEDED, &late)
-        .context(&format!("asking service '{name}'"))
+        .context(&format!("calling service '{name}'"))
 }

@@ -1,21 +1,23 @@
 //! Conventions that the broker and the client share for the admin socket.
 //!
 //! A client on the socket cannot reach other nodes, so it sends every call through the socket and
-//! names the node in the metadata [`TARGET_NODE_KEY`]. Responses to such calls identify nodes by
-//! [`node_address`]. A call without that metadata is served by the socket's own node.
+//! specifies the node in the metadata [`TARGET_NODE_KEY`]. Responses to such calls identify nodes
+//! by [`node_address`]. A call without that metadata is served by the socket's own node.
 
-/// The request metadata with the ID of the node that is to serve a call; 0 is the socket's node.
+/// The request metadata key for the ID of the node that should serve a call; 0 is the socket's
+/// node.
 pub const TARGET_NODE_KEY: &str = "highwater-target-node";
 
-/// Has no path, because the broker cannot know under which one the client sees the socket.
+/// Node addresses have no path, because the client may see the socket under a different path than
+/// the broker.
 const NODE_ADDRESS_PREFIX: &str = "unix:#node=";
 
-/// The address of a node that is reached through the socket.
+/// Returns the address of a node that is reached through the socket.
 pub fn node_address(node: u64) -> String {
     format!("{NODE_ADDRESS_PREFIX}{node}")
 }
 
-/// The node of an address from [`node_address`].
+/// Returns the node ID in an address from [`node_address`].
 pub fn parse_node_address(address: &str) -> Option<u64> {
     address.strip_prefix(NODE_ADDRESS_PREFIX)?.parse().ok()
 }

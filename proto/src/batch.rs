@@ -1,16 +1,16 @@
-//! The record batch: Kafka's record batch format version 2 ("magic 2"), byte for byte.
+//! Reads, validates and builds record batches in Kafka's format version 2 ("magic 2").
 //!
-//! Owns: reading batches in place, checking what comes from the network, and building batches. Knows nothing of topics,
-//! partitions, logs or durability, and never trusts a length, a count or a codec's own idea of its output: everything
-//! here is total over arbitrary bytes, and nothing is allocated because a field said so.
+//! All input is untrusted: parsing never panics, and no allocation is sized only by a length or
+//! count that the input declares.
 //!
 //! ```text
 //! byte  0  base offset            i64   stamped by the leader, outside the checksum
-//!       8  batch length           i32   bytes behind this field
+//!       8  batch length           i32   bytes after this field
 //!      12  leader epoch           i32   stamped by the leader, outside the checksum
 //!      16  magic                  i8    2
 //!      17  CRC-32C                u32   over everything from byte 21 on
-//!      21  attributes             i16   bits 0-2 codec, 3 append time, 4 transactional, 5 control, 6 delete horizon
+//!      21  attributes             i16   bits 0-2 codec, 3 append time, 4 transactional,
+//!                                       5 control, 6 delete horizon
 //!      23  last offset delta      i32
 //!      27  base timestamp         i64   ms
 //!      35  max timestamp          i64   ms
@@ -18,13 +18,14 @@
 //!      51  producer epoch         i16
 //!      53  base sequence          i32
 //!      57  record count           i32
-//!      61  records, as a whole compressed with the codec
+//!      61  records, compressed together with the codec
 //!
-//! record: length varint, attributes i8, timestamp delta varlong, offset delta varint, key and value (each a length
-//!         varint, -1 for null, then bytes), header count varint, headers (key and value like those of the record)
+//! record: length varint, attributes i8, timestamp delta varlong, offset delta varint,
+//!         key and value (each a length varint, -1 for null, then bytes),
+//!         header count varint, headers (key and value encoded like the record's)
 //! ```
 //!
-//! Numbers are big-endian; varints are zig-zag.
+//! Numbers are big-endian; varints are zig-zag encoded.
 
 mod adopt;
 mod builder;
@@ -52,42 +53,44 @@ pub use split::BatchPart;
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
 
-/// Bytes of a batch before its records.
+/// The size of a batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;
-/// Most records in one batch.
+/// The maximum number of records in a batch.
 pub const RECORDS_MAX: u32 = 1_000_000;
-/// Largest size of a batch's records when decompressed, in bytes.
+/// The maximum size of a batch's decompressed records, in bytes.
 pub const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
-/// Largest record, in bytes of its key, value, header keys and header values together.
+/// The maximum size of a record's key, value, header keys and header values together, in bytes.
 pub const RECORD_BYTES_MAX: usize = 1 << 20;
-/// Largest batch, header included, as encoded (and compressed, if it is), in bytes.
+/// The maximum encoded size of a batch, including its header and after any compression, in bytes.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Most headers on one record. Headers cost a reader far more memory than their two or more bytes on the wire.
+/// The maximum number of headers on a record. A header takes as little as two bytes on the wire,
+/// but far more memory in a reader.
 pub const RECORD_HEADERS_MAX: u32 = 4096;
-/// Magic byte of the only format spoken here.
+/// The magic byte of the only supported format.
 pub const MAGIC: i8 = 2;
 
-/// Most bytes that the encoding adds to one record: its own fields and two lengths for each header.
+/// The maximum encoding overhead of a record: its fixed fields and two lengths for each header.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 40 + 10 * RECORD_HEADERS_MAX as usize;
 
 const _: () = {
     assert!(RECORD_BYTES_MAX + RECORD_OVERHEAD_BYTES_MAX + HEADER_BYTES <= BATCH_BYTES_MAX);
     assert!(BATCH_BYTES_MAX <= DECOMPRESSED_BYTES_MAX);
-    // A batch of the most records, each of the fewest bytes (seven), must be able to exist.
+    // `RECORDS_MAX` records of the minimum size must fit into a batch.
     assert!(RECORDS_MAX as usize * record::RECORD_ENCODED_BYTES_MIN <= DECOMPRESSED_BYTES_MAX);
-    // Positions within decompressed records are carried in `i32` lengths by the format.
+    // The format stores lengths and counts as `i32`.
     assert!(DECOMPRESSED_BYTES_MAX <= i32::MAX as usize && RECORDS_MAX <= i32::MAX as u32);
 };
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip.
     Gzip,
-    /// Snappy; written in the framing of Kafka's Java client, read in that framing or as one raw block.
+    /// Snappy. Written in the framing of Kafka's Java client; read in that framing or as a raw
+    /// block.
     Snappy,
     /// LZ4 frame.
     Lz4,
@@ -99,7 +102,7 @@ impl Compression {
     /// Every codec, for tests and listings.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec's number in a batch's attributes.
+    /// Returns the codec's number in a batch's attributes.
     fn bits(self) -> i16 {
         match self {
             Self::None => 0,
@@ -110,7 +113,7 @@ impl Compression {
         }
     }
 
-    /// The codec's name, as in the topic key `compression.type`.
+    /// Returns the codec's name, as used by the topic setting `compression.type`.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -128,49 +131,49 @@ impl std::fmt::Display for Compression {
     }
 }
 
-/// Why bytes are not an acceptable batch, or a record does not fit into one.
+/// An error from parsing, validating or building a batch.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
-    /// The bytes end inside the batch.
+    /// The input ends before the batch does.
     #[error("the batch ends early: {have} bytes, but at least {need} are needed")]
     Truncated {
-        /// Bytes that are there.
+        /// The number of bytes available.
         have: usize,
-        /// Bytes that are needed.
+        /// The number of bytes required.
         need: usize,
     },
-    /// There is more than the one batch.
+    /// The input continues after the batch.
     #[error("{extra} bytes follow the batch; send exactly one batch")]
     TrailingBytes {
-        /// Bytes behind the batch.
+        /// The number of bytes after the batch.
         extra: usize,
     },
-    /// Not record batch format version 2.
+    /// The format version is not 2.
     #[error("record batch format (magic) {0} is not supported, only 2 is")]
     UnsupportedMagic(i8),
     /// The checksum does not match the bytes.
     #[error("checksum mismatch: the batch says {stated:#010x}, its bytes say {computed:#010x}")]
     ChecksumMismatch {
-        /// What the header holds.
+        /// The checksum in the header.
         stated: u32,
-        /// What the bytes give.
+        /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// The codec number is not one of the five.
+    /// The codec number is unknown.
     #[error("unknown compression codec {0}")]
     UnknownCompression(i16),
-    /// An attribute that clients may not set, or one that nobody knows.
+    /// An attribute bit is unknown, or may not be set by clients.
     #[error("attribute bits {0:#06x} may not be set by a client")]
     ForbiddenAttributes(i16),
-    /// A header field cannot be what it says.
+    /// A header field has an invalid value.
     #[error("{field} {value} is not valid: {problem}")]
     InvalidField {
-        /// Which field.
+        /// The field's name.
         field: &'static str,
-        /// What it holds.
+        /// The field's value.
         value: i64,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         problem: &'static str,
     },
     /// A record is malformed.
@@ -178,24 +181,24 @@ pub enum BatchError {
     InvalidRecord {
         /// Position of the record in the batch, from 0.
         index: u32,
-        /// What is wrong with it.
+        /// How the record is malformed.
         problem: &'static str,
     },
-    /// The records end, but the batch does not.
+    /// The batch continues after its last record.
     #[error("{extra} bytes follow the last record")]
     TrailingRecordBytes {
-        /// Bytes behind the last record.
+        /// The number of bytes after the last record.
         extra: usize,
     },
     /// The header's max timestamp is not the largest timestamp of the records.
     #[error("max timestamp is stated as {stated} but is {actual}")]
     MaxTimestampMismatch {
-        /// What the header holds.
+        /// The max timestamp in the header.
         stated: i64,
         /// The largest timestamp among the records.
         actual: i64,
     },
-    /// A timestamp is too far from the batch's base timestamp to be written down.
+    /// A timestamp's delta from the batch's base timestamp overflows.
     #[error("timestamp {timestamp_ms} is too far from the batch's first, {base_timestamp_ms}")]
     TimestampOutOfRange {
         /// The record's timestamp.
@@ -218,7 +221,7 @@ pub enum BatchError {
     TooManyHeaders {
         /// Position of the record in the batch, from 0.
         index: u32,
-        /// Headers of the record.
+        /// The number of headers on the record.
         headers: usize,
         /// The limit.
         headers_max: u32,
@@ -226,7 +229,7 @@ pub enum BatchError {
     /// The batch is larger than the limit.
     #[error("the batch has {bytes} bytes, more than the {bytes_max} allowed")]
     BatchTooLarge {
-        /// Bytes of the batch.
+        /// The size of the batch.
         bytes: usize,
         /// The limit.
         bytes_max: usize,
@@ -234,12 +237,12 @@ pub enum BatchError {
     /// The batch has more records than the limit.
     #[error("the batch has {records} records, more than the {records_max} allowed")]
     TooManyRecords {
-        /// Records in the batch.
+        /// The number of records in the batch.
         records: i64,
         /// The limit.
         records_max: u32,
     },
-    /// The records are larger than the limit when decompressed.
+    /// The decompressed records exceed the limit.
     #[error("the batch decompresses to more than the {bytes_max} bytes allowed")]
     DecompressedTooLarge {
         /// The limit.
@@ -250,7 +253,7 @@ pub enum BatchError {
     Decompress {
         /// The codec.
         compression: Compression,
-        /// What the codec said.
+        /// The codec's error.
         source: std::io::Error,
     },
     /// The records could not be compressed.
@@ -258,16 +261,17 @@ pub enum BatchError {
     Compress {
         /// The codec.
         compression: Compression,
-        /// What the codec said.
+        /// The codec's error.
         source: std::io::Error,
     },
-    /// There is no record in the batch.
+    /// The batch has no records.
     #[error("a batch needs at least one record")]
     Empty,
 }
 
 impl BatchError {
-    /// True if the bytes may be well-formed but are beyond a limit: smaller records or batches would be taken.
+    /// Whether the error is an exceeded limit rather than malformed input, so that smaller records
+    /// or batches may be accepted.
     pub fn is_over_limit(&self) -> bool {
         matches!(
             self,

@@ -1,5 +1,5 @@
 //! Reads whole inputs with a size limit, so that a wrong path such as a log file or `/dev/zero`
-//! fails at once instead of exhausting memory.
+//! fails quickly instead of exhausting memory.
 
 use std::io::{self, Read};
 
@@ -22,7 +22,7 @@ pub fn read_config(input: impl Read) -> io::Result<Vec<u8>> {
     read(input, CONFIG_FILE_MIB_MAX)
 }
 
-/// Reads such a file as UTF-8.
+/// Reads a configuration file, certificate, key set or secret as UTF-8.
 pub fn read_config_text(input: impl Read) -> io::Result<String> {
     io::read_to_string(read_config(input)?.as_slice())
 }

@@ -1,6 +1,4 @@
-//! Between the record-batch codec and the protobuf messages that carry the same things in structured form.
-//!
-//! Owns no rule of its own: limits are the codec's.
+//! Conversions between the batch codec's types and the corresponding protobuf messages.
 
 use bytes::Bytes;
 
@@ -20,7 +18,7 @@ impl From<Compression> for v1::Compression {
 }
 
 impl From<v1::Compression> for Compression {
-    /// Unspecified means none, as the .proto file says.
+    /// Maps `Unspecified` to no compression.
     fn from(compression: v1::Compression) -> Self {
         match compression {
             v1::Compression::Unspecified | v1::Compression::None => Self::None,
@@ -33,7 +31,7 @@ impl From<v1::Compression> for Compression {
 }
 
 impl v1::Record {
-    /// Pushes this record; `now_ms` is its create time if it has none of its own.
+    /// Adds this record to `builder`, using `now_ms` as the create time if it has none.
     ///
     /// # Errors
     /// Those of [`BatchBuilder::push`].
@@ -46,8 +44,8 @@ impl v1::Record {
 }
 
 impl From<RecordView> for v1::FetchedRecord {
-    /// Copies nothing but header keys. Those are text in protobuf: what is not UTF-8 in them, which no broker takes from
-    /// a client, becomes U+FFFD.
+    /// Copies only the header keys. They are strings in protobuf, so invalid UTF-8, which only
+    /// Kafka clients can write, becomes U+FFFD.
     fn from(record: RecordView) -> Self {
         let header = |(key, value): (Bytes, Option<Bytes>)| v1::Header {
             key: String::from_utf8_lossy(&key).into_owned(),

@@ -1,7 +1,7 @@
-//! Which consumer groups a response to `GroupService.List` accounts for.
+//! Tracks which consumer groups the responses to `GroupService.List` cover.
 //!
-//! A node lists only the groups of the partitions of `__consumer_offsets` that it leads. A list of
-//! all groups is complete once every partition is covered by some node's response.
+//! A node lists only the groups of the `__consumer_offsets` partitions that it leads. A list of all
+//! groups is complete once every partition is covered by some node's response.
 
 use std::fmt;
 
@@ -29,12 +29,12 @@ impl Coverage {
         }
     }
 
-    /// Whether no response knew the offsets topic.
+    /// Whether no responding node had the offsets topic.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The partitions that are not covered, in order.
+    /// Returns the partitions that are not covered, in order.
     pub fn missing(&self) -> Vec<u32> {
         (0..).zip(&self.0).filter(|(_, covered)| !**covered).map(|(number, _)| number).collect()
     }

@@ -1,15 +1,15 @@
-//! The rule by which brokers and clients tell a recovery from an election.
+//! The rule by which brokers and clients distinguish a recovery from an election.
 //!
-//! An election raises a partition's leader epoch by one and keeps every committed event. A
-//! recovery may lose events, and raises the epoch by [`RECOVERY_STEP`]. Readers therefore validate
-//! their position only after a large step, and an ordinary failover costs them no extra request.
+//! An election raises a partition's leader epoch by one and keeps every committed event. A recovery
+//! may lose events, and raises the epoch by [`RECOVERY_STEP`]. Readers therefore validate their
+//! position only after a large step, and an ordinary failover costs them no extra request.
 
 use crate::v1::FindEpochResponse;
 
 /// How far a recovery raises a partition's leader epoch above the highest one that is known.
 pub const RECOVERY_STEP: u64 = 1_000;
 
-/// The highest epoch that certainly belongs to the same log as `epoch`.
+/// Returns the highest epoch that certainly belongs to the same log as `epoch`.
 ///
 /// Half a step leaves room on both sides: for elections that the reader has not seen, and for
 /// elections among the lost replicas that the recovery has not seen.
@@ -22,7 +22,7 @@ pub fn may_span_recovery(earlier: u64, later: u64) -> bool {
     later > last_before_recovery(earlier)
 }
 
-/// The offset to which a recovery has truncated the log, if that is before `position`.
+/// Returns the offset to which a recovery has truncated the log, if that is before `position`.
 ///
 /// `position` was valid in `leader_epoch`, and `found` is the result of looking up
 /// [`last_before_recovery`]`(leader_epoch)`.

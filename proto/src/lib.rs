@@ -1,7 +1,8 @@
-//! The wire contract: protobuf messages and services, and the record-batch codec.
+//! Highwater's wire formats: the protobuf messages and services, the record batch codec (Kafka's
+//! format, magic 2) and the partitioner.
 //!
-//! Owns: `protos/`, the generated code, the batch codec (Kafka's record batch, magic 2), the partitioner. Never: sockets, files, Raft, or
-//! anything of the broker's or the client's state.
+//! Also contains input parsers that the broker and the client share. This crate opens no sockets or
+//! files, and holds no broker or client state.
 
 pub mod admin_socket;
 pub mod batch;
@@ -18,7 +19,8 @@ pub mod typed;
 #[cfg(feature = "transport")]
 pub use highwater_transport::{grpc, tasks};
 
-/// The generated code refers to other packages by relative path, so the modules nest as the packages do.
+/// The generated code refers to other packages by relative path, so the modules nest as the
+/// packages do.
 #[allow(
     missing_docs,
     unreachable_pub,

@@ -1,18 +1,18 @@
-//! Which partition a key belongs to: murmur2, exactly as Kafka's default partitioner, so that clients of either kind
-//! agree.
+//! Maps record keys to partitions with murmur2, exactly like the default partitioner of Kafka's
+//! Java client.
 //!
-//! Knows nothing of topics; records without a key are spread by the caller.
+//! The caller chooses the partition of a record without a key.
 
 /// Kafka's seed.
 const SEED: u32 = 0x9747_b28c;
 const MULTIPLIER: u32 = 0x5bd1_e995;
 const SHIFT: u32 = 24;
 
-/// The partition, from 0, that records with this key go to. The same key goes to another partition when the number of
-/// partitions changes.
+/// Returns the zero-based partition for a key. The result may change if the number of partitions
+/// does.
 ///
 /// # Panics
-/// If `partitions` is 0: no topic has none.
+/// If `partitions` is 0.
 pub fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
     assert!(partitions > 0, "a topic has at least one partition");
     // Kafka clears the sign bit instead of taking the absolute value.
@@ -21,7 +21,7 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
 
 /// Austin Appleby's MurmurHash2, 32 bits, with Kafka's seed.
 fn murmur2(data: &[u8]) -> u32 {
-    // Only the low 32 bits of the length take part, as in the Java original.
+    // Only the low 32 bits of the length are used, as in the Java original.
     #[expect(clippy::cast_possible_truncation, reason = "the hash is defined on the low 32 bits")]
     let mut hash = SEED ^ data.len() as u32;
     let (words, tail) = data.as_chunks::<4>();

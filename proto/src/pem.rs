@@ -1,20 +1,21 @@
-//! PEM files as people have them: joined by `cat`, saved on Windows, with line ends lost on the way through a variable.
+//! A lenient PEM parser. It accepts concatenated files, Windows encodings, and text whose line
+//! breaks were lost or escaped in an environment variable.
 //!
-//! Owns: finding every block, and words for what is wrong that repeat nothing of the file, which may hold a private key. Never: reads
-//! files, or judges whom a certificate speaks for.
+//! Errors never quote a block's contents, which may be a private key. Certificates are not verified
+//! here.
 
-/// One block: a certificate, a key, or something else.
+/// A PEM block, such as a certificate or a key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Block {
-    /// What stands behind BEGIN, for example `CERTIFICATE`.
+    /// The label after `BEGIN`, for example `CERTIFICATE`.
     pub label: String,
-    /// What it holds, decoded.
+    /// The decoded contents.
     pub der: Vec<u8>,
-    /// The same as text, without line breaks.
+    /// The encoded contents, without line breaks.
     base64: String,
 }
 
-/// Says nothing of the content.
+/// Omits the contents, which may be secret.
 impl std::fmt::Debug for Block {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "Block({}, {} bytes)", self.label, self.der.len())
@@ -22,7 +23,7 @@ impl std::fmt::Debug for Block {
 }
 
 impl Block {
-    /// The block in the form that every program reads.
+    /// Returns the block as normalized PEM text.
     pub fn to_pem(&self) -> String {
         let Self { label, base64, .. } = self;
         format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----\n")
@@ -32,17 +33,17 @@ impl Block {
 const DASHES: &[u8] = b"-----";
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
-/// Longest label; what is longer is a damaged file.
+/// The maximum label length. A longer label indicates a damaged file.
 const LABEL_BYTES_MAX: usize = 40;
-/// Elliptic curves that TLS here has no code for, by the object identifiers that name them in keys.
+/// Elliptic curves that the TLS library does not support, by their DER-encoded object identifiers.
 const MISSING_CURVES: [(&[u8], &str); 3] = [
     (&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23], "P-521"),
     (&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a], "secp256k1"),
     (&[0x06, 0x03, 0x2b, 0x65, 0x71], "Ed448"),
 ];
 
-/// Every block of a file, in order; none if there is nothing that looks like one. The error is the rest of a sentence that begins with the
-/// file's name.
+/// Returns every block in a file, in order. The list may be empty. An error completes a sentence
+/// that starts with the file's name.
 pub fn blocks(content: &[u8]) -> Result<Vec<Block>, String> {
     let text = plain(content);
     let mut rest = text.as_slice();
@@ -58,8 +59,8 @@ pub fn blocks(content: &[u8]) -> Result<Vec<Block>, String> {
     Ok(found)
 }
 
-/// The certificates of a file, at least one. Keys and parameters beside them are passed over, as they may stand in the same file; anything
-/// else is named, so that nobody believes it counts.
+/// Returns the certificates in a file, of which there must be at least one. Keys and parameters are
+/// skipped. Any other block is an error, so that it is not silently ignored.
 pub fn certificates(content: &[u8]) -> Result<Vec<Block>, String> {
     let mut found = Vec::new();
     let mut has_key = false;
@@ -100,7 +101,7 @@ pub fn certificates(content: &[u8]) -> Result<Vec<Block>, String> {
     }
 }
 
-/// The private key of a file: its first. The error is as that of [`blocks`].
+/// Returns the first private key in a file. Errors have the same form as those of [`blocks`].
 pub fn private_key(content: &[u8]) -> Result<Block, String> {
     let all = blocks(content)?;
     let is_usable = |block: &&Block| {
@@ -130,11 +131,11 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
 
 const ENCRYPTED: &str = "holds a private key with a passphrase, which nobody could type here: write it without one, with 'openssl pkey -in FILE -out NEW'";
 
-/// What is said of a file without any block.
+/// Returns the error for a file without any PEM block.
 fn no_pem(content: &[u8], what: &str, tool: &str) -> String {
     match content.first() {
         None => "is empty".to_owned(),
-        // How every DER file begins.
+        // DER files start with a SEQUENCE tag.
         Some(0x30) => format!(
             "holds no {what} as text: it is a binary (DER) file; make PEM of it with 'openssl {tool} -inform der -in FILE -out NEW'"
         ),
@@ -142,7 +143,8 @@ fn no_pem(content: &[u8], what: &str, tool: &str) -> String {
     }
 }
 
-/// The characters that PEM is made of: without the zeros and marks of UTF-16 and UTF-8, and without lines that are commented out.
+/// Removes comment lines and all NUL and non-ASCII bytes, which also converts UTF-16 and strips
+/// byte order marks.
 fn plain(content: &[u8]) -> Vec<u8> {
     let text: Vec<u8> = content.iter().copied().filter(|byte| (1..0x80).contains(byte)).collect();
     let is_comment = |line: &&[u8]| line.trim_ascii_start().first() == Some(&b'#');
@@ -150,7 +152,7 @@ fn plain(content: &[u8]) -> Vec<u8> {
     lines.collect::<Vec<_>>().join(&b'\n')
 }
 
-/// The block whose label `text` begins with, and what follows it.
+/// Parses a block from `text`, which starts at its label. Also returns the remaining text.
 fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
     let label = find(text, DASHES).filter(|length| *length <= LABEL_BYTES_MAX);
     let label = label.and_then(|length| std::str::from_utf8(&text[..length]).ok());
@@ -187,7 +189,8 @@ fn no_stray_end(text: &[u8], number: usize) -> Result<(), String> {
     }
 }
 
-/// A block's text without white space, also where line ends are written as `\n`, padded as it should be.
+/// Removes whitespace and escapes such as `\n` from a block's base64 text, and normalizes its
+/// padding.
 fn letters(body: &[u8]) -> Option<String> {
     let mut letters = String::with_capacity(body.len());
     let mut bytes = body.iter();
@@ -206,7 +209,7 @@ fn letters(body: &[u8]) -> Option<String> {
     Some(letters)
 }
 
-/// Base64 (RFC 4648, 4), padded.
+/// Decodes padded base64 (RFC 4648, section 4).
 fn decode(letters: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(letters.len() / 4 * 3);
     let (mut bits, mut held) = (0_u32, 0);
@@ -229,7 +232,7 @@ fn decode(letters: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Whether this is one DER sequence from the first byte to the last.
+/// Whether `der` is exactly one complete DER sequence.
 fn is_whole(der: &[u8]) -> bool {
     let [0x30, first, rest @ ..] = der else { return false };
     match usize::from(*first) {
@@ -249,7 +252,7 @@ fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// A sequence that holds one number, as a certificate of no use.
+    /// A minimal DER sequence that stands in for a certificate.
     const DER: [u8; 5] = [0x30, 3, 2, 1, 5];
     const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nMAMCAQU=\n-----END CERTIFICATE-----";
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nMAMCAQc=\n-----END PRIVATE KEY-----\n";
@@ -324,7 +327,7 @@ mod tests {
         assert!(key(&encrypted).unwrap_err().contains("passphrase"));
         let old = KEY.replace("KEY-----\nM", "KEY-----\nProc-Type: 4,ENCRYPTED\n\nM");
         assert!(key(&old).unwrap_err().contains("passphrase"));
-        // A sequence that holds the identifier of the curve.
+        // A sequence that contains the curve's object identifier.
         let p521 = KEY.replace("MAMCAQc=", "MAcGBSuBBAAj");
         assert!(key(&p521).unwrap_err().contains("P-521"));
     }

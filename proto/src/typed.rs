@@ -1,11 +1,10 @@
-//! Values as variables, files and shells hand them on: with quotes, with a line end, with `~`.
-//!
-//! Owns: what was meant by them, and how much of them a message repeats. Never: what a value is for, or reads the environment.
+//! Normalizes user-supplied values from environment variables and files: quotes, trailing newlines,
+//! `~` and text encodings.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// A value without the white space around it and without the quotes that `docker --env-file` keeps.
+/// Strips surrounding whitespace and the quotes that `docker --env-file` leaves in a value.
 pub fn value(text: &str) -> &str {
     let text = text.trim();
     let quoted = ['"', '\''].into_iter().find_map(|quote| {
@@ -14,8 +13,10 @@ pub fn value(text: &str) -> &str {
     quoted.unwrap_or(text)
 }
 
-/// A path as a shell would have made it of this: `~/data` is a folder in `home`. The error is the rest of a sentence that begins with the
-/// path: what nobody means to have in a name is refused, or data would be kept where nobody looks.
+/// Parses a path, expanding a leading `~` to `home`.
+///
+/// Rejects control characters, `~user` and a leading `$`, which would put data in an unintended
+/// directory. An error completes a sentence that starts with the path.
 pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
     let text = value(text);
     if text.chars().any(char::is_control) {
@@ -34,8 +35,8 @@ pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
     }
 }
 
-/// What a text file says, in UTF-8 or, as Windows saves it, in UTF-16, without the byte order mark. The error is the rest of a sentence that
-/// begins with the file.
+/// Decodes a text file as UTF-8, or as UTF-16 if it has that byte order mark, and strips the mark.
+/// An error completes a sentence that starts with the file's name.
 pub fn text(content: &[u8]) -> Result<String, String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
@@ -62,10 +63,10 @@ pub fn text(content: &[u8]) -> Result<String, String> {
     })
 }
 
-/// Longest piece of somebody else's text in a message.
+/// The maximum length of untrusted text quoted in a message.
 const EXCERPT_BYTES_MAX: usize = 100;
 
-/// What is repeated of a text in a message: its beginning, in one line.
+/// Shortens text for use in a message, and replaces its control characters.
 pub fn excerpt(text: &str) -> String {
     let shown = &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)];
     let cut = if shown.len() < text.len() { "..." } else { "" };

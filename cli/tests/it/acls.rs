@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::{cli, stderr, stdout};
 
 const USERS: [&str; 5] = ["shop", "reports", "007", "null", "ünï"];
-/// Names that only rules can have.
+/// Principals that are valid in rules but not as user names.
 const PRINCIPALS: [&str; 6] =
     ["*", "CN=app,OU=x", "system:serviceaccount:a:b", "User:twice", "a b", "anonymous"];
 const NAMES: [&str; 14] = [
@@ -56,7 +56,7 @@ fn admin(cluster: &Cluster) -> Admin {
     cluster.runtime.block_on(Client::connect(&socket(cluster))).unwrap().admin()
 }
 
-/// Standard output of a command that succeeds through the admin socket.
+/// Runs a command through the admin socket, asserts success, and returns its standard output.
 fn done(cluster: &Cluster, arguments: &[&str]) -> String {
     let server = socket(cluster);
     let arguments = [&["--server", &server, "--timeout", "30s"], arguments].concat();
@@ -184,7 +184,7 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
     ] {
         cluster.done(&words(command));
     }
-    // A file of a version that could not express deny rules.
+    // A file written for a release that could not express deny rules.
     let released = "users: {named: {may: [consume topic *]}}\nprune: {users: ['*']}\n";
     let path = file(&cluster, released);
     insta::assert_snapshot!(cluster.done(&["apply", "--prune", "--yes", &path]), @r"

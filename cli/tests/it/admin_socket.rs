@@ -53,7 +53,7 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
     assert_eq!(secured.json(3, &["group", "describe", "billing"])["group"], "billing");
     secured.done(1, &["group", "delete", "billing", "--wait"]);
 
-    // Moving the file stands in for a mount: the broker's own path no longer leads to the socket.
+    // Moving the socket simulates a mount, where the client's path differs from the broker's.
     let folder = secured.folder.path();
     let original = secured.data_dir(2).join("admin.sock");
     std::fs::rename(original, folder.join("mounted.sock")).unwrap();

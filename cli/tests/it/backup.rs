@@ -17,21 +17,21 @@ use highwater_client::{Admin, Client};
 use crate::cluster::Cluster;
 use crate::stderr;
 
-/// What a topic holds, and where.
+/// Returns a topic's records with their partitions, offsets and timestamps.
 fn contents(cluster: &Cluster, topic: &str) -> Vec<String> {
     let lines = cluster.done(&["consume", topic, "-f", "%p %o %T %k=%v %h\\n"]);
     let mut lines: Vec<String> = lines.lines().map(str::to_owned).collect();
-    // Partitions are read side by side; within each the order counts.
+    // Partitions are read concurrently. A stable sort keeps the order within each.
     lines.sort_by_key(|line| line.split(' ').next().map(str::to_owned));
     lines
 }
 
-/// The path of a backup folder that does not exist yet.
+/// Returns the path of a backup directory that does not exist yet.
 fn folder_of(cluster: &Cluster) -> String {
     cluster.folder.path().join("backup").to_str().expect("a UTF-8 path").to_owned()
 }
 
-/// Every file below a directory, with its contents.
+/// Returns every file below a directory, with its contents.
 fn files(directory: impl AsRef<Path>) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).expect("a directory") {
@@ -108,7 +108,7 @@ fn a_backup_brings_topics_and_groups_back() {
     assert_eq!(contents(&cluster, "old-orders"), contents(&cluster, "orders"));
     let policy = &cluster.json(&["topic", "describe", "old-orders", "-o", "json"])["config"];
     assert_eq!(policy["cleanup.policy"], "compact");
-    // The group has as much left to do there as here.
+    // The group has the same lag in the restored topic as in the original.
     let lag = cluster.json(&["group", "lag", "billing", "-o", "json"]);
     let of = |topic: &str| {
         let partitions = lag["partitions"].as_array().unwrap().iter();
@@ -134,7 +134,7 @@ fn offsets_stay_also_where_the_beginning_or_everything_is_gone() {
         cluster.done(&["topic", "trim", topic, "-p", "0", "--to", to, "--yes"]);
     }
     cluster.done(&["backup", "create", path]);
-    // What is there by the next time goes on behind it.
+    // The second run appends to the data of the first.
     assert!(cluster.produce(&["produce", "some"], b"four\n").status.success());
     cluster.done(&["backup", "create", path]);
     for topic in ["some", "none"] {

@@ -1,4 +1,4 @@
-//! A broker of its own for a test, in this process, and the tool's commands against it.
+//! A test fixture that runs CLI commands against an in-process broker.
 
 use std::io::Write;
 use std::path::Path;
@@ -9,7 +9,7 @@ use highwater_broker::config::Config;
 
 use crate::{cli, stderr, stdout};
 
-/// A broker of its own, and a folder for its data and the tool's configuration.
+/// A single broker, with a temporary directory for its data and the CLI's configuration.
 pub(crate) struct Cluster {
     pub(crate) broker: Option<Broker>,
     pub(crate) runtime: tokio::runtime::Runtime,
@@ -45,7 +45,7 @@ impl Cluster {
         cli(self.folder.path(), &self.with_server(arguments))
     }
 
-    /// Standard output of a command that succeeds.
+    /// Runs a command, asserts success, and returns its standard output.
     pub(crate) fn done(&self, arguments: &[&str]) -> String {
         let output = self.cli(arguments);
         assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
@@ -56,7 +56,7 @@ impl Cluster {
         serde_json::from_str(&self.done(arguments)).expect("JSON")
     }
 
-    /// Publishes these lines.
+    /// Runs a command with `lines` as its standard input.
     pub(crate) fn produce(&self, arguments: &[&str], lines: &[u8]) -> Output {
         produce(self.folder.path(), &self.with_server(arguments), lines)
     }
@@ -79,7 +79,7 @@ pub(crate) fn produce(folder: &Path, arguments: &[&str], lines: &[u8]) -> Output
         .stderr(Stdio::piped())
         .spawn()
         .expect("broker-cli starts");
-    // Dropped at once, which ends the input. A command that fails early may leave before it has read everything.
+    // Dropping the pipe closes the input. A command that fails may exit without reading all of it.
     let _ = child.stdin.take().expect("a pipe").write_all(lines);
     child.wait_with_output().expect("broker-cli ends")
 }

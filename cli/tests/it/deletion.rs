@@ -1,4 +1,4 @@
-//! Changes that delete records report how many, and ask first on a terminal.
+//! Changes that delete records report how many, and prompt first on a terminal.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
 

@@ -37,12 +37,12 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
     assert_eq!(cluster.done(&["apply", "--plan", path]), "");
     assert_eq!(cluster.done(&["apply", path]), "");
 
-    // What it prints is such a file.
+    // The output of `export` is valid input for `apply`.
     let export = folder.path().join("export.yaml");
     fs::write(&export, cluster.done(&["export"])).unwrap();
     assert_eq!(cluster.done(&["apply", "--plan", export.to_str().unwrap()]), "");
 
-    // Somebody changes things by hand, and the file changes too.
+    // Change both the cluster and the file.
     cluster.done(&["topic", "alter", "orders", "-c", "retention.ms=1000"]);
     cluster.done(&["topic", "create", "bills-old"]);
     cluster.done(&["topic", "create", "others"]);

@@ -1,6 +1,4 @@
-//! The binary as scripts see it: standard output, standard error, exit codes.
-//!
-//! Owns: checks of the process. Never: checks of what the code behind it returns (unit tests have those).
+//! End-to-end tests of the `broker-cli` binary: standard output, standard error and exit codes.
 
 mod acls;
 mod admin_socket;
@@ -23,7 +21,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// Runs `broker-cli` with nothing of this machine's configuration.
+/// Runs `broker-cli`, isolated from the user's profiles and server variables.
 fn cli(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(arguments)
@@ -43,7 +41,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).expect("standard error is text")
 }
 
-/// A loopback address where nobody listens: the port was free a moment ago.
+/// Returns a loopback address with a port that was just released, so connections are refused.
 fn nobody() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("an address").to_string()

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::secured::Secured;
 use crate::stderr;
 
-/// A client of `user` that knows the rules and keys of this moment to be on every node.
+/// Creates `user` with an API key, waits until every node has the key, and connects with it.
 async fn client_of(secured: &Secured, user: &str) -> Client {
     secured.done(1, &["user", "add", user]);
     let key = secured.done(1, &["user", "key", "add", user]);
@@ -94,7 +94,7 @@ async fn every_denial_is_listed_and_the_commands_grant_it() {
     let future = secured.json(2, &["auth", "missing", "--since", "2099-01-01"]);
     assert_eq!(future["missing"], json!([]));
 
-    // A node that stops writes the repeats that it has counted.
+    // A node flushes its pending repeat counts when it stops.
     work().await;
     for index in 0..3 {
         secured.cluster.restart(index).await;

@@ -1,4 +1,4 @@
-//! What works, or fails properly, without a cluster.
+//! Behaviour without a reachable cluster.
 
 use crate::{cli, nobody, stderr, stdout};
 
@@ -71,7 +71,7 @@ fn version_and_completion_need_no_cluster() {
     }
 }
 
-/// What the script of bash offers behind these words.
+/// Returns the bash completions for a partial command line.
 fn completed(folder: &std::path::Path, words: &str) -> String {
     let script = folder.join("completion.bash");
     std::fs::write(&script, stdout(&cli(folder, &["completion", "bash"]))).expect("a script");
@@ -124,7 +124,7 @@ fn profiles_are_created_used_listed_and_deleted() {
     assert_eq!(listed, "NAME  SERVERS  IN USE\na     a:1\nb     b:1,b:2  yes\n");
     assert!(run(&["profile", "delete", "b"]).status.success());
     assert_eq!(run(&["profile", "delete", "b"]).status.code(), Some(3));
-    // The profile in use is gone: none is, until another is chosen.
+    // After the default profile is deleted, there is no default.
     assert_eq!(stdout(&run(&["profile", "list"])), "NAME  SERVERS  IN USE\na     a:1\n");
 }
 

@@ -1,4 +1,4 @@
-//! What the verbs print and how they end against a real broker, which runs in this process.
+//! Output and exit codes of commands against an in-process broker.
 
 use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::{Client, NewInstance};

@@ -1,4 +1,4 @@
-//! Where reading begins, and where groups are moved to, as people write it.
+//! The position syntax of `consume`, `topic trim` and `group reset-offsets`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use crate::cluster::Cluster;
 use crate::stderr;
 
-/// A topic with the records `old`, of 2020, and `new`, of 2026.
+/// Starts a broker whose topic `orders` has the records `old`, from 2020, and `new`, from 2026.
 fn with_two_ages() -> Cluster {
     let cluster = Cluster::start();
     cluster.done(&["topic", "create", "orders", "-c", "retention.ms=-1"]);
@@ -52,19 +52,19 @@ fn the_last_records_and_the_words_of_other_brokers_are_positions() {
         let consume = [&["consume", "orders"], position].concat();
         assert_eq!(cluster.done(&consume), expected, "{position:?}");
     }
-    // From the end, but not all of it.
+    // `trim` rejects a position relative to the end.
     let trim = cluster.cli(&["topic", "trim", "orders", "-p", "0", "--to=-1", "--yes"]);
     assert_eq!(trim.status.code(), Some(2), "{}", stderr(&trim));
     let trim = cluster.cli(&["topic", "trim", "orders", "-p", "0", "--to", "900", "--yes"]);
     assert!(stderr(&trim).contains("'topic describe'"), "{}", stderr(&trim));
 }
 
-/// A process that is killed when this is dropped, also by a test that fails.
+/// Kills a child process on drop, even if the test panics.
 struct Killed(Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -88,7 +88,7 @@ fn a_group_whose_member_was_killed_can_be_waited_for() {
     let refused = cluster.cli(&reset);
     assert!(stderr(&refused).contains("stop the 1"), "{}", stderr(&refused));
     drop(member);
-    // The broker notices that the connection is gone, and the session lasts on.
+    // Wait until the broker detects the disconnect. The session is still valid then.
     let deadline = std::time::Duration::from_secs(20);
     let mut said = String::new();
     for _ in 0..deadline.as_millis() / 100 {

@@ -1,9 +1,9 @@
-//! What `produce` writes of files as people have them, and what it says when something cannot be written.
+//! Input encodings and error reports of `produce`, and topic settings and limits.
 
 use crate::cluster::Cluster;
 use crate::{nobody, stderr, stdout};
 
-/// The keys and values that a topic holds, in order.
+/// Returns a topic's keys and values, in order.
 fn held(cluster: &Cluster, topic: &str) -> Vec<String> {
     let text = cluster.done(&["consume", topic, "-f", "%k=%v\\n"]);
     text.lines().map(str::to_owned).collect()
@@ -105,7 +105,7 @@ fn an_advertised_address_that_cannot_be_reached_is_named_with_its_setting() {
 #[test]
 fn a_topic_beyond_a_limit_is_refused_at_once_with_the_limits_name() {
     let cluster = Cluster::start_with(|config| config.limits.partitions = 50);
-    // Who would try again until the end would try for an hour.
+    // If the CLI retried until the timeout, this test would hang.
     let patient = ["--server", &cluster.server, "--timeout", "1h"];
     let create = |partitions| {
         let create = ["topic", "create", "wide", "-p", partitions];

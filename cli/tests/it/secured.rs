@@ -17,13 +17,13 @@ pub(crate) struct Secured {
     pub(crate) folder: TempDir,
 }
 
-/// Longer than a socket address.
+/// Returns a path that is too long for a Unix socket address.
 fn data_dir(node: u64) -> PathBuf {
     PathBuf::from("d".repeat(120)).join(node.to_string())
 }
 
 impl Secured {
-    /// Node IDs start at 1. The user `ada` is an administrator.
+    /// Starts the cluster with the administrator `ada`. Node IDs start at 1.
     pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().to_owned();
@@ -54,7 +54,7 @@ impl Secured {
         Client::connect(&self.socket(node)).await.unwrap()
     }
 
-    /// Runs `broker-cli` in the test's folder.
+    /// Runs `broker-cli` in the test's directory.
     pub(crate) fn cli(&self, server: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_broker-cli"));
         command.current_dir(self.folder.path()).env("HIGHWATER_CLI_CONFIG", "cli.toml");
@@ -62,7 +62,8 @@ impl Secured {
         tokio::task::block_in_place(|| command.output().unwrap())
     }
 
-    /// Standard output of a command that succeeds through the socket of `node`.
+    /// Runs a command through the socket of `node`, asserts success, and returns its standard
+    /// output.
     pub(crate) fn done(&self, node: u64, arguments: &[&str]) -> String {
         let output = self.cli(&self.socket(node), arguments);
         assert!(output.status.success(), "node {node}, {arguments:?}: {}", stderr(&output));

@@ -71,7 +71,7 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
         assert!(stderr(&output).contains(&named), "{arguments:?}: {}", stderr(&output));
         assert_eq!(stdout(&output), "", "{arguments:?}");
     }
-    // The surviving partitions are counted by their leaders, whichever node is asked.
+    // The leaders of the surviving partitions count their records, whichever node gets the request.
     fs::write(&file, "topics: {orders: {config: {retention.ms: 30}}}").unwrap();
     let plan = stdout(&run(&["apply", "--plan", "-o", "json", file.to_str().unwrap()]));
     let step = &serde_json::from_str::<Value>(&plan).unwrap()[0];

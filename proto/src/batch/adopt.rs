@@ -1,6 +1,4 @@
-//! Taking over batches that clients of Kafka have written.
-//!
-//! Owns: what they may say differently from ours, and what is put right on the way. Never: changes a record.
+//! Validates batches from Kafka clients, and normalizes their headers. Records are never changed.
 
 use bytes::Bytes;
 
@@ -8,13 +6,14 @@ use super::header::{self, BatchHeader};
 use super::validate::{self, HeaderKeys};
 use super::{BatchError, BatchLimits};
 
-/// Checks that `batch` is one that a client of Kafka may publish, and returns it as it is to be stored, with its header.
+/// Validates a batch from a Kafka client, and returns the batch to store with its header.
 ///
-/// Unlike [`validate`](super::validate()) it takes header keys that are no text, and a largest timestamp that is wrong (some clients leave it at
-/// -1) or a claim to hold append times: those are put right, which takes a copy and a new checksum. All other batches come back as they are.
+/// Unlike [`validate`](super::validate()), this accepts header keys that are not UTF-8. It also
+/// corrects a wrong max timestamp (some clients leave it at -1) and clears the log-append-time
+/// flag, which requires a copy and a new checksum. All other batches are returned unchanged.
 ///
 /// # Errors
-/// The first thing that is wrong, as for [`validate`](super::validate()).
+/// Returns the first problem found, as [`validate`](super::validate()) does.
 pub fn adopt(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
     validate::check_size(&batch, limits)?;
     let stated = header::read_checked(&batch)?;
@@ -39,7 +38,7 @@ mod tests {
         builder.build().unwrap()
     }
 
-    /// The batch with another header, and the checksum that goes with it.
+    /// Returns a copy of `batch` with a modified header and a matching checksum.
     fn with(batch: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
         let mut header = BatchHeader::read(batch).unwrap();
         change(&mut header);

@@ -1,6 +1,5 @@
-//! Building batches: the client's hot path.
-//!
-//! Records are written once, straight into the buffer that becomes the batch. Knows no clock and no topic.
+//! Builds batches. This is the producer's hot path, so each record is written once, directly into
+//! the buffer that becomes the batch.
 
 use bytes::Bytes;
 
@@ -9,19 +8,21 @@ use super::{
     BatchError, BatchLimits, Compression, HEADER_BYTES, MAGIC, RECORD_HEADERS_MAX, codec, varint,
 };
 
-/// Bytes of a record's fields before its key at most: length, attributes, two deltas, key length.
+/// The maximum size of the fields before a record's key: length, attributes, two deltas, key
+/// length.
 const PREFIX_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
 
-/// Collects records and encodes them as one batch, again and again.
+/// A reusable builder that encodes records into batches.
 ///
-/// Invariants: `buffer` is empty while there are no records, else it holds room for the header and then the records,
-/// and is no longer than `limits.batch_bytes_max`; `max_timestamp_ms >= base_timestamp_ms`.
+/// Invariants: `buffer` is empty while there are no records. Otherwise it holds space for the
+/// header followed by the records, and is at most `limits.batch_bytes_max` long.
+/// `max_timestamp_ms >= base_timestamp_ms`.
 #[derive(Debug)]
 pub struct BatchBuilder {
     compression: Compression,
     limits: BatchLimits,
     buffer: Vec<u8>,
-    /// What to give the next buffer.
+    /// The capacity to reserve for the next batch.
     capacity_bytes: usize,
     record_count: u32,
     base_timestamp_ms: i64,
@@ -32,12 +33,13 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A builder without records, without a producer, with the default limits.
+    /// Creates an empty builder with the default limits and no producer ID.
     pub fn new(compression: Compression) -> Self {
         Self::with_capacity(compression, 0)
     }
 
-    /// The same, which reserves `bytes` with the first record of each batch.
+    /// Creates an empty builder that reserves `bytes` when the first record of each batch is
+    /// pushed.
     pub fn with_capacity(compression: Compression, bytes: usize) -> Self {
         Self {
             compression,
@@ -53,8 +55,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets what later pushes are held to; `decompressed_bytes_max` plays no part here. The limits of this module
-    /// stay the outermost.
+    /// Sets the limits for later pushes, capped at the defaults. `decompressed_bytes_max` is
+    /// ignored.
     pub fn set_limits(&mut self, limits: BatchLimits) {
         let outermost = BatchLimits::default();
         self.limits = BatchLimits {
@@ -65,8 +67,8 @@ impl BatchBuilder {
         };
     }
 
-    /// Sets who produces the batch under construction, and the sequence number of its first record. Building a batch
-    /// moves the sequence on by its records, so that the next batch of the same producer follows.
+    /// Sets the producer ID, epoch and first sequence number of the current batch. Each build
+    /// advances the sequence by the batch's record count.
     pub fn set_producer(&mut self, id: i64, epoch: i16, base_sequence: i32) {
         self.producer_id = id;
         self.producer_epoch = epoch;
@@ -76,9 +78,13 @@ impl BatchBuilder {
     /// Adds a record. `timestamp_ms` is its create time in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// If the record is beyond a limit ([`BatchError::RecordTooLarge`], [`BatchError::TooManyHeaders`]), if it does
-    /// not fit any more ([`BatchError::BatchTooLarge`], [`BatchError::TooManyRecords`]: build first, then push again),
-    /// or if its timestamp is too far from the first one's. The builder is then as it was before.
+    /// - [`BatchError::RecordTooLarge`] or [`BatchError::TooManyHeaders`] if the record exceeds a
+    ///   limit.
+    /// - [`BatchError::BatchTooLarge`] or [`BatchError::TooManyRecords`] if the batch is full.
+    ///   Build it, then push again.
+    /// - [`BatchError::TimestampOutOfRange`] if the timestamp is too far from the first record's.
+    ///
+    /// The builder is unchanged after an error.
     pub fn push(
         &mut self,
         timestamp_ms: i64,
@@ -153,7 +159,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Writes everything of a record up to and including its key.
+    /// Writes a record's fields up to and including its key.
     #[inline]
     fn write_prefix(
         &mut self,
@@ -164,7 +170,7 @@ impl BatchBuilder {
     ) {
         let mut prefix = [0; PREFIX_BYTES_MAX];
         let mut at = varint::write(body_bytes, &mut prefix);
-        // The attributes of a record have no meaning yet: zero.
+        // Record attributes are unused, and stay zero.
         at += 1;
         at += varint::write(timestamp_delta, &mut prefix[at..]);
         at += varint::write(offset_delta, &mut prefix[at..]);
@@ -186,12 +192,13 @@ impl BatchBuilder {
         self.buffer.extend_from_slice(&encoded[..bytes]);
     }
 
-    /// Bytes that the batch has if it is not compressed, header included: what it will have at most.
+    /// Returns the uncompressed size including the header, an upper bound on the built batch's
+    /// size.
     pub fn estimated_bytes(&self) -> usize {
         self.buffer.len().max(HEADER_BYTES)
     }
 
-    /// Records pushed since the last build.
+    /// Returns the number of records pushed since the last build.
     pub fn record_count(&self) -> u32 {
         self.record_count
     }
@@ -201,12 +208,13 @@ impl BatchBuilder {
         self.record_count == 0
     }
 
-    /// Encodes the records as one batch, with base offset 0 and leader epoch -1, and starts over without records.
+    /// Encodes the records as one batch, with base offset 0 and leader epoch -1, and empties the
+    /// builder.
     ///
-    /// Records that the codec cannot make smaller are left uncompressed.
+    /// The records are left uncompressed if compression does not make them smaller.
     ///
     /// # Errors
-    /// If there is no record, or the codec fails; the builder is then as it was before.
+    /// If there are no records, or the codec fails. The builder is then unchanged.
     pub fn build(&mut self) -> Result<Bytes, BatchError> {
         if self.is_empty() {
             return Err(BatchError::Empty);
@@ -246,7 +254,8 @@ impl BatchBuilder {
         })
     }
 
-    /// Room for a header and then the compressed records, if compression is asked for and makes them smaller.
+    /// Returns space for a header followed by the compressed records, or `None` if compression is
+    /// off or does not reduce the size.
     fn compress(&self) -> Result<Option<Vec<u8>>, BatchError> {
         if self.compression == Compression::None {
             return Ok(None);
@@ -257,8 +266,8 @@ impl BatchBuilder {
         Ok((batch.len() < self.buffer.len()).then_some(batch))
     }
 
-    /// The buffer's bytes; the buffer is empty afterwards. One that is mostly unused is copied from and kept, so that
-    /// batches in flight take the memory they are counted with.
+    /// Takes the buffer's contents. A mostly unused buffer is copied and reused instead, so that a
+    /// batch in flight does not hold much more memory than its length.
     fn take_buffer(&mut self) -> Bytes {
         if self.buffer.len() < self.buffer.capacity() / 2 {
             let batch = Bytes::copy_from_slice(&self.buffer);
@@ -270,13 +279,13 @@ impl BatchBuilder {
     }
 }
 
-/// A length as varints take it. Slices are never longer than `isize::MAX`.
+/// Converts a length for varint encoding. Slices are never longer than `isize::MAX`.
 #[inline]
 fn length(bytes: usize) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-/// Encoded bytes of a key or value: its length, and itself.
+/// Returns the encoded size of a key or value, including its length prefix.
 #[inline]
 fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
     match bytes {
@@ -285,7 +294,7 @@ fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
     }
 }
 
-/// Encoded bytes of the header count and the headers.
+/// Returns the encoded size of the header count and the headers.
 #[inline]
 fn headers_bytes(headers: &[(&str, Option<&[u8]>)]) -> usize {
     let each = |&(key, value): &(&str, Option<&[u8]>)| {

@@ -1,9 +1,10 @@
-//! CRC-32C of bytes whose parts have been summed already.
+//! Combines the CRC-32C checksums of two byte strings into that of their concatenation.
 //!
-//! A CRC is the remainder of a polynomial over the field of two elements. Bytes that follow multiply what came before by x^8 each, so
-//! the checksum of two parts comes from theirs by one multiplication modulo the CRC's polynomial (as zlib's `crc32_combine` does it).
+//! A CRC is a polynomial remainder over GF(2). Each appended byte multiplies the preceding value by
+//! x^8, so two checksums combine with one multiplication modulo the CRC's polynomial, as in zlib's
+//! `crc32_combine`.
 
-/// CRC-32C's polynomial, bits reversed: the highest bit is x^0.
+/// The CRC-32C polynomial in reversed bit order: the highest bit is x^0.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// x^0.
 const ONE: u32 = 1 << 31;
@@ -19,7 +20,7 @@ const POWERS: [u32; 32] = {
     powers
 };
 
-/// Modulo the polynomial.
+/// Multiplies two polynomials modulo [`POLYNOMIAL`].
 const fn product(a: u32, mut b: u32) -> u32 {
     let (mut product, mut bit) = (0, ONE);
     while bit != 0 {
@@ -32,8 +33,9 @@ const fn product(a: u32, mut b: u32) -> u32 {
     product
 }
 
-/// What a checksum becomes when 2^k more bytes of zeroes follow: for each k the sum of what its eight parts of four bits become. A product
-/// for each bit of a length would take more time than all else that a small batch costs the log.
+/// Lookup tables that shift a checksum by 2^k zero bytes. The result is the XOR of
+/// `SHIFTS[k][i][nibble i]` over the checksum's eight nibbles. Calling [`product`] for each bit of
+/// a length would dominate the cost of appending a small batch.
 static SHIFTS: [[[u32; 16]; 8]; 32] = {
     let mut shifts = [[[0; 16]; 8]; 32];
     let mut k = 0;
@@ -42,7 +44,7 @@ static SHIFTS: [[[u32; 16]; 8]; 32] = {
         while part < 8 {
             let mut value: u32 = 0;
             while value < 16 {
-                // A byte is x^8, and powers come back after 2^32 - 1.
+                // A byte multiplies by x^8 = x^(2^3). The powers repeat with period 2^32 - 1.
                 let power = POWERS[(k + 3) % POWERS.len()];
                 shifts[k][part][value as usize] = product(value << (4 * part), power);
                 value += 1;
@@ -54,7 +56,8 @@ static SHIFTS: [[[u32; 16]; 8]; 32] = {
     shifts
 };
 
-/// The checksum of some bytes and others behind them, from those of both and the length of the latter.
+/// Returns the checksum of a concatenation, given the checksums of both parts and the length of the
+/// second.
 pub(super) fn combine(first: u32, second: u32, second_bytes: usize) -> u32 {
     let (mut shifted, mut left) = (first, second_bytes);
     while left != 0 {

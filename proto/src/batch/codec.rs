@@ -1,23 +1,25 @@
-//! Compressing and decompressing the records of a batch.
+//! Compresses and decompresses the records of a batch.
 //!
-//! Decompression is bounded twice: by a limit on the output, and by growing the output as it comes instead of believing
-//! what the compressed data says of its size. Keeps no state between batches.
+//! Decompression enforces a limit on the output, and grows its buffer with the actual output
+//! instead of trusting the size that the input declares.
 
 use std::io::{self, Read, Write};
 
 use super::{BatchError, Compression};
 
-/// What Kafka's clients write in front of Snappy blocks: the magic, then version 1, compatible with 1.
+/// The header that Kafka's clients write before Snappy blocks: the magic, version 1, and minimum
+/// compatible version 1.
 const XERIAL_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const XERIAL_MAGIC_BYTES: usize = 8;
-/// Uncompressed bytes of one Snappy block, as Kafka's Java client has it.
+/// The uncompressed size of a Snappy block in Kafka's Java client.
 const XERIAL_BLOCK_BYTES: usize = 32 << 10;
-/// A Snappy block never grows more than this: its best element makes 64 bytes of 3.
+/// Snappy's maximum expansion ratio: a 3-byte element yields at most 64 bytes.
 const SNAPPY_EXPANSION_MAX: usize = 22;
 const LZ4_FRAME_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
-/// Zstandard's own default.
+/// Zstandard's default level.
 const ZSTD_LEVEL: i32 = 3;
-/// What zstd answers when the output does not fit; part of its stable interface (`ZSTD_error_dstSize_tooSmall`).
+/// The error code for an output buffer that is too small, which is part of zstd's stable interface
+/// (`ZSTD_error_dstSize_tooSmall`).
 const ZSTD_OUTPUT_TOO_SMALL: usize = 0_usize.wrapping_sub(70);
 
 /// Appends `data`, compressed, to `out`.
@@ -79,10 +81,10 @@ fn compress_zstd(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The decompressed `data`.
+/// Decompresses `data`.
 ///
 /// # Errors
-/// If it is damaged, goes on behind its end, or makes more than `bytes_max` bytes.
+/// If it is corrupt, has trailing bytes, or decompresses to more than `bytes_max` bytes.
 pub(super) fn decompress(
     compression: Compression,
     data: &[u8],
@@ -106,7 +108,7 @@ fn damaged(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Reads to the end; `None` if that is more than `bytes_max` bytes. Memory follows what has really come.
+/// Reads to the end, or returns `None` beyond `bytes_max` bytes. Allocates only as data arrives.
 fn read_bounded(reader: &mut impl Read, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     reader.take(bytes_max as u64 + 1).read_to_end(&mut out)?;
@@ -114,7 +116,7 @@ fn read_bounded(reader: &mut impl Read, bytes_max: usize) -> io::Result<Option<V
 }
 
 fn decompress_lz4(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    // The decoder would also take the legacy format, which Kafka never had.
+    // The decoder would also accept the legacy LZ4 format, which Kafka never used.
     if !data.starts_with(&LZ4_FRAME_MAGIC) {
         return Err(damaged("not an lz4 frame"));
     }
@@ -126,16 +128,17 @@ fn decompress_lz4(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> 
     Ok(out)
 }
 
-/// Decompresses in one shot, so that no window is allocated because a frame asks for one.
+/// Decompresses in one shot, because streaming would allocate a window of the size that the frame
+/// requests.
 fn decompress_zstd(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut capacity = data.len().saturating_mul(8).max(4096).min(bytes_max);
     loop {
         let mut out = Vec::with_capacity(capacity);
         match zstd::zstd_safe::decompress(&mut out, data) {
-            // The allocator may have given more room than was asked for.
+            // The vector may have more capacity than requested.
             Ok(bytes) => return Ok((bytes <= bytes_max).then_some(out)),
             Err(ZSTD_OUTPUT_TOO_SMALL) if capacity == bytes_max => return Ok(None),
-            // Growing by four keeps the work that is thrown away below a third of the whole.
+            // Growing by a factor of four keeps the discarded work below a third of the total.
             Err(ZSTD_OUTPUT_TOO_SMALL) => capacity = capacity.saturating_mul(4).min(bytes_max),
             Err(code) => return Err(damaged(zstd::zstd_safe::get_error_name(code))),
         }
@@ -162,7 +165,8 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
     Ok(Some(out))
 }
 
-/// Decompresses one raw block behind what `out` holds; false if that would be more than `bytes_max` in all.
+/// Decompresses one raw block and appends it to `out`. Returns false if `out` would exceed
+/// `bytes_max`.
 fn append_snappy_block(block: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> io::Result<bool> {
     let stated = snap::raw::decompress_len(block)?;
     if stated > block.len().saturating_mul(SNAPPY_EXPANSION_MAX) {

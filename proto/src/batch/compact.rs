@@ -1,7 +1,8 @@
-//! What compaction does to one batch: leave out records, and note from when on its tombstones may go.
+//! Compacts one batch: drops the records that the caller rejects, and sets the delete horizon after
+//! which its tombstones may be removed.
 //!
-//! A rebuilt batch keeps base offset, last offset delta, producer, codec and the bytes of the records that stay; no record
-//! changes its offset or timestamp. Knows nothing of keys: the caller says what stays.
+//! A rebuilt batch keeps its base offset, last offset delta, producer and codec. The remaining
+//! records keep their contents, offsets and timestamps.
 
 use bytes::Bytes;
 
@@ -10,33 +11,33 @@ use super::record::RecordRef;
 use super::varint::{self, Cursor};
 use super::{BATCH_BYTES_MAX, BatchError, BatchView, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, codec};
 
-/// A record as far as compaction looks at it.
+/// The parts of a record that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactRecord<'a> {
     /// Position in the partition.
     pub offset: i64,
     /// The key, if there is one.
     pub key: Option<&'a [u8]>,
-    /// The record has no value: it says that its key is gone.
+    /// Whether the record has no value, which deletes its key.
     pub is_tombstone: bool,
 }
 
-/// What became of a batch.
+/// The result of compacting a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Compacted {
-    /// Every record stays: the batch is as it was, byte for byte.
+    /// The batch is unchanged, byte for byte.
     Unchanged,
     /// A batch with fewer records, or with a delete horizon.
     Rebuilt(Bytes),
-    /// No record stays.
+    /// No records remain.
     Empty,
 }
 
 impl BatchView {
-    /// Calls `visit` with the records in order, until it answers false.
+    /// Calls `visit` for each record in order, until it returns false.
     ///
     /// # Errors
-    /// As [`BatchView::records`], and if a record is malformed.
+    /// As for [`BatchView::records`], and if a record is malformed.
     pub fn visit(
         &self,
         mut visit: impl FnMut(CompactRecord<'_>) -> bool,
@@ -50,11 +51,11 @@ impl BatchView {
         Ok(())
     }
 
-    /// The batch with the records that `keep` picks. If a tombstone stays and the batch has no delete horizon yet, it gets
-    /// `delete_horizon_ms`, if there is one.
+    /// Keeps only the records for which `keep` returns true. If a tombstone remains and the batch
+    /// has no delete horizon yet, sets it to `delete_horizon_ms`, if given.
     ///
     /// # Errors
-    /// As [`BatchView::records`], if a record is malformed, or if the codec fails.
+    /// As for [`BatchView::records`], if a record is malformed, or if the codec fails.
     pub fn compact(
         &self,
         mut keep: impl FnMut(CompactRecord<'_>) -> bool,
@@ -80,7 +81,8 @@ impl BatchView {
         {
             return Ok(Compacted::Rebuilt(batch));
         }
-        // Also where the horizon would make a batch larger than anybody reads: its tombstones stay.
+        // Also reached if adding the horizon would exceed a size limit. The tombstones then get no
+        // horizon and are kept.
         if !kept.contains(&false) {
             return Ok(Compacted::Unchanged);
         }
@@ -90,7 +92,8 @@ impl BatchView {
         }
     }
 
-    /// A batch of those `records` whose flag in `kept` is set; `None` if it would be beyond a limit.
+    /// Builds a batch of the `records` whose flag in `kept` is set. Returns `None` if it would
+    /// exceed a limit.
     fn rebuild(
         &self,
         records: &[u8],
@@ -135,15 +138,15 @@ impl BatchView {
     }
 }
 
-/// A record and where its bytes are.
+/// A parsed record with its encoded bytes.
 pub(super) struct RawRecord<'a> {
     pub(super) seen: CompactRecord<'a>,
     pub(super) timestamp_delta: i64,
     attributes: u8,
     pub(super) offset_delta: i32,
-    /// All of it, its length included.
+    /// The whole encoded record, including its length prefix.
     pub(super) whole: &'a [u8],
-    /// From its key on.
+    /// The encoded key, value and headers.
     payload: &'a [u8],
 }
 
@@ -165,7 +168,7 @@ impl RawRecord<'_> {
     }
 }
 
-/// Walks decompressed records. Ends after the first error.
+/// Iterates over decompressed records. Stops after the first error.
 pub(super) struct RawRecords<'a> {
     header: BatchHeader,
     cursor: Cursor<'a>,

@@ -1,4 +1,4 @@
-//! Cutting a smaller batch out of a stored one, for a reader that may not receive all of it yet.
+//! Extracts a smaller batch from a stored one, for a reader that may not receive all of it yet.
 
 use bytes::Bytes;
 
@@ -7,9 +7,9 @@ use super::header::{self, BatchHeader, sequence_add};
 use super::{BatchView, Compression, HEADER_BYTES};
 
 impl BatchView {
-    /// A batch of the records from `offset` on, as many as fit into `bytes_max` but at least one.
-    /// Each record keeps its offset, timestamp and sequence number. The last excerpt ends where
-    /// this batch does, even if compaction has removed its last records.
+    /// Returns a batch of the records from `offset` on, as many as fit into `bytes_max` but at
+    /// least one. Each record keeps its offset, timestamp and sequence number. The last excerpt
+    /// ends where this batch does, even if compaction has removed its last records.
     ///
     /// Returns `None` if the batch is compressed, a control batch or malformed, or if it has no
     /// record from `offset` on.

@@ -1,17 +1,15 @@
-//! The 61 bytes before the records: decoding, encoding, and the two rewrites that leave the records alone.
-//!
-//! Never looks at a record.
+//! Decodes, encodes and rewrites the 61-byte batch header, without parsing any records.
 
 use bytes::Bytes;
 
 use super::{BatchError, Compression, HEADER_BYTES, MAGIC, checksum};
 
-/// Where the batch length's own count begins.
+/// The end of the batch length field, from where that length is counted.
 const LENGTH_END: usize = 12;
-/// The stated batch length of a batch without record bytes.
+/// The batch length of a batch without records.
 const BATCH_LENGTH_MIN: i32 = 49;
 const _: () = assert!(BATCH_LENGTH_MIN as usize + LENGTH_END == HEADER_BYTES);
-/// Where the checksum is, and what it covers: everything from `CRC_COVERS_FROM` on.
+/// The checksum's position. It covers everything from `CRC_COVERS_FROM` on.
 const CRC_AT: usize = 17;
 const CRC_COVERS_FROM: usize = 21;
 const PRODUCER_AT: usize = 43;
@@ -24,29 +22,29 @@ const ATTRIBUTE_DELETE_HORIZON: i16 = 1 << 6;
 
 /// The header of a batch, decoded.
 ///
-/// Invariant of every value that `read` returns: `magic` is 2, `batch_length` is at least 49, `last_offset_delta` and
-/// `record_count` are not negative.
+/// Invariant of every value that `read` returns: `magic` is 2, `batch_length` is at least 49,
+/// `last_offset_delta` and `record_count` are not negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record; a client writes 0, the leader stamps it.
     pub base_offset: i64,
-    /// Bytes of the batch behind this field (the whole batch has 12 more).
+    /// The number of bytes after this field. The whole batch has 12 more.
     pub batch_length: i32,
     /// Leader epoch in which the batch was appended; a client writes -1, the leader stamps it.
     pub leader_epoch: i32,
     /// Format version, always 2.
     pub magic: i8,
-    /// CRC-32C of everything behind this field.
+    /// CRC-32C of everything after this field.
     pub crc: u32,
     /// Codec and flags.
     pub attributes: i16,
     /// Offset of the last record minus `base_offset`.
     pub last_offset_delta: i32,
-    /// What records' timestamp deltas are added to, in milliseconds since the Unix epoch.
+    /// The base for the records' timestamp deltas, in milliseconds since the Unix epoch.
     pub base_timestamp_ms: i64,
     /// Largest timestamp among the records, in milliseconds since the Unix epoch.
     pub max_timestamp_ms: i64,
-    /// Who produced the batch, for deduplication; -1 for nobody in particular.
+    /// The producer ID used for deduplication; -1 if the producer is not idempotent.
     pub producer_id: i64,
     /// Epoch of the producer; -1 without one.
     pub producer_epoch: i16,
@@ -57,14 +55,15 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Decodes the header at the front of `bytes`, which may go on behind the batch or end inside its records.
+    /// Decodes the header at the start of `bytes`, which need not contain exactly one batch.
     ///
     /// # Errors
-    /// If there are fewer than 61 bytes, the format is another, or a field breaks the invariant of this type. The
-    /// checksum is not looked at.
+    /// If there are fewer than 61 bytes, the format version is not 2, or a field violates this
+    /// type's invariant. The checksum is not verified.
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(fixed) = bytes.first_chunk::<HEADER_BYTES>() else {
-            // A batch in an old format may be shorter: name the format rather than the length.
+            // A batch in an older format may be shorter, so report the format rather than the
+            // length.
             return match bytes.get(16) {
                 Some(&magic) if magic.cast_signed() != MAGIC => {
                     Err(BatchError::UnsupportedMagic(magic.cast_signed()))
@@ -112,7 +111,7 @@ impl BatchHeader {
         Ok(())
     }
 
-    /// The 61 bytes of this header.
+    /// Encodes the header.
     pub fn to_bytes(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -131,10 +130,10 @@ impl BatchHeader {
         bytes
     }
 
-    /// The codec of the records.
+    /// Returns the codec of the records.
     ///
     /// # Errors
-    /// If the attributes name a codec that does not exist.
+    /// If the attributes specify an unknown codec.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         match self.attributes & ATTRIBUTES_CODEC {
             0 => Ok(Compression::None),
@@ -146,23 +145,25 @@ impl BatchHeader {
         }
     }
 
-    /// Attribute bits that only a broker, or nobody, may set: all but the codec's.
+    /// Returns the set attribute bits that clients may not use: all except the codec.
     pub(super) fn attributes_forbidden_to_clients(&self) -> i16 {
         self.attributes & !ATTRIBUTES_CODEC
     }
 
-    /// Attribute bits that no stored batch has: all but the codec's and compaction's.
+    /// Returns the set attribute bits that no stored batch has: all except the codec and the delete
+    /// horizon.
     pub(super) fn attributes_never_stored(&self) -> i16 {
         self.attributes & !ATTRIBUTES_CODEC & !ATTRIBUTE_DELETE_HORIZON
     }
 
-    /// Whether it is as compaction leaves batches, and no client writes them: offsets without a record, or a time for its tombstones.
+    /// Whether the batch shows signs of compaction: offsets without a record, or a delete horizon.
+    /// Clients cannot write such batches.
     pub fn is_compacted(&self) -> bool {
         self.record_count != self.last_offset_delta.saturating_add(1)
             || self.delete_horizon_ms().is_some()
     }
 
-    /// The same header without the flag for append times, which is for the broker to set.
+    /// Clears the log-append-time flag, which only a broker may set.
     pub(super) fn with_create_time(self) -> Self {
         Self { attributes: self.attributes & !ATTRIBUTE_LOG_APPEND_TIME, ..self }
     }
@@ -177,28 +178,29 @@ impl BatchHeader {
         self.attributes & ATTRIBUTE_TRANSACTIONAL != 0
     }
 
-    /// Whether the batch holds markers that are not for users.
+    /// Whether this is a control batch, whose records are markers rather than user data.
     pub fn is_control(&self) -> bool {
         self.attributes & ATTRIBUTE_CONTROL != 0
     }
 
-    /// From when on the batch's tombstones may go, in milliseconds since the Unix epoch; only compaction says so. The base
-    /// timestamp then holds it, and records' deltas count from it.
+    /// Returns the time after which the batch's tombstones may be removed, in milliseconds since
+    /// the Unix epoch. Compaction stores it in the base timestamp, so the records' deltas are then
+    /// relative to it.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & ATTRIBUTE_DELETE_HORIZON != 0).then_some(self.base_timestamp_ms)
     }
 
-    /// The same header, saying that its base timestamp is the delete horizon.
+    /// Sets the flag that marks the base timestamp as the delete horizon.
     pub(super) fn with_delete_horizon(self) -> Self {
         Self { attributes: self.attributes | ATTRIBUTE_DELETE_HORIZON, ..self }
     }
 
-    /// Whether the batch has a producer id and is to be deduplicated.
+    /// Whether the batch has a producer ID, and is therefore deduplicated.
     pub fn is_idempotent(&self) -> bool {
         self.producer_id >= 0
     }
 
-    /// Number of offsets that the batch takes, at least 1.
+    /// Returns the number of offsets that the batch occupies, at least 1.
     pub fn offset_span(&self) -> u32 {
         self.last_offset_delta.max(0).cast_unsigned() + 1
     }
@@ -208,7 +210,7 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Bytes of the whole batch, this header included.
+    /// Returns the size of the whole batch, including this header.
     pub fn total_bytes(&self) -> usize {
         usize::try_from(self.batch_length).unwrap_or(0) + LENGTH_END
     }
@@ -219,14 +221,15 @@ impl BatchHeader {
     }
 }
 
-/// The sequence number `records` after `sequence`. After `i32::MAX` comes 0. Both must be within `i32`'s non-negatives.
+/// Adds `records` to a sequence number, wrapping from `i32::MAX` to 0. Both arguments must be in
+/// `0..=i32::MAX`.
 pub fn sequence_add(sequence: i32, records: u32) -> i32 {
     let modulus = i64::from(i32::MAX) + 1;
     let sum = (i64::from(sequence) + i64::from(records)).rem_euclid(modulus);
     i32::try_from(sum).unwrap_or(0)
 }
 
-/// Reads the header of the one batch that `bytes` must be, and checks length and checksum.
+/// Reads the header, and checks that `bytes` is exactly one batch with a valid checksum.
 pub(super) fn read_checked(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::read(bytes)?;
     let need = header.total_bytes();
@@ -243,13 +246,13 @@ pub(super) fn read_checked(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// The checksum that `batch`, at least a header long, should carry.
+/// Computes the checksum of `batch`, which must be at least a header long.
 fn crc_of(batch: &[u8]) -> u32 {
     crc32c::crc32c(&batch[CRC_COVERS_FROM..])
 }
 
-/// Writes `header` over the front of `batch`, with the length and checksum that the rest of `batch` calls for.
-/// `batch` must be at least a header long and at most `i32::MAX` bytes: the builder's limits see to that.
+/// Writes `header` to the start of `batch`, filling in the length and checksum. `batch` must be at
+/// least a header and at most `i32::MAX` bytes long, which the builder's limits ensure.
 pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
     let behind_length = batch.len() - LENGTH_END;
     let batch_length = i32::try_from(behind_length).expect("a batch is far below 2 GiB");
@@ -258,7 +261,8 @@ pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
     batch[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The batch with the header that is right, which takes a copy and a new checksum only where that is not the one `stated`.
+/// Replaces the `stated` header of a batch with `corrected`. Copies the batch and recomputes its
+/// checksum only if they differ.
 pub(super) fn with_right(
     batch: Bytes,
     stated: BatchHeader,
@@ -273,8 +277,11 @@ pub(super) fn with_right(
     Ok((Bytes::from(mended), header))
 }
 
-/// CRC-32C of the whole of `batch` with `prefix`, from [`stamped_prefix`], over its front, without reading the records: their
-/// checksum is the one that the batch carries. Whether that is right is for whoever reads the bytes to find out.
+/// Returns the CRC-32C of the whole of `batch` after its first bytes are replaced by `prefix`, from
+/// [`stamped_prefix`].
+///
+/// The result is derived from the batch's own checksum without reading the records, so it does not
+/// verify them.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.
@@ -286,11 +293,11 @@ pub fn stamped_checksum(prefix: &[u8; 16], batch: &[u8]) -> u32 {
     checksum::combine(front, crc, batch.len() - CRC_COVERS_FROM)
 }
 
-/// The first 16 bytes of `batch` with base offset and leader epoch written in: they lie outside the checksum, so the
-/// rest of the batch stays as it is.
+/// Returns the first 16 bytes of `batch` with the base offset and leader epoch filled in. The
+/// checksum does not cover these fields, so the rest of the batch is unchanged.
 ///
 /// # Panics
-/// If `batch` is shorter than a header: only validated batches are stamped.
+/// If `batch` is shorter than a header.
 pub fn stamped_prefix(batch: &[u8], base_offset: i64, leader_epoch: i32) -> [u8; 16] {
     assert!(batch.len() >= HEADER_BYTES, "only a validated batch may be stamped");
     let mut prefix = [0; 16];
@@ -300,11 +307,11 @@ pub fn stamped_prefix(batch: &[u8], base_offset: i64, leader_epoch: i32) -> [u8;
     prefix
 }
 
-/// A copy of `batch` with another producer id, epoch and base sequence, and the checksum to match: for a client that
-/// got a new producer id while batches were waiting.
+/// Returns a copy of `batch` with a new producer ID, epoch, base sequence and checksum. A client
+/// uses this for pending batches after it gets a new producer ID.
 ///
 /// # Errors
-/// If `batch` is not exactly one whole batch with a right checksum. A damaged batch is not given a fresh checksum.
+/// If `batch` is not exactly one batch with a valid checksum, so that corruption is never hidden.
 pub fn restamp_producer(
     batch: &[u8],
     producer_id: i64,

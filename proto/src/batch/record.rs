@@ -1,32 +1,34 @@
-//! One record: finding its parts in place, and the owned view that readers get.
+//! Parses individual records in place, and defines the owned [`RecordView`] that readers get.
 //!
-//! Never allocates while walking; only a view with headers does, for their list.
+//! Parsing does not allocate, except for the header list of a view.
 
 use bytes::Bytes;
 
 use super::RECORD_HEADERS_MAX;
 use super::varint::{Cursor, Problem};
 
-/// Fewest bytes of a record: length, attributes, two deltas, two null lengths, no headers.
+/// The minimum size of a record: length, attributes, two deltas, two null lengths, header count.
 pub(super) const RECORD_ENCODED_BYTES_MIN: usize = 7;
 
-/// One record as a reader sees it. Its bytes are slices of the batch (or of its decompressed records) and keep that alive.
+/// A decoded record. Its byte fields are slices of the batch, or of its decompressed records, and
+/// keep that buffer alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordView {
-    /// Position in the partition; counted from the batch's base offset.
+    /// The record's offset: the batch's base offset plus its delta.
     pub offset: i64,
-    /// Create time, or append time if the batch says so, in milliseconds since the Unix epoch.
+    /// The create time, or the append time in a log-append-time batch, in milliseconds since the
+    /// Unix epoch.
     pub timestamp_ms: i64,
     /// The key, if there is one.
     pub key: Option<Bytes>,
     /// The value; absent is a tombstone.
     pub value: Option<Bytes>,
-    /// Header keys (UTF-8 in every batch that `validate` let pass) and values, in the order written.
+    /// Header keys and values, in order. The keys are UTF-8 if the batch passed `validate`.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl RecordView {
-    /// Bytes of key, value, header keys and header values together.
+    /// Returns the total size of the key, value, header keys and header values.
     pub fn payload_bytes(&self) -> usize {
         let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers: usize = self.headers.iter().map(|(key, value)| key.len() + of(value)).sum();
@@ -34,7 +36,7 @@ impl RecordView {
     }
 }
 
-/// A record where it lies. Its headers have not been looked at yet.
+/// A record borrowed from its batch. Its headers are parsed lazily.
 pub(super) struct RecordRef<'a> {
     pub(super) attributes: u8,
     pub(super) timestamp_delta: i64,
@@ -45,7 +47,7 @@ pub(super) struct RecordRef<'a> {
 }
 
 impl<'a> RecordRef<'a> {
-    /// Reads the record under `cursor` and moves behind it.
+    /// Reads the record at `cursor` and advances past it.
     #[inline(always)]
     pub(super) fn read(cursor: &mut Cursor<'a>) -> Result<Self, Problem> {
         let length = cursor.varint()?;
@@ -68,14 +70,14 @@ impl<'a> RecordRef<'a> {
 
 const BYTES_LEFT: Problem = "bytes follow its last header";
 
-/// The headers of a record, found one after the other. Yields an error if they are malformed or bytes follow the last.
+/// Iterates over a record's headers. Yields an error if they are malformed or have trailing bytes.
 pub(super) struct HeaderRefs<'a> {
     left: u32,
     body: Cursor<'a>,
 }
 
 impl HeaderRefs<'_> {
-    /// How many headers the record says it has.
+    /// Returns the header count that the record declares.
     pub(super) fn stated_count(&self) -> u32 {
         self.left
     }
@@ -108,7 +110,7 @@ fn read_header<'a>(body: &mut Cursor<'a>) -> Result<(&'a [u8], Option<&'a [u8]>)
     Ok((key, nullable(body)?))
 }
 
-/// A length varint and that many bytes; -1 means null.
+/// Reads a varint length and that many bytes. A length of -1 means null.
 #[inline]
 fn nullable<'a>(body: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Problem> {
     match body.varint()? {
@@ -120,7 +122,8 @@ fn nullable<'a>(body: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Problem> {
     }
 }
 
-/// Reads all headers into slices of `whole`, in which they lie. The list grows as headers are found, not as counted.
+/// Reads all headers as slices of `whole`, which must contain them. The list is not preallocated,
+/// because the declared count is untrusted.
 pub(super) fn owned_headers(
     whole: &Bytes,
     headers: HeaderRefs<'_>,

@@ -1,17 +1,17 @@
-//! Taking back batches that a broker has stored: from a backup.
+//! Validates previously stored batches, for restoring a backup.
 //!
-//! Owns: what such a batch may have and one from a client may not: offsets without a record, as compaction leaves them. Never: changes a
-//! record.
+//! Unlike a batch from a client, such a batch may have been compacted and have offsets without a
+//! record. Records are never changed.
 
 use bytes::Bytes;
 
 use super::header::{self, BatchHeader};
 use super::{BatchError, BatchLimits, BatchView, HEADER_BYTES, MAGIC, validate};
 
-/// Checks the header and the checksum of a batch that a broker has stored.
+/// Checks the header and the checksum of a previously stored batch.
 ///
 /// # Errors
-/// The first thing that is wrong, as for [`validate`](super::validate()).
+/// Returns the first problem found, as [`validate`](super::validate()) does.
 pub fn check_stored(bytes: &[u8], limits: &BatchLimits) -> Result<BatchHeader, BatchError> {
     validate::check_size(bytes, limits)?;
     let header = header::read_checked(bytes)?;
@@ -36,13 +36,13 @@ fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchE
     validate::check_producer(header)
 }
 
-/// Checks all of a batch that a broker has stored, and returns it as it is to be stored again, with its header.
+/// Fully validates a previously stored batch, and returns the batch to restore with its header.
 ///
-/// Its producer is left out, which takes a copy and a new checksum: the same number may be somebody else's by now, whose events would
-/// then be taken for repetitions.
+/// Any producer ID is removed, which requires a copy and a new checksum. The ID may now belong to
+/// another producer, whose events would be mistaken for duplicates.
 ///
 /// # Errors
-/// The first thing that is wrong, as for [`validate`](super::validate()).
+/// Returns the first problem found, as [`validate`](super::validate()) does.
 pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
     validate::check_size(&batch, limits)?;
     let view = BatchView::parse(batch.clone())?;
@@ -59,7 +59,7 @@ pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHead
     header::with_right(batch, stated, right)
 }
 
-/// A batch without records that takes so many offsets, which nobody will ever read anything at. At least one, at most `i32::MAX`.
+/// Returns an empty batch that occupies `offsets` offsets, which must be in `1..=i32::MAX`.
 pub fn gap(offsets: u32) -> Bytes {
     let mut bytes = vec![0; HEADER_BYTES];
     let last_offset_delta = i32::try_from(offsets.saturating_sub(1)).unwrap_or(i32::MAX - 1);
@@ -71,7 +71,7 @@ pub fn gap(offsets: u32) -> Bytes {
         crc: 0,
         attributes: 0,
         last_offset_delta,
-        // As in Kafka: none. Whoever looks for a time does not find it here.
+        // -1 means no timestamp, as in Kafka, so lookups by time skip this batch.
         base_timestamp_ms: -1,
         max_timestamp_ms: -1,
         producer_id: -1,
@@ -143,7 +143,7 @@ mod tests {
         with(|header| header.last_offset_delta = 9).unwrap();
         with(|header| header.last_offset_delta = 2).unwrap_err();
         with(|header| header.record_count = 3).unwrap_err();
-        // Parts of transactions, and what only markers say.
+        // Transactional and control batches.
         with(|header| header.attributes |= 1 << 4).unwrap_err();
         with(|header| header.attributes |= 1 << 5).unwrap_err();
     }

@@ -1,7 +1,7 @@
-//! Splitting a compressed batch into parts that can be read independently.
+//! Splits a compressed batch into parts that can be read independently.
 //!
-//! A compressed batch can only be decompressed from its start. A reader that takes a few records at
-//! a time splits it once, and then decompresses only the parts that it needs.
+//! A compressed batch can only be decompressed from its start. A reader that fetches a few records
+//! at a time splits it once, and then decompresses only the parts that it needs.
 
 use std::ops::Range;
 
@@ -45,7 +45,7 @@ impl BatchPart {
         size_of::<Self>() + self.data.len()
     }
 
-    /// The same records, compressed with a fast codec and sharing no memory with other parts.
+    /// Compresses the part with a fast codec. The result shares no memory with other parts.
     #[must_use]
     pub fn compressed(self) -> Self {
         if self.is_compressed {
@@ -55,7 +55,7 @@ impl BatchPart {
         Self { data, is_compressed: true, ..self }
     }
 
-    /// The records, in order.
+    /// Returns the records, in order.
     ///
     /// # Errors
     /// If the part cannot be decompressed.
@@ -83,10 +83,10 @@ struct Span {
 
 impl BatchView {
     /// Decompresses the records and splits them into parts of at most `part_bytes_max` bytes. A
-    /// larger record is a part by itself. The parts share one buffer.
+    /// larger record gets its own part. The parts share one buffer.
     ///
     /// # Errors
-    /// If the data is damaged, a record is malformed, or the batch is compressed and decompresses
+    /// If the data is corrupt, a record is malformed, or the batch is compressed and decompresses
     /// to more than `decompressed_bytes_max` bytes.
     pub fn split(
         &self,

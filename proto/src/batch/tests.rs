@@ -1,5 +1,6 @@
-//! Unit tests of the codec: golden bytes, the builder's limits and reuse, rewrites of the header, what validation
-//! refuses. Properties against another implementation and hostile bytes are in `tests/batch`.
+//! Unit tests of the batch codec: golden bytes, the builder, header rewrites and validation.
+//!
+//! Comparisons with another implementation and tests with hostile input are in `tests/it/batch`.
 
 use bytes::Bytes;
 
@@ -17,7 +18,7 @@ fn one_record(value: &[u8]) -> Bytes {
     builder.build().unwrap()
 }
 
-/// `batch` with a changed header and a checksum to match.
+/// Returns a copy of `batch` with a modified header and a matching checksum.
 fn with_header(batch: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = BatchHeader::read(batch).unwrap();
     change(&mut header);
@@ -26,7 +27,8 @@ fn with_header(batch: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     copy
 }
 
-/// Every byte of a batch of two records, worked out by hand from the format; the checksum by another implementation.
+/// The expected bytes are derived from the format specification, and the checksum from another
+/// implementation.
 #[test]
 fn a_small_batch_has_these_bytes() {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -239,7 +241,8 @@ fn attributes_that_clients_may_not_set_are_refused() {
         let changed = with_header(&batch, |header| header.attributes |= 1_i16 << bit);
         let refused = validate(&changed, ValidateDepth::Header, &BatchLimits::default());
         assert!(matches!(refused, Err(BatchError::ForbiddenAttributes(bits)) if bits == 1 << bit));
-        // What a broker may have stored is readable all the same.
+        // Parsing still succeeds, because stored batches may have attributes that clients may not
+        // set.
         let view = BatchView::parse(Bytes::from(changed)).unwrap();
         assert_eq!(view.records().unwrap().count(), 1);
     }
@@ -321,7 +324,7 @@ fn exactly_one_batch_is_taken() {
     let two = [&batch[..], &batch[..]].concat();
     let extra = batch.len();
     assert!(matches!(check(&two), Err(BatchError::TrailingBytes { extra: it }) if it == extra));
-    // The header alone can be read off the front of a longer run of batches.
+    // A header can be read from the start of several concatenated batches.
     assert_eq!(BatchHeader::read(&two).unwrap().total_bytes(), batch.len());
     assert!(matches!(check(b""), Err(BatchError::Truncated { have: 0, need: HEADER_BYTES })));
 }

@@ -1,6 +1,7 @@
-//! What a broker checks of a batch from a client before it proposes it.
+//! Validates a client's batch before the broker proposes it.
 //!
-//! Reads in place; allocates only to decompress, and no more than the data itself and the limits allow.
+//! Validation reads in place. It allocates only to decompress, bounded by the actual output and the
+//! limits.
 
 use super::header::{self, BatchHeader};
 use super::record::RecordRef;
@@ -10,27 +11,27 @@ use super::{
     RECORD_BYTES_MAX, RECORD_HEADERS_MAX, RECORDS_MAX, codec,
 };
 
-/// How much of a batch to check. Both check the checksum.
+/// How much of a batch to validate. Both levels verify the checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValidateDepth {
-    /// The header's fields, alone and against each other.
+    /// Only the header's fields and their consistency.
     Header,
-    /// Every record as well, decompressed if need be.
+    /// The header and every record, decompressing if necessary.
     Structure,
 }
 
-/// What a batch may measure. The default is the limits of this module.
+/// Limits on a batch. The defaults are the constants of this module, such as [`BATCH_BYTES_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {
-    /// Largest record, in bytes of its key, value, header keys and header values together.
+    /// The maximum size of a record's key, value, header keys and header values together, in bytes.
     pub record_bytes_max: usize,
-    /// Largest batch as encoded, header included, in bytes.
+    /// The maximum encoded size of a batch, including its header, in bytes.
     pub batch_bytes_max: usize,
-    /// Largest size of the records when decompressed, in bytes.
+    /// The maximum size of the decompressed records, in bytes.
     pub decompressed_bytes_max: usize,
-    /// Most records.
+    /// The maximum number of records.
     pub records_max: u32,
-    /// Every record needs a key: compaction would not know what to do with one that has none.
+    /// Whether every record must have a key, as in a compacted topic.
     pub keys_required: bool,
 }
 
@@ -46,14 +47,17 @@ impl Default for BatchLimits {
     }
 }
 
-/// Checks that `bytes` are exactly one batch that a client may publish, and returns its header.
+/// Checks that `bytes` is exactly one batch that a client may publish, and returns its header.
 ///
-/// The base offset and the leader epoch may hold anything: the leader overwrites them.
+/// The base offset and the leader epoch are not checked, because the leader overwrites them.
 ///
 /// # Errors
-/// The first thing that is wrong: length, format, checksum, attributes a client may not set, counts that do not agree,
-/// limits; and with [`ValidateDepth::Structure`] malformed records, offset deltas other than 0, 1, 2 and so on, header
-/// keys that are not UTF-8, a max timestamp that is not the largest, bytes behind the last record.
+/// Returns the first problem found: a wrong length, format or checksum, a forbidden attribute,
+/// inconsistent counts, or an exceeded limit.
+///
+/// [`ValidateDepth::Structure`] also rejects malformed records, offset deltas other than 0, 1, 2
+/// and so on, header keys that are not UTF-8, a wrong max timestamp, and bytes after the last
+/// record.
 pub fn validate(
     bytes: &[u8],
     depth: ValidateDepth,
@@ -80,7 +84,7 @@ pub fn validate(
     Ok(header)
 }
 
-/// Before the checksum, so that what is too large costs nothing.
+/// Checks the encoded size. Call this first, so that an oversized batch is never checksummed.
 pub(super) fn check_size(bytes: &[u8], limits: &BatchLimits) -> Result<(), BatchError> {
     let (bytes, bytes_max) = (bytes.len(), limits.batch_bytes_max);
     if bytes > bytes_max {
@@ -89,14 +93,14 @@ pub(super) fn check_size(bytes: &[u8], limits: &BatchLimits) -> Result<(), Batch
     Ok(())
 }
 
-/// What the keys of headers may be.
+/// Whether header keys must be UTF-8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeaderKeys {
     Text,
     Anything,
 }
 
-/// Checks the records of a batch whose header has been checked; answers with their largest timestamp.
+/// Checks the records of a batch with a valid header, and returns their largest timestamp.
 pub(super) fn check_body(
     bytes: &[u8],
     header: &BatchHeader,
@@ -114,7 +118,8 @@ pub(super) fn check_body(
     }
 }
 
-/// Checks the fields of a header that `BatchHeader::read` returned, against each other and the limits.
+/// Checks the fields of a header that `BatchHeader::read` returned, against each other and the
+/// limits.
 pub(super) fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchError> {
     let forbidden = header.attributes_forbidden_to_clients();
     if forbidden != 0 {
@@ -134,7 +139,7 @@ pub(super) fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result
     check_producer(header)
 }
 
-/// Checks the fields of a header that say who produced the batch.
+/// Checks the producer ID, epoch and base sequence.
 pub(super) fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     let invalid = |field, value, problem| Err(BatchError::InvalidField { field, value, problem });
     if header.producer_id < -1 {
@@ -153,7 +158,7 @@ pub(super) fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Walks the (decompressed) records; answers with their largest timestamp.
+/// Checks decompressed records, and returns their largest timestamp.
 fn check_records(
     data: &[u8],
     header: &BatchHeader,

@@ -1,8 +1,8 @@
-//! Zig-zag varints, as records use them, and a cursor that reads them from a slice.
+//! The zig-zag varints used in records, and a cursor that reads them from a slice.
 //!
-//! Never panics and never reads behind its slice; what is wrong comes back as a phrase for `BatchError::InvalidRecord`.
+//! Reading never panics or goes out of bounds. Errors are phrases for `BatchError::InvalidRecord`.
 
-/// What is wrong with the bytes under a cursor.
+/// A description of why a record is malformed.
 pub(super) type Problem = &'static str;
 
 const ENDS_EARLY: Problem = "it ends early";
@@ -19,7 +19,7 @@ impl<'a> Cursor<'a> {
         Self { rest: bytes }
     }
 
-    /// What has not been read yet.
+    /// Returns the unread bytes.
     pub(super) fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -36,14 +36,14 @@ impl<'a> Cursor<'a> {
         Ok(taken)
     }
 
-    /// A signed 32-bit varint of at most five bytes.
+    /// Reads a signed 32-bit varint of at most five bytes.
     #[inline]
     pub(super) fn varint(&mut self) -> Result<i32, Problem> {
         let raw = u32::try_from(self.unsigned(5)?).map_err(|_| BAD_VARINT)?;
         Ok((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
-    /// A signed 64-bit varint of at most ten bytes.
+    /// Reads a signed 64-bit varint of at most ten bytes.
     #[inline]
     pub(super) fn varlong(&mut self) -> Result<i64, Problem> {
         let raw = self.unsigned(10)?;
@@ -80,14 +80,16 @@ fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
-/// Bytes that `write` makes of `value`. A value in `i32` takes the same bytes as a varint and as a varlong.
+/// Returns the encoded size of `value`. An `i32` has the same encoding as a varint and as a
+/// varlong.
 #[inline]
 pub(super) fn encoded_bytes(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
 
-/// Writes `value` to the front of `out`, which must have room (ten bytes always suffice); returns the bytes written.
+/// Writes `value` to the start of `out` and returns its encoded size. `out` must be large enough;
+/// ten bytes always suffice.
 #[inline]
 pub(super) fn write(value: i64, out: &mut [u8]) -> usize {
     let mut rest = zigzag(value);

@@ -1,6 +1,6 @@
-//! Reading a batch in place: the view over its bytes and the iterator over its records.
+//! Reads a batch in place, and iterates over its records.
 //!
-//! Uncompressed records are never copied; compressed ones are decompressed once, within limits.
+//! Uncompressed records are never copied. Compressed ones are decompressed once, within limits.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::record::{self, RecordRef, RecordView};
 use super::varint::{Cursor, Problem};
 use super::{BatchError, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, codec};
 
-/// A whole batch whose structure and checksum are right.
+/// A complete batch with a verified length and checksum.
 #[derive(Clone, Debug)]
 pub struct BatchView {
     header: BatchHeader,
@@ -17,11 +17,12 @@ pub struct BatchView {
 }
 
 impl BatchView {
-    /// Takes `bytes`, which must be exactly one batch.
+    /// Parses `bytes`, which must be exactly one batch.
     ///
     /// # Errors
-    /// If it is not one whole batch in format 2, or the checksum is wrong. Attributes and records are not looked at:
-    /// what a broker may have stored is readable, also what it would not take from a client.
+    /// If it is not one complete batch in format 2, or the checksum is wrong. Attributes and
+    /// records are not validated, so any stored batch is readable even if a client could not
+    /// publish it.
     pub fn parse(bytes: Bytes) -> Result<Self, BatchError> {
         let header = header::read_checked(&bytes)?;
         Ok(Self { header, bytes })
@@ -37,15 +38,16 @@ impl BatchView {
         &self.bytes
     }
 
-    /// The records, in order; decompressed now, if they are compressed.
+    /// Returns an iterator over the records, decompressing them first if necessary.
     ///
     /// # Errors
-    /// If the codec is unknown, the data is damaged, or it decompresses to more than [`DECOMPRESSED_BYTES_MAX`].
+    /// If the codec is unknown, the data is corrupt, or it decompresses to more than
+    /// [`DECOMPRESSED_BYTES_MAX`].
     pub fn records(&self) -> Result<Records, BatchError> {
         Ok(Records::new(self.header, self.decompressed()?))
     }
 
-    /// The bytes of the records, decompressed within limits.
+    /// Returns the encoded records, decompressed within limits.
     pub(super) fn decompressed(&self) -> Result<Bytes, BatchError> {
         let encoded = self.bytes.slice(HEADER_BYTES..);
         Ok(match self.header.compression()? {
@@ -57,14 +59,14 @@ impl BatchView {
     }
 }
 
-/// Iterates over the records of a batch. Ends after the first error.
+/// Iterates over the records of a batch. Stops after the first error.
 ///
-/// Offsets are checked to grow and to stay within the batch; gaps, as compaction leaves them, are fine.
+/// Offsets must increase and stay within the batch. Gaps left by compaction are allowed.
 #[derive(Debug)]
 pub struct Records {
     header: BatchHeader,
     data: Bytes,
-    /// Where the next record begins in `data`.
+    /// The position of the next record in `data`.
     position: usize,
     /// How many records have been read.
     index: u32,

@@ -23,7 +23,7 @@ fn verify_names_a_change_to_any_file() {
             let named = format!("{} is damaged", file.display());
             assert_exit(&cluster.cli(&["backup", "verify", path]), 1, &named);
         };
-        // A batch's own checksum leaves out its offset (7), length (11) and leader epoch (15).
+        // A batch's own checksum does not cover its offset (7), length (11) or leader epoch (15).
         for at in [0, 7, 11, 15, intact.len() / 2, intact.len() - 1] {
             let mut changed = intact.clone();
             changed[at] ^= 1;

@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 /// A broker that can make requests of one kind fail with a retriable error.
 struct Gated {
     cluster: Cluster,
-    /// The requests that may still pass; negative once one was rejected.
+    /// The number of requests that may still pass; negative once one was rejected.
     budget: Arc<AtomicI64>,
 }
 
@@ -83,7 +83,7 @@ fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
     cluster.done(&["backup", "create", path]);
     let before = files(path);
     create(cluster, "b", &format!("{}\n", "x".repeat(500_000)).repeat(10));
-    // The bounds, and the first of two fetches.
+    // Allow the request for the bounds, and the first of two fetches.
     gated.kill(gated.pause_after(2, &["backup", "create", path, "--topics", "b"]));
     let mut after = files(path);
     assert!(after.len() > before.len());
@@ -176,7 +176,7 @@ fn settings_of(cluster: &Cluster, topic: &str) -> Vec<(String, String)> {
     topics.into_iter().filter(|it| it.name == topic).flat_map(|it| it.config).collect()
 }
 
-/// Replaces 'b' with what a restore has made of it after only one batch, and returns its batches.
+/// Resets 'b' to the state of a restore that has written only one batch. Returns all its batches.
 fn rewind_b(cluster: &Cluster) -> Vec<StoredBatch> {
     let admin = admin(cluster);
     let mut new = highwater_client::NewTopic::new("b");

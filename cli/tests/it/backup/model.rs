@@ -52,7 +52,7 @@ struct World {
     model: Model,
     /// What each completed run must restore.
     runs: BTreeMap<u64, Model>,
-    /// Set once two nodes are lost for good.
+    /// Set once two nodes are permanently lost.
     is_recovered: bool,
 }
 
@@ -219,7 +219,7 @@ impl World {
         finish(self.start(&self.cluster.servers(), verb, more))
     }
 
-    /// Records the model for a run that has appeared, and returns whether one has.
+    /// If a new run has completed, records the model for it and returns true.
     fn note_new_run(&mut self, topics: &[&str]) -> bool {
         let listed = self.run("list", &["-o", "json"]);
         if self.runs.is_empty() && listed.status.code() == Some(3) {

@@ -1,4 +1,4 @@
-//! What a restore checks before it begins, and the state that it leaves.
+//! The checks before a restore, and the state after it.
 
 use highwater_client::CommittedOffset;
 use highwater_testing::until;

@@ -1,4 +1,4 @@
-//! Several runs in one folder: what each restores, pruning, and folders of format 1.
+//! Several runs in one directory: restoring, pruning, and format 1 backups.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -154,7 +154,7 @@ fn format_1_restores_before_and_after_a_new_run_in_its_folder() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     copy_format_1_fixture(path);
-    // What an interrupted run of the old program leaves.
+    // Simulate an interrupted run of the old release.
     let (log, bytes) = files(format!("{path}/topics")).pop_first().unwrap();
     fs::write(log, [&bytes[..], b"half a batch"].concat()).unwrap();
     let before = files(path);

@@ -153,7 +153,7 @@ pub enum BatchError {
     #[error("record batch format (magic) {0} is not supported, only 2 is")]
     UnsupportedMagic(i8),
     /// The checksum does not match the bytes.
-    #[error("checksum mismatch: the batch says {stated:#010x}, its bytes say {computed:#010x}")]
+    #[error("checksum mismatch: the header has {stated:#010x}, but the data has {computed:#010x}")]
     ChecksumMismatch {
         /// The checksum in the header.
         stated: u32,

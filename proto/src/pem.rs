@@ -70,33 +70,33 @@ pub fn certificates(content: &[u8]) -> Result<Vec<Block>, String> {
                 "CERTIFICATE".clone_into(&mut block.label);
                 if !is_whole(&block.der) {
                     return Err(format!(
-                        "holds a certificate that is cut off or damaged: block {number}; copy it again"
+                        "contains a truncated or damaged certificate (block {number}): copy it again"
                     ));
                 }
                 found.push(block);
             }
             "X509 CRL" => {
                 return Err(format!(
-                    "holds a revocation list, and those are not looked at: take block {number} out"
+                    "contains a revocation list, which is not supported: remove block {number}"
                 ));
             }
             "TRUSTED CERTIFICATE" => {
                 return Err(format!(
-                    "holds a 'TRUSTED CERTIFICATE' (block {number}): write it again as a plain one with 'openssl x509'"
+                    "contains a 'TRUSTED CERTIFICATE' (block {number}): convert it to a plain certificate with 'openssl x509'"
                 ));
             }
             label if label.ends_with("KEY") => has_key = true,
             label if label.ends_with("PARAMETERS") => {}
             label => {
                 return Err(format!(
-                    "holds a '{label}' (block {number}) where certificates belong"
+                    "contains a '{label}' (block {number}) where a certificate is expected"
                 ));
             }
         }
     }
     match (found.is_empty(), has_key) {
         (false, _) => Ok(found),
-        (true, true) => Err("holds no certificate, but a key".to_owned()),
+        (true, true) => Err("contains no certificate, only a key".to_owned()),
         (true, false) => Err(no_pem(content, "certificate", "x509")),
     }
 }
@@ -112,24 +112,24 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
             Some(_) if all.iter().any(|block| block.label == "ENCRYPTED PRIVATE KEY") => {
                 ENCRYPTED.to_owned()
             }
-            Some(_) => "holds no private key that can be used: it takes PEM, PKCS#8, PKCS#1 or SEC1, without a passphrase".to_owned(),
+            Some(_) => "contains no private key in a supported format: use PEM (PKCS#8, PKCS#1 or SEC1) without a passphrase".to_owned(),
             None => no_pem(content, "private key", "pkey"),
         });
     };
     if !is_whole(&key.der) {
-        return Err("holds a private key that is cut off or damaged; copy it again".to_owned());
+        return Err("contains a truncated or damaged private key: copy it again".to_owned());
     }
     for (identifier, curve) in MISSING_CURVES {
         if find(&key.der, identifier).is_some() {
             return Err(format!(
-                "holds a {curve} key, which TLS here cannot use: make one of P-256, P-384, Ed25519 or RSA, and a certificate for it"
+                "contains a {curve} key, which is not supported: create a P-256, P-384, Ed25519 or RSA key, and a certificate for it"
             ));
         }
     }
     Ok(key.clone())
 }
 
-const ENCRYPTED: &str = "holds a private key with a passphrase, which nobody could type here: write it without one, with 'openssl pkey -in FILE -out NEW'";
+const ENCRYPTED: &str = "contains a private key with a passphrase, which is not supported: remove the passphrase with 'openssl pkey -in FILE -out NEW'";
 
 /// Returns the error for a file without any PEM block.
 fn no_pem(content: &[u8], what: &str, tool: &str) -> String {
@@ -137,9 +137,9 @@ fn no_pem(content: &[u8], what: &str, tool: &str) -> String {
         None => "is empty".to_owned(),
         // DER files start with a SEQUENCE tag.
         Some(0x30) => format!(
-            "holds no {what} as text: it is a binary (DER) file; make PEM of it with 'openssl {tool} -inform der -in FILE -out NEW'"
+            "contains no {what} in PEM format: it is a binary (DER) file; convert it with 'openssl {tool} -inform der -in FILE -out NEW'"
         ),
-        Some(_) => format!("holds no {what}: it takes PEM, which begins with '-----BEGIN'"),
+        Some(_) => format!("contains no {what}: expected PEM, which starts with '-----BEGIN'"),
     }
 }
 
@@ -159,22 +159,20 @@ fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
     let is_letter = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || " #".contains(c);
     let label = label
         .filter(|label| label.chars().all(is_letter))
-        .ok_or_else(|| format!("is damaged: the line that begins block {number} is not whole"))?;
+        .ok_or_else(|| format!("is damaged: the BEGIN line of block {number} is incomplete"))?;
     let body = &text[label.len() + DASHES.len()..];
     let end = [END, label.as_bytes(), DASHES].concat();
     let length =
         find(body, DASHES).filter(|at| body[*at..].starts_with(&end)).ok_or_else(|| {
             format!(
-                "is cut off or damaged: block {number} ({label}) has no '-----END {label}-----'"
+                "is truncated or damaged: block {number} ({label}) has no '-----END {label}-----'"
             )
         })?;
     let (body, behind) = (&body[..length], &body[length + end.len()..]);
     if find(body, b"ENCRYPTED").is_some() && body.contains(&b':') {
         return Err(ENCRYPTED.to_owned());
     }
-    let damaged = || {
-        format!("is damaged: block {number} ({label}) holds characters that do not belong there")
-    };
+    let damaged = || format!("is damaged: block {number} ({label}) contains invalid characters");
     let base64 = letters(body).ok_or_else(damaged)?;
     let der = decode(&base64).ok_or_else(damaged)?;
     Ok((Block { label: label.to_owned(), der, base64 }, behind))
@@ -183,9 +181,9 @@ fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
 fn no_stray_end(text: &[u8], number: usize) -> Result<(), String> {
     match find(text, END) {
         None => Ok(()),
-        Some(_) => Err(format!(
-            "is damaged: before block {number} something ends that has no '-----BEGIN' line"
-        )),
+        Some(_) => {
+            Err(format!("is damaged: an END line before block {number} has no '-----BEGIN' line"))
+        }
     }
 }
 
@@ -302,13 +300,13 @@ mod tests {
     fn what_does_not_count_is_named() {
         for (content, why) in [
             (String::new(), "is empty"),
-            ("hello".to_owned(), "holds no certificate"),
-            (KEY.to_owned(), "but a key"),
+            ("hello".to_owned(), "contains no certificate"),
+            (KEY.to_owned(), "only a key"),
             (format!("{CERTIFICATE}{}", &CERTIFICATE[..40]), "block 2 (CERTIFICATE) has no"),
             (CERTIFICATE[28..].to_owned(), "has no '-----BEGIN' line"),
             (format!("{CERTIFICATE}\n{}", &CERTIFICATE[28..]), "before block 2"),
-            (CERTIFICATE.replace("MAMC", "MA?C"), "characters that do not belong"),
-            (CERTIFICATE.replace("MAMCAQU=", "MAMC"), "cut off or damaged: block 1"),
+            (CERTIFICATE.replace("MAMC", "MA?C"), "invalid characters"),
+            (CERTIFICATE.replace("MAMCAQU=", "MAMC"), "damaged certificate (block 1)"),
             (CERTIFICATE.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), "openssl x509"),
             (format!("{CERTIFICATE}{}", CERTIFICATE.replace("CERTIFICATE", "X509 CRL")), "block 2"),
         ] {

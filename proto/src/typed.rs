@@ -20,16 +20,18 @@ pub fn value(text: &str) -> &str {
 pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
     let text = value(text);
     if text.chars().any(char::is_control) {
-        return Err("holds a line end or another control character: write one path".to_owned());
+        return Err(
+            "contains a line break or another control character: specify a single path".to_owned()
+        );
     }
     let first = text.split('/').next().unwrap_or_default();
     match first {
         "~" => match home.filter(|home| !home.is_empty()) {
             Some(home) => Ok(Path::new(home).join(text[1..].trim_start_matches('/'))),
-            None => Err("begins with ~, and HOME is not set: write the whole path".to_owned()),
+            None => Err("starts with ~, but HOME is not set: use the full path".to_owned()),
         },
         first if first.starts_with(['~', '$']) => Err(format!(
-            "begins with {first}, which only a shell replaces: write the whole path (or ./{first})"
+            "starts with {first}, which only a shell expands: use the full path (or ./{first})"
         )),
         _ => Ok(PathBuf::from(text)),
     }
@@ -43,7 +45,8 @@ pub fn text(content: &[u8]) -> Result<String, String> {
         let units = pairs.iter().map(|pair| unit(*pair));
         let text: Result<String, _> = char::decode_utf16(units).collect();
         text.ok().filter(|_| rest.is_empty()).ok_or_else(|| {
-            "is cut off or damaged: it begins as UTF-16 and does not go on so".to_owned()
+            "is truncated or damaged: it has a UTF-16 byte order mark but is not valid UTF-16"
+                .to_owned()
         })
     };
     match content {

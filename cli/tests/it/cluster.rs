@@ -24,7 +24,7 @@ impl Cluster {
 
     pub(crate) fn start_with(change: impl FnOnce(&mut Config)) -> Self {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let broker = runtime.block_on(async {
             let mut config = Config::in_process(folder.path().join("data"));
             change(&mut config);
@@ -81,5 +81,5 @@ pub(crate) fn produce(folder: &Path, arguments: &[&str], lines: &[u8]) -> Output
         .expect("broker-cli starts");
     // Dropping the pipe closes the input. A command that fails may exit without reading all of it.
     let _ = child.stdin.take().expect("a pipe").write_all(lines);
-    child.wait_with_output().expect("broker-cli ends")
+    child.wait_with_output().expect("broker-cli exits")
 }

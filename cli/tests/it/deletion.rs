@@ -1,6 +1,6 @@
 //! Changes that delete records report how many, and prompt first on a terminal.
 
-#![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::fs;
 

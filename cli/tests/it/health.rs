@@ -5,7 +5,7 @@ use crate::{cli, stdout};
 #[test]
 fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
     runtime.block_on(cluster.create_topic("orders", 1));
     let servers = cluster.servers();
@@ -24,7 +24,7 @@ fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
         assert!(printed.contains("node 3") && !printed.contains("listen.advertise"), "{printed}");
         assert!(!patient.is_finished(), "it gave up, or reported a healthy cluster");
         runtime.block_on(cluster.start_node(2));
-        assert_eq!(stdout(&patient.join().expect("the command ends")), "healthy\n");
+        assert_eq!(stdout(&patient.join().expect("the command exits")), "healthy\n");
     });
     runtime.block_on(cluster.stop());
 }

@@ -104,7 +104,7 @@ fn a_record_that_is_refused_ends_produce_and_says_which_line() {
 #[test]
 fn health_ends_with_10_and_says_why_as_nodes_go_away() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     runtime.block_on(async {
         let cluster = highwater_testing::Cluster::start(3).await;
         cluster.create_topic("orders", 1).await;
@@ -185,9 +185,9 @@ fn services_are_listed_described_and_watched() {
     let nobody = cluster.cli(&["service", "describe", "pricing"]);
     assert_eq!(nobody.status.code(), Some(3), "{}", stderr(&nobody));
     let registration = cluster.runtime.block_on(async {
-        let client = Client::connect(&cluster.server).await.expect("it connects");
+        let client = Client::connect(&cluster.server).await.expect("the client connects");
         let instance = NewInstance::at("10.0.0.7:9000").attribute("requests", "pricing.requests");
-        client.registry().announce("pricing", instance).await.expect("it is announced")
+        client.registry().announce("pricing", instance).await.expect("the instance is registered")
     });
     let instance = serde_json::json!({
         "service": "pricing",
@@ -207,7 +207,7 @@ fn services_are_listed_described_and_watched() {
     assert_eq!(watched, serde_json::json!({"change": "up", "instance": instance}));
     let illegal = cluster.cli(&["service", "list", "a/b"]);
     assert_eq!(illegal.status.code(), Some(2), "{}", stderr(&illegal));
-    cluster.runtime.block_on(registration.close()).expect("it is taken out");
+    cluster.runtime.block_on(registration.close()).expect("the instance is deregistered");
     assert_eq!(cluster.json(&["service", "list", "-o", "json"]), serde_json::json!([]));
 }
 
@@ -217,14 +217,14 @@ fn a_service_is_asked() {
     let nobody = cluster.cli(&["service", "ask", "pricing", "tea"]);
     assert_eq!(nobody.status.code(), Some(3), "{}", stderr(&nobody));
     let _answering = cluster.runtime.block_on(async {
-        let client = Client::connect(&cluster.server).await.expect("it connects");
+        let client = Client::connect(&cluster.server).await.expect("the client connects");
         let answer = |asked: Payload| async move {
             match &asked.value[..] {
                 b"tea" => Ok(Payload::from("250 cents")),
-                _ => Err(ServiceError::new("UNKNOWN_ITEM", "there is no such thing")),
+                _ => Err(ServiceError::new("UNKNOWN_ITEM", "no such item")),
             }
         };
-        client.service("pricing").answer_raw(answer).await.expect("it is announced")
+        client.service("pricing").answer_raw(answer).await.expect("the instance is registered")
     });
     assert_eq!(cluster.done(&["service", "ask", "pricing", "tea"]), "250 cents\n");
     assert_eq!(cluster.done(&["service", "ask", "pricing", "tea", "--all"]), "250 cents\n");
@@ -232,7 +232,7 @@ fn a_service_is_asked() {
     assert_eq!(json, serde_json::json!({"value": "250 cents", "headers": []}));
     let failed = cluster.cli(&["service", "ask", "pricing", "gold"]);
     assert_eq!(failed.status.code(), Some(1));
-    assert!(stderr(&failed).contains("UNKNOWN_ITEM: there is no such thing"));
+    assert!(stderr(&failed).contains("UNKNOWN_ITEM: no such item"));
 }
 
 #[test]

@@ -151,12 +151,14 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
         let fits = append_snappy_block(data, bytes_max, &mut out)?;
         return Ok(fits.then_some(out));
     }
-    let mut rest = data.get(XERIAL_HEADER.len()..).ok_or(damaged("the snappy header is cut"))?;
+    let mut rest =
+        data.get(XERIAL_HEADER.len()..).ok_or(damaged("the snappy header is truncated"))?;
     while !rest.is_empty() {
-        let (length, behind) = rest.split_first_chunk().ok_or(damaged("a snappy length is cut"))?;
+        let (length, behind) =
+            rest.split_first_chunk().ok_or(damaged("a snappy length is truncated"))?;
         let length = u32::from_be_bytes(*length) as usize;
         let (block, behind) =
-            behind.split_at_checked(length).ok_or(damaged("a snappy block is cut"))?;
+            behind.split_at_checked(length).ok_or(damaged("a snappy block is truncated"))?;
         if !append_snappy_block(block, bytes_max, &mut out)? {
             return Ok(None);
         }
@@ -170,7 +172,7 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
 fn append_snappy_block(block: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> io::Result<bool> {
     let stated = snap::raw::decompress_len(block)?;
     if stated > block.len().saturating_mul(SNAPPY_EXPANSION_MAX) {
-        return Err(damaged("a snappy block cannot be as large as it says"));
+        return Err(damaged("a snappy block declares an impossible size"));
     }
     let start = out.len();
     if stated > bytes_max - start {

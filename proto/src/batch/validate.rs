@@ -148,11 +148,19 @@ pub(super) fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     if header.is_idempotent() {
         if header.producer_epoch < 0 {
             let epoch = i64::from(header.producer_epoch);
-            return invalid("producer epoch", epoch, "a producer id needs one from 0 on");
+            return invalid(
+                "producer epoch",
+                epoch,
+                "it must not be negative if a producer id is set",
+            );
         }
         if header.base_sequence < 0 {
             let sequence = i64::from(header.base_sequence);
-            return invalid("base sequence", sequence, "a producer id needs one from 0 on");
+            return invalid(
+                "base sequence",
+                sequence,
+                "it must not be negative if a producer id is set",
+            );
         }
     }
     Ok(())

@@ -80,7 +80,7 @@ fn config_check_reads_the_files_that_the_configuration_names() {
     assert_eq!(check(&issued.certificate).0, Some(0));
     let (code, said) = check(&issued.key);
     assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("tls.cert_file") && said.contains("holds no certificate"), "{said}");
+    assert!(said.contains("tls.cert_file") && said.contains("contains no certificate"), "{said}");
     assert!(!dir.path().join("data").exists());
 }
 

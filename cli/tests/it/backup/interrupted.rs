@@ -30,7 +30,7 @@ impl Gated {
             _ => Err(BrokerError::NotReady { why: "paused by the test".to_owned() }),
         });
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let mut config = Config::in_process(folder.path().join("data"));
         config.topics.retention_check_ms = 10;
         let options = BrokerOptions { screen: Some(hook), ..BrokerOptions::default() };

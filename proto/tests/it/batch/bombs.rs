@@ -95,11 +95,11 @@ fn sizes_that_compressed_data_merely_states_are_not_believed() {
     let framed = [XERIAL_HEADER, &[0, 0, 0, 4], one_mib].concat();
     let framed_length = [XERIAL_HEADER, &[0xff, 0xff, 0xff, 0xff], one_mib].concat();
     let cases: [(&[u8], &str); 5] = [
-        (four_gib, "a snappy block cannot be as large as it says"),
-        (one_mib, "a snappy block cannot be as large as it says"),
-        (&framed, "a snappy block cannot be as large as it says"),
-        (&framed_length, "a snappy block is cut"),
-        (&XERIAL_HEADER[..9], "the snappy header is cut"),
+        (four_gib, "a snappy block declares an impossible size"),
+        (one_mib, "a snappy block declares an impossible size"),
+        (&framed, "a snappy block declares an impossible size"),
+        (&framed_length, "a snappy block is truncated"),
+        (&XERIAL_HEADER[..9], "the snappy header is truncated"),
     ];
     for (body, expected) in cases {
         match refusal(Compression::Snappy, body) {

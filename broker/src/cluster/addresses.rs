@@ -1,11 +1,9 @@
-//! The address book: where the other nodes of the cluster are.
+//! The address book: the current addresses of the other nodes.
 //!
-//! Streams, proposals, registration, repair and joining all go by it. Metadata say where nodes are, but a node's own may be old: those of a
-//! new node come with a snapshot that was taken before its peers had joined, and after a restart with other addresses nobody's are right.
-//! So what other nodes tell counts too. Of two addresses the newer one wins: a node's address changes only when it starts, and its starts
-//! are counted.
-//!
-//! Owns: what was told, and which address counts. Never: asks anybody (`search` does).
+//! Streams, proposals, registration, repair and joining all use it. The local metadata may be
+//! stale: a new node's snapshot can predate its peers, and after a restart with new addresses every
+//! copy is wrong. So addresses reported by other nodes are used too. An address changes only at
+//! startup, so the one with the higher boot counter wins. `search` queries the other nodes.
 
 use std::collections::HashMap;
 
@@ -17,29 +15,30 @@ use tokio::sync::Notify;
 use super::metadata::Metadata;
 use super::{NodeId, ReplicaId};
 
-/// A node as another one told of it.
+/// A node as reported by a peer.
 #[derive(Clone, Debug)]
 struct Told {
-    /// Index of the metadata in which it was a member; 0 if that was not said.
+    /// Metadata index at which it was a member; 0 if not reported.
     index: u64,
     image: NodeImage,
 }
 
-/// See the module.
+/// Addresses reported by peers, overlaid on those in the metadata.
 #[derive(Default)]
 pub(super) struct AddressBook {
     told: Mutex<HashMap<NodeId, Told>>,
-    /// Something in it has changed.
+    /// Notified when an address changes.
     pub(super) changed: Notify,
 }
 
-/// How new it is what is said of a node: a new data directory brings a new replica of the metadata group, a start the next count.
+/// Orders reports about a node, newest last. A new data directory gets a higher metadata replica
+/// id, and each start a higher boot counter.
 fn age(node: &NodeImage) -> (ReplicaId, u64) {
     (node.metadata_replica_id, node.boot_counter)
 }
 
 impl AddressBook {
-    /// Takes in the nodes that another one knows, as of this index of the metadata; 0 if it does not say which.
+    /// Merges the nodes that a peer knew at metadata index `index` (0 if unknown).
     pub(super) fn tell(&self, nodes: Vec<NodeImage>, index: u64) {
         let mut is_news = false;
         let mut told = self.told.lock();
@@ -64,8 +63,8 @@ impl AddressBook {
         }
     }
 
-    /// Takes in what a node says of itself; `boot_counter` is 0 if it is of a version that does not count for others. Answers with its id and
-    /// address if that was news. Who is not known by its data directory is nobody.
+    /// Records a node's own report of its address. Returns its id and address if the address
+    /// changed. Unknown incarnations are ignored. Older versions send no `boot_counter` (0).
     pub(super) fn introduce(
         &self,
         metadata: &Metadata,
@@ -97,20 +96,20 @@ impl AddressBook {
         is_news.then_some((id, address))
     }
 
-    /// The nodes of the cluster: as these metadata have them, or newer.
+    /// Returns the nodes in `metadata`, updated with any newer reports.
     pub(super) fn nodes(&self, metadata: &Metadata) -> LiteMap<NodeId, NodeImage> {
         let mut nodes = metadata.nodes.clone();
         for (id, Told { index, image }) in &*self.told.lock() {
             match nodes.get_mut(id) {
                 Some(known) if age(image) < age(known) => {}
                 Some(known) if known.incarnation == image.incarnation => {
-                    // Whether it leaves, and all else that does not come with a start, the metadata know better.
+                    // The metadata is authoritative for fields that a restart does not change.
                     known.boot_counter = image.boot_counter;
                     known.internal_address.clone_from(&image.internal_address);
                     known.listeners.clone_from(&image.listeners);
                 }
                 Some(known) => known.clone_from(image),
-                // Who is not in newer metadata has left.
+                // A node that is absent from newer metadata has left.
                 None if *index > 0 && *index <= metadata.applied_index => {}
                 None if metadata.removed_nodes.contains(id) => {}
                 None => _ = nodes.insert(*id, image.clone()),
@@ -119,7 +118,7 @@ impl AddressBook {
         nodes
     }
 
-    /// This node has caught up: who belongs to the cluster is in its metadata from now on.
+    /// Drops reports of non-members, once the local metadata has caught up.
     pub(super) fn caught_up(&self, metadata: &Metadata) {
         self.told.lock().retain(|id, _| metadata.nodes.contains_key(id));
         self.changed.notify_one();
@@ -201,7 +200,7 @@ mod tests {
         assert_eq!(book.introduce(&known, &moved, 6), Some((1, "new".to_owned())));
         assert_eq!(book.introduce(&known, &moved, 6), None, "no news");
         assert_eq!(addresses(&book, &known), listed(&[(1, "new"), (2, "h2")]));
-        // It registers its next start: the metadata know better again.
+        // Once it registers its next start, the metadata wins again.
         let later = metadata(950, &[node(1, 1, 7, "newest")]);
         assert_eq!(addresses(&book, &later), listed(&[(1, "newest")]));
     }

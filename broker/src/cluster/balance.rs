@@ -1,7 +1,6 @@
-//! Keeps the load of the nodes even: replicas when an operator asks for it, leaders by itself.
+//! Balances load across nodes: replicas on an operator's request, leaders automatically.
 //!
-//! Owns: what is proposed of a plan, and the pace at which leaderships go back to where they belong. Never: makes the plan
-//! (`placement` does) or carries it out (`reassignment` does, a few partitions at a time).
+//! `placement` computes the plan, and `reassignment` executes it a few partitions at a time.
 
 use std::time::Duration;
 
@@ -11,25 +10,25 @@ use super::placement::{self, Loads};
 use super::{GroupId, NodeId};
 use crate::error::BrokerError;
 
-/// Pause between two leaderships that are handed back: elections and clients' redirects should not come all at once.
+/// Delay between leadership transfers, to spread out elections and client redirects.
 const HAND_BACK_PAUSE: Duration = Duration::from_millis(100);
-/// Moves of a plan that one call puts on their way; another call goes on from there.
+/// Maximum number of moves that one call starts. A later call continues with the rest.
 const STARTED_MAX: usize = 1_000;
 
-/// A partition whose nodes change by a plan.
+/// A partition reassignment in a rebalance plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// Its nodes now, the preferred leader first.
+    /// The current nodes, preferred leader first.
     pub from: Vec<NodeId>,
-    /// Its nodes by the plan.
+    /// The planned nodes.
     pub to: Vec<NodeId>,
 }
 
-/// A partition as a plan knows it.
+/// Identifies a partition in a plan.
 #[derive(Clone)]
 struct Place {
     topic: String,
@@ -39,8 +38,9 @@ struct Place {
 }
 
 impl Node {
-    /// What would make replicas and preferred leaders even; with `execute` it is put on its way. Answers the plan and how many of
-    /// its moves were started. Partitions that move already are left alone.
+    /// Plans moves that balance replicas and preferred leaders, and starts them if `execute` is
+    /// set. Returns the plan and the number of moves started. Skips partitions that are already
+    /// being reassigned.
     pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
         self.shared_member_view()?;
         let metadata = self.metadata();
@@ -60,7 +60,7 @@ impl Node {
                 }
             }
         }
-        // With many partitions it takes a while.
+        // Planning is slow with many partitions.
         let plan = self.off_thread(move || placement::even_out(&nodes, loads, partitions)).await;
         let mut started = 0;
         for one in plan.iter().take(if execute { STARTED_MAX } else { 0 }) {
@@ -76,7 +76,7 @@ impl Node {
         Ok((shown.collect(), started))
     }
 
-    /// Runs until the node stops: hands partitions that this node leads and should not to their preferred leaders.
+    /// Periodically transfers leadership to the preferred leaders, until the node stops.
     pub(super) async fn leader_balance_loop(self) {
         let pause = match self.inner.config.leader_balance_ms {
             0 => return,
@@ -110,7 +110,8 @@ impl Node {
     }
 }
 
-/// Groups that another node should lead, with that node. Those that move, or would go to a node that leaves, stay where they are.
+/// Returns the Raft groups whose preferred leader is another node, with that node. Skips partitions
+/// being reassigned, and draining nodes.
 fn led_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
     let stays = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
     let partitions = metadata.topics.partitions();

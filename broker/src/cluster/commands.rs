@@ -1,7 +1,5 @@
-//! Changing the cluster's metadata: through the metadata group's leader, wherever that is.
-//!
-//! Owns: finding that leader, trying again, and waiting until this node sees the effect. Never: the commands' meaning
-//! (`metadata`).
+//! Proposes metadata commands: finds the metadata leader, retries, and waits until the command is
+//! applied locally. `metadata` defines what each command does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,22 +22,22 @@ use super::view::TopicView;
 use super::{GroupId, METADATA_GROUP};
 use crate::error::BrokerError;
 
-/// Longest wait for the metadata group.
+/// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest wait for the leaders of a new topic; it exists by then, whether they are there or not.
+/// Timeout for a new topic's leader elections. The topic exists even if it expires.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between two tries to find the metadata group's leader.
+/// Backoff between attempts to reach the metadata leader.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Producer ids leased at once.
+/// Number of producer ids in one lease.
 const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
 
 impl Node {
-    /// A handle whose metadata commands are applied only while `authorization` holds.
+    /// Returns a handle whose metadata commands are applied only while `authorization` holds.
     pub(crate) fn authorized_by(&self, authorization: Option<Authorization>) -> Self {
         Self { inner: Arc::clone(&self.inner), authorization: authorization.map(Arc::new) }
     }
 
-    /// Adds what the state machine is to check before it applies the command.
+    /// Adds the preconditions that the state machine checks before applying the command.
     fn add_checks(&self, command: &mut MetadataCommand) {
         let metadata = self.metadata();
         if metadata.feature_level < CHECKED_COMMANDS_LEVEL {
@@ -53,7 +51,7 @@ impl Node {
             let (topics_max, partitions_max) = (config.topics_max, config.partitions_max);
             command.limits = Some(TopicLimits { topics_max, partitions_max });
         }
-        // Other commands recognize a repetition by themselves, unless it fails the authorization.
+        // Other commands are idempotent, but a retry could still fail authorization.
         let needs_id = matches!(
             command.command,
             Some(
@@ -70,8 +68,8 @@ impl Node {
         }
     }
 
-    /// Applies a command to the metadata group, through its leader wherever that is, and waits until this node has applied it
-    /// too. A refusal by the state machine becomes the matching [`BrokerError`].
+    /// Proposes a command through the metadata leader, and waits until this node has applied it. A
+    /// rejection by the state machine becomes the matching [`BrokerError`].
     pub async fn propose_metadata(
         &self,
         mut command: MetadataCommand,
@@ -104,7 +102,7 @@ impl Node {
         Ok(outcome)
     }
 
-    /// One try; an error is worth another.
+    /// Makes one attempt. Every error is retriable.
     async fn try_propose(&self, command: &MetadataCommand) -> Result<MetadataOutcome, BrokerError> {
         let leader = self.metadata_leader();
         if leader == self.id() {
@@ -124,8 +122,9 @@ impl Node {
         }
     }
 
-    /// The same on this node only: `NotLeader` unless it leads the metadata group. What NodeService.ProposeMetadata calls. The
-    /// outcome may be a refusal by the state machine.
+    /// Proposes a command without forwarding it, for `NodeService.ProposeMetadata`. Fails with
+    /// `NotLeader` unless this node is the metadata leader. The outcome may be a rejection by the
+    /// state machine.
     pub async fn propose_metadata_here(
         &self,
         command: MetadataCommand,
@@ -144,8 +143,8 @@ impl Node {
     pub(super) async fn wait_applied(&self, index: u64) -> Result<(), BrokerError> {
         let mut view = self.inner.metadata.applied.subscribe();
         let applied = view.wait_for(|metadata| metadata.applied_index >= index);
-        // What it answers with locks the metadata, for as long as it lives: it must be gone before they are read again, since a
-        // change that waits to be published keeps new readers out.
+        // `wait_for` returns a read guard. Drop it before reading the metadata again: a waiting
+        // writer blocks new readers.
         let is_applied =
             tokio::time::timeout(COMMAND_TIMEOUT, applied).await.is_ok_and(|seen| seen.is_ok());
         match is_applied {
@@ -159,8 +158,8 @@ impl Node {
         }
     }
 
-    /// Creates a topic: checks name and limits, places replicas, proposes, waits until the partitions have leaders.
-    /// `replication_factor` 0 means the default. The configuration has been checked by the caller.
+    /// Creates a topic and waits until its partitions have leaders. A `replication_factor` of 0
+    /// selects the default. The caller must have validated `config`.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -184,7 +183,7 @@ impl Node {
         self.wait_for_leaders(name).await
     }
 
-    /// Whether there could be such a topic, and how many replicas it would have: 0 asks for the default.
+    /// Validates a new topic and returns its replication factor. 0 selects the default.
     pub(crate) fn check_new_topic(
         &self,
         name: &str,
@@ -212,8 +211,8 @@ impl Node {
         }
     }
 
-    /// Gives a topic more partitions, so that it has `partitions`, and waits until they have leaders. Nothing that is there moves; keys
-    /// go to other partitions than before.
+    /// Grows a topic to `partitions` partitions and waits until they have leaders. Existing records
+    /// stay in place, but keys map to different partitions afterwards.
     pub async fn add_partitions(
         &self,
         name: &str,
@@ -274,7 +273,7 @@ impl Node {
         topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
     }
 
-    /// A producer id that no one else has.
+    /// Allocates a producer id that is unique in the cluster.
     pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
         let mut left = self.inner.metadata.producer_ids.lock().await;
         // Ids leased before a deletion or recovery would make a new producer look like a lost one.
@@ -294,7 +293,7 @@ impl Node {
     }
 
     /// Records that a partition is about to be truncated to `end_offset`, so that coordinators
-    /// rewind committed offsets before new events take them. Does nothing during an upgrade.
+    /// rewind committed offsets before new events reuse them. Does nothing during an upgrade.
     pub(super) async fn record_recovery(
         &self,
         group_id: GroupId,
@@ -317,7 +316,7 @@ fn too_many_partitions(limit: String) -> BrokerError {
     BrokerError::Overloaded { what: "number of partitions (limits.partitions)", limit }
 }
 
-/// How many partitions a topic lacks; an error if it has more than that.
+/// Returns how many partitions to add to reach `wanted`. Fails if the topic already has more.
 pub(crate) fn check_partitions(topic: &TopicView, wanted: u32) -> Result<u32, BrokerError> {
     let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
     wanted.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
@@ -329,8 +328,8 @@ pub(crate) fn check_partitions(topic: &TopicView, wanted: u32) -> Result<u32, Br
     })
 }
 
-/// The feature level of the cluster from which on a command may be proposed: then all nodes understand it. A new command, or a new
-/// field that a state machine must not overlook, comes with the next level.
+/// Returns the cluster feature level at which all nodes understand a command. A new command, or a
+/// new field that a state machine must not ignore, requires a new level.
 fn needed_level(command: &Command) -> u32 {
     match command {
         Command::CreateTopic(_)
@@ -346,7 +345,7 @@ fn needed_level(command: &Command) -> u32 {
         | Command::RetireNode(_)
         | Command::AddPartitions(_)
         | Command::RaiseFeatureLevel(_) => 1,
-        // It raises the level itself: the nodes that were lost cannot be waited for.
+        // This command raises the level itself, because it cannot wait for the lost nodes.
         Command::RecoverMetadata(_) => 1,
         Command::GrantLease(_) | Command::EndLeases(_) => 2,
         Command::ReplaceMetadataReplica(_) => 3,
@@ -357,7 +356,8 @@ fn needed_level(command: &Command) -> u32 {
     }
 }
 
-/// `cluster` is 0 while this node knows nothing of its cluster; what a node says then is of the first level.
+/// Fails if the command needs a higher feature level than `cluster`. A level of 0 (no metadata yet)
+/// is treated as 1.
 fn check_level(
     command: &MetadataCommand,
     needed: fn(&Command) -> u32,
@@ -375,12 +375,12 @@ fn check_level(
     }
 }
 
-/// A command in the encoding of this version.
+/// Wraps a command in the current envelope version.
 pub(crate) fn command(command: Command) -> MetadataCommand {
     MetadataCommand { version: 1, command: Some(command), ..MetadataCommand::default() }
 }
 
-/// Turns a refusal by the state machine into the error that clients know.
+/// Converts a rejection by the state machine into a client error.
 fn accepted(
     outcome: MetadataOutcome,
     command: &MetadataCommand,
@@ -423,7 +423,7 @@ mod tests {
     fn a_command_waits_for_the_level_that_all_nodes_understand() {
         let raise = internal::RaiseFeatureLevel::default();
         let command = command(Command::RaiseFeatureLevel(raise));
-        // Before a node knows its cluster, what it says is of the first level.
+        // A node without metadata assumes level 1.
         for cluster in [0, 1, 2] {
             check_level(&command, needed_level, cluster).unwrap();
         }

@@ -1,7 +1,7 @@
-//! The cluster in ordinary maps, for programs that embed the broker.
+//! Copies the cluster view into ordinary maps, for programs that embed the broker.
 //!
-//! Owns: that such a copy is made only for whoever asks. Never: serves the broker itself, which reads the shared view: a copy takes as long
-//! as there are partitions.
+//! A copy takes time linear in the number of partitions, so it is made only on demand. The broker
+//! itself reads the shared view.
 
 use std::sync::Arc;
 
@@ -14,25 +14,28 @@ use super::view::ClusterView;
 use crate::error::BrokerError;
 
 impl Node {
-    /// The cluster as this node knows it. The first call after a change copies the lists of topics and leaders.
+    /// Returns this node's view of the cluster. The first call after a change copies the lists of
+    /// topics and leaders.
     pub fn view(&self) -> Arc<ClusterView> {
         self.shared_view().copied()
     }
 
-    /// The same, for answers about the cluster: once the node belongs to one, and knows what there was when it started. Until then
-    /// `NotReady` with what it waits for; the view may be as old as the node's last stop.
+    /// Returns the view once this node is a member and has caught up with the metadata since it
+    /// started. Until then the view may be stale, and this fails with `NotReady` and the reason.
     pub fn member_view(&self) -> Result<Arc<ClusterView>, BrokerError> {
         Ok(self.shared_member_view()?.copied())
     }
 
-    /// Changes whenever [`Node::view`] does. While a receiver lives, every change of the cluster makes that copy.
+    /// Subscribes to changes of [`Node::view`]. While a receiver exists, every change copies the
+    /// view.
     pub fn watch_view(&self) -> watch::Receiver<Arc<ClusterView>> {
         let MetadataClient { view, copied_view, subscribing, .. } = &self.inner.metadata;
         let _one_at_a_time = subscribing.lock();
         let mut views = copied_view.subscribe();
-        // Only the first one takes the channel's lock: a later one may be reading through another receiver.
+        // Only the first subscriber takes the channel's lock: a later one may hold a borrow through
+        // another receiver.
         if copied_view.receiver_count() == 1 {
-            // While this is held no view is made, and those after it find the receiver.
+            // This borrow blocks new views, and later ones will see the receiver.
             let current = view.borrow();
             copied_view.send_replace(current.copied());
             views.mark_unchanged();
@@ -40,7 +43,8 @@ impl Node {
         views
     }
 
-    /// Tells whoever watches of a new view. Called under the lock of the shared view, so that they are never behind it.
+    /// Publishes a copy to subscribers, if any. Called under the shared view's lock, so that they
+    /// never lag it.
     pub(super) fn publish_copy(&self, view: &SharedView) {
         let copied_view = &self.inner.metadata.copied_view;
         if !copied_view.is_closed() {

@@ -1,7 +1,5 @@
-//! What this node hears from its peers.
-//!
-//! Owns: who is let in (cluster, node, incarnation, boot counter), and when each peer's last message came. Never: the
-//! streams themselves.
+//! Handles events from peer streams: validates handshakes (cluster, node, incarnation, boot
+//! counter), tracks liveness and delivers batches.
 
 use highwater_proto::internal::{NodeImage, PeerBatch, PeerHello};
 
@@ -12,7 +10,7 @@ use super::peer::PeerEvents;
 use crate::error::BrokerError;
 
 impl Node {
-    /// Checks who a peer says it is against what the cluster knows of that node.
+    /// Validates a peer's handshake against the cluster's record of that node.
     fn admit(&self, hello: &PeerHello) -> Result<(), BrokerError> {
         let refuse = |why: String| Err(BrokerError::InvalidArgument { field: "hello".into(), why });
         let inner = &self.inner;
@@ -30,7 +28,8 @@ impl Node {
         if metadata.removed_nodes.contains(&hello.node_id) {
             return refuse(removed_message(hello.node_id));
         }
-        // Without metadata nobody is let in: nothing would say which directories are old copies.
+        // Reject every peer until there is metadata: stale copies of a data directory cannot be
+        // detected without it.
         let known = match metadata.nodes.is_empty() {
             true => None,
             false => inner.addresses.nodes(&metadata).remove(&hello.node_id),
@@ -91,7 +90,7 @@ impl PeerEvents for Node {
 
     fn hello_answered(&self, answer: &PeerHello) -> Result<(), BrokerError> {
         self.admit(answer)?;
-        // A peer that has just come (back) knows nothing of who leads what.
+        // A peer that has just connected does not know the current leaders.
         let leaders = self.inner.leadership.own();
         if !leaders.is_empty() {
             let batch = PeerBatch { leaders, ..PeerBatch::default() };

@@ -67,7 +67,7 @@ pub(super) struct Fences {
     version: AtomicU64,
     /// Replicas that abandoned metadata had removed. The recovered metadata may still assign them.
     removed_replicas: Mutex<BTreeSet<ReplicaId>>,
-    /// Whether the other nodes have been asked for their fences since this one started.
+    /// Whether the other nodes have been queried for their fences since startup.
     is_checked: AtomicBool,
     file: SavedMessage<SavedFences>,
     /// Keeps an older state from overwriting a newer one.

@@ -1,8 +1,8 @@
 //! Spreads fences between nodes, and sets aside the replicas that they exclude (ADR 26).
 //!
-//! Fences travel in every stream handshake, and in a batch when they change. A node also asks for
-//! them: every node before it takes part in Raft after a start, and from then on those from which
-//! it receives nothing, since they may be refusing its streams.
+//! Fences travel in every stream handshake, and in a batch when they change. A node also polls for
+//! them: all nodes at startup, before it takes part in Raft, and afterwards the silent ones, which
+//! may be rejecting its streams.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::together::join_all;
 
 /// How long a node has to respond. One that drops packets delays the start of another by this.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval at which silent nodes are asked, and failed sends and saves are retried.
+/// Interval at which silent nodes are polled, and failed sends and saves are retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Node {
@@ -48,7 +48,7 @@ impl Node {
             && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
     }
 
-    /// Asks every node for its fences after a restart, then lets Raft traffic in.
+    /// Queries every node for its fences after a restart, then admits Raft traffic.
     pub(super) async fn check_fences_at_start(&self) {
         // The end of the metadata log may name nodes that its checkpoint does not.
         if let Some(replica) = self.replica(METADATA_GROUP) {
@@ -67,7 +67,8 @@ impl Node {
         self.inner.fences.set_checked();
     }
 
-    /// Asks nodes for their state and adopts their fences. Returns the responses of this cluster.
+    /// Queries nodes for their state and adopts their fences. Returns the responses from this
+    /// cluster.
     pub(super) async fn survey(
         &self,
         addresses: impl IntoIterator<Item = String>,
@@ -85,7 +86,7 @@ impl Node {
         (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)
     }
 
-    /// Runs until the node stops.
+    /// Spreads fences and polls for them until the node stops.
     pub(super) async fn fence_loop(self) {
         let work = async { futures::join!(self.spread_fences(), self.poll_silent_nodes()) };
         tokio::select! {
@@ -155,7 +156,7 @@ impl Node {
         };
         let mut is_done = true;
         for raft_group in on_disk.into_iter().filter(is_abandoned) {
-            // A repair ends by itself now, and a recovery puts its own replica in this place.
+            // A running repair will now abort, and a running recovery installs its own replica.
             if !self.inner.replicas.begin_repair(raft_group) {
                 is_done = false;
                 continue;

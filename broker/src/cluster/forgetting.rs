@@ -1,7 +1,8 @@
-//! Lets the cluster forget the ids of topics that were deleted long ago. Each is in the memory and in every snapshot of every node.
+//! Expires the tombstones (ids) of deleted topics, which every node keeps in memory and in
+//! snapshots.
 //!
-//! Owns: when that is safe. A node that still has data of a topic needs the id to know that it may go, and who created the topic may ask for
-//! it again for a while. Never: deletes data; that an id is missing is no reason to.
+//! A tombstone is needed while any node still has the topic's data, and while the command that
+//! created the topic may be retried. A missing id never causes data to be deleted.
 
 use std::time::Duration;
 
@@ -15,27 +16,27 @@ use super::node::Node;
 use crate::maps::IntoMap;
 use crate::together::join_all;
 
-/// How long an id is kept at least. Nobody asks for a topic again after so long.
+/// Minimum age of an expired tombstone. No `CreateTopic` is retried for this long.
 const KEPT_MIN: Duration = Duration::from_secs(3_600);
-/// Pause between two looks.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);
-/// Ids that go by one command.
+/// Maximum number of ids in one command.
 const TOGETHER_MAX: usize = 10_000;
 
-/// Deleted topics, by id, since this node noticed.
+/// When this node first saw each tombstone, by topic id.
 #[derive(Default)]
 struct Deletions(LiteMap<String, Noticed>);
 
 #[derive(Clone, Copy)]
 struct Noticed {
-    /// By the monotonic clock.
+    /// Monotonic time.
     at: Duration,
-    /// The index of the metadata then: the deletion comes no later.
+    /// The applied metadata index at that time: an upper bound on the index of the deletion.
     index: u64,
 }
 
 impl Deletions {
-    /// Takes in what is deleted by now. Answers what has been for long enough, with an index by which it was.
+    /// Records new tombstones. Returns those old enough to expire, each with an upper bound on the
+    /// index of its deletion.
     fn look(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
         let just_now = Noticed { at: now, index: metadata.applied_index };
         let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
@@ -47,7 +48,8 @@ impl Deletions {
 }
 
 impl Node {
-    /// Runs until the node stops. Every node keeps the time, so that another leader need not begin anew.
+    /// Expires tombstones until the node stops. Every node tracks their age, so that a new leader
+    /// need not restart the timers.
     pub(super) async fn forget_loop(self) {
         let mut deletions = Deletions::default();
         loop {
@@ -57,7 +59,7 @@ impl Node {
             }
             let metadata = self.metadata();
             let old = deletions.look(&metadata, self.inner.deps.clock.monotonic());
-            // While a node is down nobody need be asked: all have to answer.
+            // Every node must respond, so skip the round while one is down.
             let is_whole = || metadata.nodes.keys().all(|node| self.is_alive(*node));
             if old.is_empty() || self.settled_metadata_replica().is_none() || !is_whole() {
                 continue;
@@ -84,7 +86,8 @@ impl Node {
         }
     }
 
-    /// What was deleted up to this index of the metadata is gone from the disks of all nodes; 0 if one of them does not say so.
+    /// Returns the metadata index up to which every node has removed the data of deleted topics; 0
+    /// if any node does not report one.
     async fn clean_index_of_all(&self) -> u64 {
         let cluster_id = self.inner.membership.cluster_id();
         let asked = self.other_nodes().into_values().map(|address| {
@@ -127,7 +130,7 @@ mod tests {
         assert_eq!(deletions.look(&metadata(9, &["a", "b"]), minutes(30)), []);
         let a = ("a".to_owned(), 7);
         assert_eq!(deletions.look(&metadata(11, &["a", "b"]), minutes(60)), [a]);
-        // Forgotten by the cluster: if it is there again, that is another deletion.
+        // An expired id that reappears is a new deletion.
         assert_eq!(deletions.look(&metadata(12, &["b"]), minutes(61)), []);
         let b = ("b".to_owned(), 9);
         assert_eq!(deletions.look(&metadata(13, &["a", "b"]), minutes(90)), [b]);
@@ -161,7 +164,7 @@ mod tests {
         let delete = DeleteTopic { name: topic.name.clone(), id: topic.id.clone() };
         node.propose_metadata(command(Command::DeleteTopic(delete))).await.unwrap();
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1);
-        // Two looks: the first one notices it.
+        // Expiry takes two polls: the first only records the tombstone.
         tokio::time::sleep(LOOK_PAUSE + Duration::from_secs(1)).await;
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1, "it is not an hour old");
         *clock.ahead.lock() += KEPT_MIN;

@@ -1,8 +1,8 @@
-//! How a cluster comes into being: once, from seeds that all answer, are all empty and all hold the same seed list.
+//! Bootstraps ("founds") a cluster, once, from seeds that are all reachable, all empty and all
+//! configured with the same seed list.
 //!
-//! Owns: the promise on disk and the coordinator's steps. The first seed of the list coordinates; every seed persists its
-//! promise before any of them is a member, so that no two clusters can be founded from one list. Never: joins a node to a cluster
-//! that exists (`joining` does).
+//! The first seed coordinates. Every seed persists a promise before any of them becomes a member,
+//! so one seed list can never produce two clusters. `joining` adds nodes to an existing cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,66 +18,67 @@ use super::saved_message::SavedMessage;
 use crate::error::BrokerError;
 use crate::together::join_all;
 
-/// The highest feature level that this software understands. A cluster starts at its founders' lowest.
+/// The highest feature level that this version supports. A new cluster starts at the lowest level
+/// among its seeds.
 pub const FEATURE_LEVEL: u32 = 6;
 
-/// Most members that are asked to let this node in, one after the other.
+/// Maximum number of members to which a join request is sent, in turn.
 const MEMBERS_ASKED_MAX: usize = 8;
 
-/// Of the promise file.
+/// Magic bytes of the promise file.
 pub(super) const MAGIC: [u8; 8] = *b"HWFOUNDG";
 
-/// What a node is before it belongs to a cluster.
+/// A node's side of the bootstrap protocol.
 pub(crate) struct Founder {
     pub(crate) calls: Arc<dyn PeerCalls>,
-    /// A later one replaces an older: only the first seed asks for promises, and it asks for another one only after every seed has
-    /// said that it belongs to no cluster.
+    /// The persisted promise. A newer one replaces it: only the first seed requests promises, and
+    /// only after every seed has reported that it belongs to no cluster.
     pub(crate) promises: SavedMessage<Founding>,
     pub(crate) seeds: Vec<String>,
     pub(crate) own: FoundingMember,
-    /// Whether rights are to count from the first second on.
+    /// Whether the cluster starts with authorization enforced.
     pub(crate) auth_is_on: bool,
-    /// What the last round found at the seeds; none before all of them answered.
+    /// The seeds as resolved by the last round; `None` until all have responded.
     pub(crate) seats: Mutex<Option<Seats>>,
 }
 
-/// What one round came to.
+/// The outcome of one bootstrap round.
 pub(crate) enum Round {
-    /// The cluster exists: become a member of it.
+    /// The cluster is bootstrapped, with this node as a member.
     Founded(Founding),
-    /// Not yet, and why, for people.
+    /// Bootstrap cannot proceed yet, for this human-readable reason.
     Waiting(String),
-    /// It was founded without this data directory: ask to join.
+    /// The cluster was bootstrapped without this data directory, so the node must join it.
     Exists {
-        /// Members, the best to ask first.
+        /// Addresses of members, in the order to try them.
         members: Vec<String>,
-        /// The cluster.
         cluster_id: String,
     },
 }
 
-/// The nodes that a seed list means. A node is known by what answers at its address, not by how that is spelt.
+/// The nodes that a seed list resolves to. A node is identified by the incarnation that responds at
+/// an address, not by the spelling of the address.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Seats {
-    /// Each node once, in the order of the list, with the seed that it answered at.
+    /// Each distinct node, in list order, with the seed address at which it responded.
     taken: Vec<(String, FoundingMember)>,
-    /// Every seed is written as its node writes its own address.
+    /// Whether every seed address equals its node's advertised address.
     is_plain: bool,
 }
 
 impl Seats {
-    /// Who sits there, by the incarnations of their data directories.
+    /// Returns the incarnations of the nodes' data directories.
     fn incarnations(&self) -> Vec<String> {
         self.taken.iter().map(|(_, member)| member.incarnation.clone()).collect()
     }
 }
 
-/// A seed that answered.
+/// A seed address and its response.
 type Answer<'a> = (&'a String, GetFoundingStateResponse);
 
 impl Founder {
-    /// Asks every seed where it stands and takes the next step, if there is one. `new_cluster_id` is used if this node
-    /// coordinates and has not begun yet.
+    /// Queries every seed and takes the next bootstrap step, if any. `new_cluster_id` is used if
+    /// this node coordinates and has no earlier attempt to resume.
     pub(crate) async fn round(&self, new_cluster_id: String) -> Round {
         let asked = join_all(self.seeds.iter().map(|seed| self.ask(seed))).await;
         let mut answers = Vec::new();
@@ -117,7 +118,8 @@ impl Founder {
         }
     }
 
-    /// Where a seed stands. This node may have none that listens yet.
+    /// Fetches a seed's state. This node's own state is built locally, because its listener may not
+    /// be up yet.
     async fn ask(&self, seed: &str) -> Result<GetFoundingStateResponse, PeerError> {
         if seed == self.own.internal_address {
             return Ok(GetFoundingStateResponse {
@@ -154,7 +156,7 @@ impl Founder {
                 first.cluster_id, answer.cluster_id
             ));
         }
-        // Those that the newest of them knows can let this node in too, where no seed can.
+        // Fall back to the nodes known to the most up-to-date seed.
         let newest = members.iter().max_by_key(|(_, answer)| answer.metadata_index);
         let told = newest.iter().flat_map(|(_, answer)| &answer.nodes);
         let told = told.map(|node| &node.internal_address).filter(|it| !self.seeds.contains(it));
@@ -165,7 +167,7 @@ impl Founder {
         }
     }
 
-    /// Who sits at the seeds.
+    /// Resolves the seeds to distinct nodes.
     fn seats(&self, answers: &[Answer<'_>]) -> Seats {
         let mut seats = Seats { taken: Vec::new(), is_plain: true };
         for ((seed, answer), place) in answers.iter().zip(1u64..) {
@@ -181,7 +183,8 @@ impl Founder {
         seats
     }
 
-    /// Where seeds are spelt differently from what their nodes tell others, what they tell must lead to them too: the cluster goes by that.
+    /// Checks that a node whose advertised address differs from its seed address is reachable there
+    /// too, because the cluster will use the advertised one.
     async fn check_advertised(&self, seats: &Seats) -> Result<(), String> {
         for (seed, member) in &seats.taken {
             let advertised = &member.internal_address;
@@ -202,7 +205,8 @@ impl Founder {
         Ok(())
     }
 
-    /// All must hold the same seed list: the same words, or, where they are spelt differently, words that mean the same nodes to each.
+    /// Checks that all seeds have the same seed list, either literally or after resolving it to
+    /// nodes.
     fn check_agreement(&self, seats: &Seats, answers: &[Answer<'_>]) -> Result<(), String> {
         let own = seats.incarnations();
         let agrees = |answer: &GetFoundingStateResponse| {
@@ -223,7 +227,7 @@ impl Founder {
         }
     }
 
-    /// The first seed's part: promise, collect promises, found, tell.
+    /// Runs the coordinator's step: persists its own promise, then collects the others.
     async fn coordinate(
         &self,
         seats: &Seats,
@@ -246,14 +250,15 @@ impl Founder {
         Round::Founded(founding)
     }
 
-    /// Where the other founders answered.
+    /// Returns the seed addresses of the other bootstrap members.
     fn others<'a>(&self, seats: &'a Seats) -> impl Iterator<Item = &'a String> {
         let own = self.own.incarnation.clone();
         let others = seats.taken.iter().filter(move |(_, member)| member.incarnation != own);
         others.map(|(seed, _)| seed)
     }
 
-    /// What to found: what was begun, if its members are still the same, else anew.
+    /// Returns the bootstrap proposal: the earlier one if its members are unchanged, or else a new
+    /// one.
     fn founding(
         &self,
         seats: &Seats,
@@ -270,7 +275,8 @@ impl Founder {
         if let Some(begun) = begun.as_ref().filter(|_| !seats.is_plain)
             && let Some(other) = begun.members.iter().find(|it| !is_in(&members, it))
         {
-            // Names may mean other nodes to others, and then that founding may have come about without this node hearing of it.
+            // Names may resolve differently on other nodes, so the earlier bootstrap may have
+            // completed without this node's knowledge.
             return Err(format!(
                 "this node has promised to found cluster {} with the one at {}, which its seeds do not name now. Write every node's address as \
                  all others reach it; or begin with an empty data directory, if that cluster never came to be",
@@ -291,7 +297,8 @@ impl Founder {
         }
     }
 
-    /// Tells the other seeds that the cluster exists. Those that do not hear it find out by asking.
+    /// Notifies the other seeds that the cluster exists. A seed that misses this finds out in its
+    /// next round.
     pub(crate) async fn confirm(&self, cluster_id: &str) {
         let Some(seats) = self.seats.lock().clone() else { return };
         for seed in self.others(&seats) {
@@ -302,16 +309,16 @@ impl Founder {
         }
     }
 
-    /// What this node, with this directory and this id, is in a founding; none if it is no member.
+    /// Returns the member of `founding` with this node's incarnation and id, if any.
     pub(crate) fn place_in<'a>(&self, founding: &'a Founding) -> Option<&'a FoundingMember> {
         founding.members.iter().find(|member| {
-            // Who has no id yet is given one.
+            // A node without an id accepts the assigned one.
             let is_id = [0, member.node_id].contains(&self.own.node_id);
             member.incarnation == self.own.incarnation && is_id
         })
     }
 
-    /// Who answers at the seeds, by their incarnations; empty before all of them do.
+    /// Returns the incarnations of the seeds; empty until all have responded.
     pub(crate) fn founders(&self) -> Vec<String> {
         self.seats.lock().as_ref().map(Seats::incarnations).unwrap_or_default()
     }
@@ -319,7 +326,7 @@ impl Founder {
     /// Checks a coordinator's request for a promise and persists it.
     pub(crate) fn promise(&self, founding: Founding) -> Result<(), BrokerError> {
         let refuse = |why: String| BrokerError::InvalidArgument { field: "founding".into(), why };
-        // Held until the promise is: a round that is under way must not miss it.
+        // Hold the lock until the promise is persisted, so that a concurrent round cannot miss it.
         let seats = self.seats.lock();
         let named = founding.members.iter().map(|member| &member.incarnation);
         let is_meant = |seats: &Seats| seats.incarnations().iter().eq(named.clone());

@@ -13,8 +13,8 @@ const ROOM_BYTES_MIN: u64 = 8 << 20;
 
 /// Whether the disk has had room since a write last failed for lack of it.
 ///
-/// The reserve cannot tell: it takes its space back moments after giving it up, although the
-/// next write would fail again.
+/// The reserve is no indicator: it reclaims its space moments after releasing it, although the next
+/// write would fail again.
 #[derive(Default)]
 pub(super) struct FullDisk(Mutex<FullDiskState>);
 

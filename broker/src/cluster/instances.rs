@@ -1,6 +1,5 @@
-//! Instances of services on their way to the metadata group: announcing, renewing, expiring.
-//!
-//! Never: what is announced; that changes by commands (`registry`).
+//! Registers, renews and expires service instances through the metadata group. `registry` holds the
+//! replicated state.
 
 use std::time::Duration;
 
@@ -15,13 +14,13 @@ use super::registry::{check_key, checked};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 
-/// Pause between two looks for leases that are over.
+/// Interval between checks for expired leases.
 pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait for a command that ends leases.
+/// Timeout for a command that removes expired leases.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Announces an instance of a service, under a new lease; answers with what is announced.
+    /// Registers a service instance under a new lease, and returns it as registered.
     pub async fn register_instance(
         &self,
         instance: v1::ServiceInstance,
@@ -33,7 +32,7 @@ impl Node {
         Ok(instance)
     }
 
-    /// Takes an instance out; not an error if it is not there.
+    /// Deregisters an instance. Succeeds if it is not registered.
     pub async fn deregister_instance(
         &self,
         service: String,
@@ -46,7 +45,7 @@ impl Node {
         self.propose_metadata(command(Command::EndLeases(end))).await.map(drop)
     }
 
-    /// Takes an instance out if it is still the one that is announced; not an error if it is not.
+    /// Deregisters an instance, unless its registration has been replaced or removed.
     pub(crate) async fn end_instance(
         &self,
         instance: &v1::ServiceInstance,
@@ -79,12 +78,13 @@ impl Node {
         }
     }
 
-    /// The metadata group's replica here, if it leads and knows what its predecessors have done.
+    /// Returns the local metadata replica if it is the leader and has applied the entries of
+    /// earlier terms.
     pub(super) fn settled_metadata_replica(&self) -> Option<PartitionHandle> {
         self.engine().get(METADATA_GROUP).filter(PartitionHandle::is_settled)
     }
 
-    /// Ends leases that were not renewed, for as long as this node leads the metadata group.
+    /// Expires leases that were not renewed, whenever this node is the metadata leader.
     pub(super) async fn lease_loop(self) {
         loop {
             tokio::select! {

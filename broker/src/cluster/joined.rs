@@ -1,4 +1,4 @@
-//! What a node was told when it joined its cluster, as a file of its data directory.
+//! Persists the response to this node's join request in the file `joined`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::replica::{NewReplica, PartitionSettings};
 const MAGIC: [u8; 8] = *b"HWJOINED";
 const FILE_NAME: &str = "joined";
 
-/// What a node was told when it joined, or when its replica of the metadata group was last replaced; none on a founding node.
+/// The response from when this node joined, or when its metadata replica was last replaced. A
+/// bootstrap node initially has none.
 pub(super) struct Joined(SavedMessage<JoinClusterResponse>);
 
 impl Joined {
@@ -22,19 +23,19 @@ impl Joined {
         SavedMessage::open(disk, data_dir.join(FILE_NAME), MAGIC).map(Self)
     }
 
-    /// The nodes there were when this one joined, and the index of the metadata that had them.
+    /// Returns the cluster's nodes at the time of the join, and the metadata index of that list.
     pub(super) fn nodes(&self) -> (Vec<NodeImage>, u64) {
         let joined = self.0.held().unwrap_or_default();
         (joined.nodes, joined.metadata_index)
     }
 
-    /// Takes what the node was told, durably, in the place of what there was.
+    /// Durably replaces the saved response.
     pub(super) fn hold(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
         self.0.hold(joined)
     }
 
-    /// The replica of the metadata group that a node which joined begins with: without members, so that it needs a snapshot, and
-    /// with the nodes there were, so that it lets them in.
+    /// Returns the initial metadata replica of a joined node. It has no Raft members, so that it
+    /// needs a snapshot, but lists the cluster's nodes, so that their streams are accepted.
     pub(super) fn metadata_replica(&self) -> Option<NewReplica> {
         let joined = self.0.held()?;
         let image = MetadataImage {

@@ -1,7 +1,8 @@
-//! How a node with an empty data directory joins a cluster that exists, and how a member learns that it is one no more.
+//! Joins a node with an empty data directory to an existing cluster, and detects when a member has
+//! been removed.
 //!
-//! Owns: the order in which a node becomes a member: the record of having joined, then the identity, then its replica of the metadata
-//! group, which begins empty and gets everything by snapshot. Never: decides who may join; the metadata group does.
+//! A joining node persists the join response, then its identity, then an empty metadata replica,
+//! which a snapshot fills. The metadata group decides whether a node may join.
 
 use std::time::Duration;
 
@@ -17,11 +18,12 @@ use super::node::Node;
 use super::peer::PeerError;
 use crate::error::BrokerError;
 
-/// Pause between two looks at whether the metadata group's leader still speaks to this node.
+/// Interval between checks that the metadata leader is still in contact with this node.
 const ISOLATION_PAUSE: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Asks one member after the other to be let in, and becomes one. The error says why not, for people; it is worth another try.
+    /// Sends a join request to each member in turn, and becomes a member. The error is
+    /// human-readable, and the caller should retry.
     pub(super) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
         let own = self.inner.membership.founder.own.clone();
         let asked = own.node_id;
@@ -43,7 +45,7 @@ impl Node {
                 }
                 Err(error) => {
                     refusals.push(error.to_string());
-                    // That is what the cluster decided; the others can only say the same.
+                    // The metadata group rejected the request, so other members would too.
                     if matches!(error, PeerError::Refused { reason, .. } if reason == "INVALID_ARGUMENT")
                     {
                         break;
@@ -71,7 +73,8 @@ impl Node {
         self.open_metadata().map_err(|error| self.unusable_metadata(error))
     }
 
-    /// Makes this node a member, before its first replica. False if it is one already.
+    /// Makes this node a member, before its first replica is created. Returns false if it already
+    /// is one.
     pub(super) fn enter(&self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
         self.inner.membership.enter(cluster_id, id, || {
             self.engine().set_node(id);
@@ -79,7 +82,7 @@ impl Node {
         })
     }
 
-    /// Answers NodeService.JoinCluster.
+    /// Handles `NodeService.JoinCluster`.
     pub async fn join_cluster(
         &self,
         request: JoinClusterRequest,
@@ -112,7 +115,8 @@ impl Node {
         })
     }
 
-    /// Runs until the node stops, or until a leader that has not spoken to it for a while says that it is no member any more.
+    /// Returns when the metadata leader, after losing contact with this node, rejects it as a
+    /// member.
     pub(super) async fn watch_membership(&self) {
         loop {
             let _ = tokio::time::timeout(
@@ -121,7 +125,7 @@ impl Node {
             )
             .await;
             if !self.is_caught_up() {
-                // Its replica of the metadata group began anew.
+                // The local metadata replica was replaced.
                 self.register().await;
             }
             if self.is_alive(self.metadata_leader()) {

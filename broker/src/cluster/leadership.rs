@@ -1,6 +1,4 @@
-//! Who leads which group, as far as this node knows: from its own replicas, and from what leaders tell.
-//!
-//! Owns: that knowledge. Never: decides who leads.
+//! Tracks the leader of each Raft group, from local replicas and from leaders' announcements.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,16 +11,16 @@ use super::{GroupId, NodeId};
 use crate::locks::{Ordered, Rank};
 use crate::shared_map::SharedMap;
 
-/// The leader and the term of groups.
+/// The leader and term of each Raft group.
 pub(crate) type Leaders = SharedMap<GroupId, (NodeId, u64)>;
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Only groups that have one.
+    /// Groups with a known leader.
     leaders: Leaders,
-    /// The latest terms of groups that have none in them yet.
+    /// The latest term of each group without a known leader.
     leaderless: BTreeMap<GroupId, u64>,
-    /// Won by this node since the last call of [`Leadership::take_won`].
+    /// Elections won by this node since the last call of [`Leadership::take_won`].
     won: Vec<LeaderStatus>,
 }
 
@@ -31,7 +29,7 @@ struct Known {
 pub(crate) struct Leadership {
     own: AtomicU64,
     known: Ordered<Mutex<Known>>,
-    /// Something changed.
+    /// Notified on every change.
     pub(crate) changed: Notify,
 }
 
@@ -44,7 +42,7 @@ impl Leadership {
         }
     }
 
-    /// The node has an id now. Before it leads anything.
+    /// Sets this node's id. Must be called before it leads any group.
     pub(crate) fn set_own(&self, own: NodeId) {
         self.own.store(own, Ordering::Release);
     }
@@ -53,14 +51,14 @@ impl Leadership {
         leader == self.own.load(Ordering::Acquire)
     }
 
-    /// A replica on this node, or the leader itself, says so. Older terms are ignored.
+    /// Records a leader reported by a local replica or by the leader itself. Ignores older terms.
     pub(crate) fn learn(&self, group: GroupId, leader: NodeId, term: u64) {
         let mut known = self.known.lock();
         let before = known.leaders.get(&group).copied();
         let before = before.or_else(|| Some((0, *known.leaderless.get(&group)?)));
         let (led_by, in_term) = before.unwrap_or_default();
         let is_news = term > in_term || (term == in_term && led_by != leader);
-        // Within a term a leader once known is not forgotten because one replica has not heard of it yet.
+        // Within a term, keep a known leader even if one replica does not know it yet.
         if !is_news || (term == in_term && leader == 0 && !self.is_own(led_by)) {
             return;
         }
@@ -78,7 +76,7 @@ impl Leadership {
         self.changed.notify_one();
     }
 
-    /// A replica left this node; what it knew may be stale.
+    /// Forgets a group whose replica left this node, because the entry may go stale.
     pub(crate) fn forget(&self, group: GroupId) {
         let mut known = self.known.lock();
         known.leaders.remove(&group);
@@ -87,12 +85,12 @@ impl Leadership {
         self.changed.notify_one();
     }
 
-    /// Groups with a known leader.
+    /// Returns the groups with a known leader.
     pub(crate) fn leaders(&self) -> Leaders {
         self.known.lock().leaders.clone()
     }
 
-    /// What this node leads.
+    /// Returns the groups that this node leads.
     pub(crate) fn own(&self) -> Vec<LeaderStatus> {
         let known = self.known.lock();
         let own = known.leaders.iter().filter(|(_, (leader, _))| self.is_own(*leader));

@@ -1,7 +1,7 @@
-//! When the leases of services' instances end.
+//! Tracks when the leases of service instances expire.
 //!
-//! Owns: the renewals, which only the metadata group's leader knows and only in memory. A node that becomes the leader knows of none: it gives every
-//! lease its whole duration from then on.
+//! Renewals exist only in the metadata leader's memory. A new leader therefore restarts every lease
+//! at its full duration.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,23 +10,25 @@ use highwater_proto::internal::EndedLease;
 
 use super::registry::{Lease, Registry};
 
-/// The most that a lease gets older between two looks or renewals: while this node stood still it could hear no renewal.
+/// Maximum advance of lease time between two polls or renewals. A stalled node cannot receive
+/// renewals, so a stall must not expire leases.
 const AGED_MAX: Duration = Duration::from_millis(500);
 
-/// When the leases end, on the leader of the metadata group.
+/// Lease deadlines, on the metadata leader.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
-    /// The leader epoch that this was learned in.
+    /// The leader epoch in which the deadlines were recorded.
     epoch: u64,
-    /// Time that passed for leases, and the monotonic clock when it was last moved on.
+    /// Lease time, which excludes stalls. `clock` is the monotonic time of its last advance.
     now: Duration,
     clock: Duration,
-    /// By the index that names the lease.
+    /// Deadlines in lease time, by the index at which the lease was granted.
     ends: HashMap<u64, Duration>,
 }
 
 impl Leases {
-    /// Lets time pass. In another epoch others heard the renewals since: nothing is known any more.
+    /// Advances lease time. A new epoch clears the deadlines, because another leader may have
+    /// received renewals.
     fn turn(&mut self, epoch: u64, clock: Duration) {
         let aged = clock.saturating_sub(self.clock);
         self.now += aged.min(AGED_MAX);
@@ -37,7 +39,7 @@ impl Leases {
         }
     }
 
-    /// Lets a lease last for its whole duration from now on; false if it is over.
+    /// Restarts a lease at its full duration. Returns false if it has expired.
     pub(super) fn renew(&mut self, epoch: u64, clock: Duration, lease: &Lease) -> bool {
         self.turn(epoch, clock);
         let end = self.ends.get(&lease.granted_index);
@@ -48,7 +50,7 @@ impl Leases {
         !is_over
     }
 
-    /// Looks at all leases there are; those that are over. New ones begin now.
+    /// Returns the expired leases, and starts the timers of new ones.
     pub(super) fn over(
         &mut self,
         epoch: u64,

@@ -1,6 +1,4 @@
-//! Starting a node, its background tasks, and stopping it.
-//!
-//! Owns: the order of both. Never: waits in `start` for other nodes.
+//! Starts and stops a node and its background tasks. `start` never waits for other nodes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -45,13 +43,13 @@ use crate::replica::{
 
 /// Threads that drive replicas.
 const WORKERS: usize = 1;
-/// Pause between two rounds of founding.
+/// Interval between bootstrap rounds, and between registration attempts.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(200);
-/// Pause after which own leaderships are told again, in case a message was lost.
+/// Interval at which this node re-announces the groups it leads, in case a message was lost.
 const LEADERS_PAUSE: Duration = Duration::from_secs(2);
-/// Nodes that are told of a start at the same time.
+/// Maximum number of concurrent `NodeStarted` requests.
 const TOLD_AT_ONCE: usize = 16;
-/// Pause between two looks at whether leaderships have moved, while stopping.
+/// Interval between checks that leadership has been transferred during shutdown.
 const STOP_PAUSE: Duration = Duration::from_millis(20);
 
 struct ToPeers(Arc<dyn PeerStreams>);
@@ -63,8 +61,9 @@ impl PeerSender for ToPeers {
 }
 
 impl Node {
-    /// Opens the data directory, starts workers and every replica in it, and begins to found, join or rejoin the cluster in
-    /// the background. Serving may begin at once: what needs the cluster answers `NotReady` until then.
+    /// Opens the data directory and its replicas, starts the workers, and bootstraps, joins or
+    /// rejoins the cluster in the background. The node can serve immediately: requests that need
+    /// the cluster fail with `NotReady` until then.
     pub fn start(config: NodeConfig, deps: NodeDeps) -> Result<Node, StartError> {
         Self::start_with(config, deps, ConfirmationPolicy::default())
     }
@@ -179,7 +178,8 @@ impl Node {
         tasks.spawn(self.clone().leader_balance_loop());
     }
 
-    /// Takes in who was there when this node became a member: without metadata nothing else is known.
+    /// Seeds the address book with the nodes known at bootstrap or join, which is all there is
+    /// without metadata.
     fn open_addresses(&self) {
         let cluster_id = self.inner.membership.cluster_id();
         let founding = self.inner.membership.founder.promises.held();
@@ -191,7 +191,7 @@ impl Node {
         self.inner.addresses.tell(nodes, index);
     }
 
-    /// Without seeds: a cluster of one, at once.
+    /// Bootstraps a single-node cluster, for a node without seeds.
     fn found_alone(&self) -> Result<(), StorageError> {
         let own = self.inner.membership.founder.own.clone();
         let founding = Founding {
@@ -204,8 +204,8 @@ impl Node {
         self.become_member(&founding)
     }
 
-    /// Makes this node a member: the promise is on disk before the identity, the identity before the metadata replica, so that
-    /// a crash anywhere leaves something to continue from.
+    /// Makes this node a bootstrap member. Persists the promise, the identity and the metadata
+    /// replica in that order, so that it can resume after a crash at any point.
     fn become_member(&self, founding: &Founding) -> Result<(), StorageError> {
         let Some(own) = self.inner.membership.founder.place_in(founding) else {
             let path = self.inner.config.data_dir.join("founding");
@@ -221,10 +221,10 @@ impl Node {
         self.open_metadata().map_err(|error| self.unusable_metadata(error))
     }
 
-    /// Opens the metadata replica, or leaves a damaged one to be repaired if other nodes have it too.
+    /// Opens the metadata replica. A corrupt one is left for repair if other nodes have a copy.
     fn open_metadata_or_repair(&self) -> Result<(), StorageError> {
         let opened = match self.is_replaced(METADATA_GROUP) {
-            // The node was stopped before the new one was in its place.
+            // The node stopped before the replacement was installed.
             true => Err(replaced_metadata(&self.inner.config.data_dir)),
             false => self.open_metadata(),
         };
@@ -252,7 +252,7 @@ impl Node {
         }
     }
 
-    /// Puts the metadata replica into service; creates it if the node became a member and then crashed.
+    /// Opens the metadata replica, or creates it if the node is a member but has none yet.
     pub(super) fn open_metadata(&self) -> Result<(), ReplicaError> {
         let machine = || Box::new(MetadataMachine::new(self.inner.metadata.applied.clone()));
         let settings = PartitionSettings::default();
@@ -275,12 +275,12 @@ impl Node {
             detail: detail.to_owned(),
         };
         if let Some(mut new) = self.inner.membership.joined.metadata_replica() {
-            // The snapshot that it begins with may be older than that.
+            // The replica's first snapshot may predate this list of nodes.
             let (nodes, index) = self.inner.membership.joined.nodes();
             self.inner.addresses.tell(nodes, index);
             let known = self.metadata();
             if known.applied_index > 0 {
-                // It comes in the place of one that was in service until now: what that knew is true until the snapshot is there.
+                // This replaces a live replica, whose state stays valid until the snapshot arrives.
                 new.image = known.to_image().encode_to_vec().into();
             }
             return self.engine().create(new, Some(machine)).map(drop);
@@ -310,7 +310,7 @@ impl Node {
         self.engine().create(new, Some(machine)).map(drop)
     }
 
-    /// Founds or waits until this node is a member, then tells the cluster that it has started.
+    /// Bootstraps or joins until this node is a member, then registers its start.
     async fn join_loop(self, is_restart: bool) {
         let work = async {
             if is_restart {
@@ -355,7 +355,7 @@ impl Node {
         }
     }
 
-    /// Answers NodeService.PromiseFounding; durable when it returns.
+    /// Handles `NodeService.PromiseFounding`. The promise is durable on return.
     pub async fn promise_founding(
         &self,
         request: PromiseFoundingRequest,
@@ -377,7 +377,7 @@ impl Node {
         done.await.map_err(|error| BrokerError::Internal(error.to_string()))?
     }
 
-    /// Answers NodeService.ConfirmFounding.
+    /// Handles `NodeService.ConfirmFounding`.
     pub async fn confirm_founding(
         &self,
         request: ConfirmFoundingRequest,
@@ -393,16 +393,16 @@ impl Node {
         }
     }
 
-    /// Tells the metadata group that this node has started, and with which addresses.
+    /// Registers this start and the node's addresses with the metadata group.
     pub(super) async fn register(&self) {
         loop {
             let command = self.own_start();
             match self.propose_metadata(command.clone()).await {
                 Ok(_) => {
                     self.inner.membership.set_registered(true);
-                    // Replicas that are missing are created from now on.
+                    // Missing replicas may be created from now on.
                     self.inner.replicas.reopened.notify_one();
-                    // Whoever watches the view hears of it then, and can believe it from now on.
+                    // This wakes the view's watchers, which can now trust it.
                     let metadata = self.metadata();
                     self.inner.addresses.caught_up(&metadata);
                     return;
@@ -424,7 +424,7 @@ impl Node {
         }
     }
 
-    /// What the metadata group is told of this start.
+    /// Builds the `NodeStarted` command for this start.
     pub(super) fn own_start(&self) -> MetadataCommand {
         let identity = self.inner.membership.identity();
         commands::command(Command::NodeStarted(NodeStarted {
@@ -439,8 +439,8 @@ impl Node {
         }))
     }
 
-    /// Tells every other node of this start; what the leader among them said, if it refuses it. Nodes that refuse our streams do not
-    /// let us know who leads.
+    /// Sends `command` to every other node, and returns the leader's rejection, if any. The leader
+    /// is unknown here while other nodes reject this node's streams.
     pub(super) async fn refused_by_leader(
         &self,
         command: &MetadataCommand,
@@ -454,12 +454,12 @@ impl Node {
                 Err(_) => None,
             }
         });
-        // Those that are gone for good take their time not to answer.
+        // Send concurrently, because requests to dead nodes are slow to time out.
         let answers = futures::stream::iter(told).buffer_unordered(TOLD_AT_ONCE);
         std::pin::pin!(answers.filter_map(std::future::ready)).next().await
     }
 
-    /// Ends the node because the metadata group does not take this start.
+    /// Fails the node because the metadata group rejected this start.
     pub(super) async fn fail_refused(&self, outcome: &MetadataOutcome) {
         if outcome.reason == OLD_COPY {
             self.forget_starts().await;
@@ -467,8 +467,9 @@ impl Node {
         self.fail_directory(&format!("the cluster refuses it: {}", outcome.message));
     }
 
-    /// Counts the starts of this directory from 0 again. Every start counts, also one that is refused: were a supervisor to try again
-    /// and again, an old copy would be level with its original one day, and vote without what it has forgotten.
+    /// Resets the boot counter on disk. Rejected starts increment it too, so under a restarting
+    /// supervisor a stale copy would eventually catch up with the original, and vote despite its
+    /// missing data.
     async fn forget_starts(&self) {
         let node = self.clone();
         let stored =
@@ -481,13 +482,13 @@ impl Node {
         tracing::warn!(why, "this copy's starts still count");
     }
 
-    /// Ends the node because its directory does not fit its cluster.
+    /// Fails the node because its data directory does not match the cluster.
     pub(super) fn fail_directory(&self, why: &str) {
         self.inner.misconfigured.store(true, Ordering::Release);
         self.fail(format!("node.data_dir: {why}"));
     }
 
-    /// Keeps the view, the list of peers and the peers' knowledge of leaderships won here up to date.
+    /// Keeps the view and the peer list up to date, and announces elections won by this node.
     async fn view_loop(self) {
         let mut metadata = self.inner.metadata.applied.subscribe();
         loop {
@@ -507,11 +508,11 @@ impl Node {
         }
     }
 
-    /// Lets partitions use what all nodes understand. Ends a node that does not understand what may be in the metadata group's log from here
-    /// on: it would apply it wrongly.
+    /// Passes the cluster's feature level to the engine. Fails the node if it does not support that
+    /// level, because it would misapply metadata commands.
     fn check_own_level(&self) {
         let (own, cluster) = (self.inner.deps.feature_level, self.shared_view().feature_level);
-        // Before there is a cluster, or where its nodes do not say, the first release counts.
+        // Assume level 1 while there is no cluster, or its nodes report no level.
         self.engine().set_feature_level(cluster.max(1));
         if cluster > own {
             let version = env!("CARGO_PKG_VERSION");
@@ -520,11 +521,11 @@ impl Node {
         }
     }
 
-    /// Puts the view together again.
+    /// Rebuilds and publishes the view.
     pub(super) fn refresh_view(&self) {
         let mut peers_changed = false;
         self.inner.metadata.view.send_modify(|view| {
-            // Read under the view's lock: of two refreshes at once the later one sees no less than the earlier.
+            // Read under the view's lock, so that concurrent refreshes never publish older state.
             let metadata = self.metadata();
             let leaders = self.inner.leadership.leaders();
             let new = view.next(&self.with_addresses(metadata), leaders);
@@ -543,7 +544,7 @@ impl Node {
         }
     }
 
-    /// The metadata with the nodes as the address book has them.
+    /// Returns the metadata with its nodes updated from the address book.
     fn with_addresses(&self, metadata: Arc<Metadata>) -> Arc<Metadata> {
         if metadata.cluster_id.is_empty() {
             return metadata;
@@ -560,11 +561,12 @@ impl Node {
         }
     }
 
-    /// Lets every peer know that this node is alive, for its groups that sleep and so do not say it themselves.
+    /// Sends node-level heartbeats to every peer, on behalf of quiesced Raft groups, which send
+    /// none.
     async fn ping_loop(self) {
         let config = &self.inner.config;
         let pause = Duration::from_millis(config.tick_ms) * config.heartbeat_ticks;
-        // A thread that is busy for a while is alive; one that stands still for half an election timeout may not be.
+        // Tolerate a busy worker thread, but not one that stalls for half an election timeout.
         let stalled_pings_max = config.election_ticks / config.heartbeat_ticks / 2;
         let (mut ticks, mut stalled_pings) = (self.engine().ticks(), 0);
         let mut since_leaders = Duration::ZERO;
@@ -574,7 +576,7 @@ impl Node {
                 () = self.inner.cancel.cancelled() => return,
             }
             self.check_disk_full();
-            // The groups are as alive as the thread that drives them.
+            // Report liveness only while the worker threads make progress.
             let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());
             let moves = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);
             stalled_pings = if moves { 0 } else { stalled_pings + 1 };
@@ -602,7 +604,8 @@ impl Node {
         });
     }
 
-    /// Stops gracefully: not ready, leaderships handed over, appends drained, everything synced, threads ended.
+    /// Stops gracefully: reports not ready, transfers leadership, drains appends, syncs, and stops
+    /// the threads.
     pub async fn stop(&self) {
         if self.inner.stopping.send_replace(true) {
             return;
@@ -621,7 +624,7 @@ impl Node {
         self.inner.membership.unlock();
     }
 
-    /// Ends the node's threads and lets go of its directory without handing anything over. Blocks.
+    /// Stops the node's threads and unlocks its directory without transferring leadership. Blocks.
     pub fn abandon(&self) {
         self.inner.cancel.cancel();
         self.inner.deps.streams.close();
@@ -629,7 +632,7 @@ impl Node {
         self.inner.membership.unlock();
     }
 
-    /// Moves every leadership that another node can take.
+    /// Transfers leadership of every group that has a replica on another node.
     async fn hand_over_leaderships(&self) {
         loop {
             let mut left = 0;
@@ -637,7 +640,7 @@ impl Node {
                 let elsewhere = replica.has_peers() && self.shared_view().nodes.len() > 1;
                 if replica.is_leader() && elsewhere {
                     left += 1;
-                    // An error means that nobody is fit to lead; that may change while there is time.
+                    // An error means that no follower can take over yet. Retry until the deadline.
                     let _ = replica.transfer_leadership(0).await;
                 }
             }
@@ -706,7 +709,7 @@ fn engine_config(
     }
 }
 
-/// Why a data directory does not fit.
+/// Why the node's identity could not be opened.
 enum IdentityError {
     Storage(StorageError),
     Config(String),
@@ -721,7 +724,7 @@ impl IdentityError {
     }
 }
 
-/// Loads or draws the node's identity and counts this start, durably.
+/// Loads or generates the node's identity, and durably increments its boot counter.
 fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, IdentityError> {
     let loaded = Identity::load(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
     let mut identity = loaded.unwrap_or_else(|| Identity {
@@ -737,7 +740,7 @@ fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, Ident
         (None, false) => 0,
     };
     if identity.cluster_id.is_empty() {
-        // Nothing was founded with it yet: a mended id or seed list counts, not what stood here at an earlier start.
+        // Not a member yet, so a corrected id or seed list overrides the id from an earlier start.
         identity.node_id = 0;
     }
     if let Some(configured) = config.node_id

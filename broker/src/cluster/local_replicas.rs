@@ -1,7 +1,7 @@
-//! The replicas on this node: those in service, and those that cannot be used.
+//! Tracks this node's replicas: which are out of service and why, which are under repair, and when
+//! each was last replaced.
 //!
-//! Owns: which are out of service and why, which a repair is working on, and when one was last replaced. Never: decides which replicas
-//! belong here (`reconcile` does), or how one is repaired (`repair`).
+//! `reconcile` decides which replicas belong here, and `repair` repairs them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,21 +20,23 @@ use crate::env::Clock;
 use crate::locks::{Ordered, Rank};
 use crate::replica::{Engine, ReplicaError};
 
-/// Shortest time between two replacements of the same replica: a disk that keeps rotting must not be filled again and again.
+/// Minimum interval between replacements of a replica, so that a failing disk is not refilled
+/// repeatedly.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(600);
 
-/// See the module.
+/// The replicas on this node, in service or not.
 pub(super) struct LocalReplicas {
-    /// Those in service.
+    /// Runs the replicas that are in service.
     pub(super) engine: Engine,
-    /// Told when the reconciler must look at all of them again: one was put back into service beside it, or missing ones may be created now.
+    /// Notified when the reconciler must do a full pass: another task reopened a replica, or
+    /// missing ones may now be created.
     pub(super) reopened: Notify,
     clock: Arc<dyn Clock>,
-    /// Those that are on disk and cannot be used, and why.
+    /// Replicas that are on disk but unusable, with the reason.
     out: Ordered<Mutex<LiteMap<GroupId, OutOfService>>>,
-    /// Groups whose directories a repair is working in.
+    /// Groups whose directories are locked by a repair.
     repairing: Mutex<BTreeSet<GroupId>>,
-    /// When replicas were last replaced because they could not be repaired, by the monotonic clock.
+    /// Monotonic time at which each unrepairable replica was last replaced.
     replaced: Mutex<LiteMap<GroupId, Duration>>,
     /// See [`LocalReplicas::clean_index`].
     clean_index: AtomicU64,
@@ -58,28 +60,28 @@ impl LocalReplicas {
         self.out.lock().contains_key(&group)
     }
 
-    /// All that are out of service.
+    /// Returns all replicas that are out of service.
     pub(super) fn all_out(&self) -> LiteMap<GroupId, OutOfService> {
         self.out.lock().clone()
     }
 
-    /// A replica is out of service from now on.
+    /// Marks a replica as out of service.
     pub(super) fn put_out(&self, group: GroupId, out: OutOfService) {
         self.out.lock().insert(group, out);
     }
 
-    /// The same for one that could not be opened or created.
+    /// Logs a failure to open or create a replica, and marks it as out of service.
     pub(super) fn put_out_for(&self, group: GroupId, error: &ReplicaError) {
         tracing::error!(group, %error, "replica out of service");
         self.put_out(group, OutOfService::new(error));
     }
 
-    /// A replica is in service again, or gone.
+    /// Clears the mark of a replica that is back in service or removed.
     pub(super) fn clear_out(&self, group: GroupId) {
         self.out.lock().remove(&group);
     }
 
-    /// Groups whose replicas have damaged data.
+    /// Returns the groups whose local replicas are corrupt.
     pub(super) fn damaged(&self) -> Vec<GroupId> {
         let out = self.out.lock();
         let closed = out.iter().filter(|(_, out)| out.quarantine.is_damage).map(|(g, _)| *g);
@@ -88,7 +90,7 @@ impl LocalReplicas {
         closed.chain(open.map(|(group, _)| group)).collect()
     }
 
-    /// Every one that cannot be used, with the reason and how its repair goes.
+    /// Returns each unusable replica with the reason and its repair status.
     pub(super) fn unusable(&self) -> Vec<(GroupId, String, String)> {
         let out = self.out.lock();
         let closed =
@@ -98,7 +100,7 @@ impl LocalReplicas {
         closed.chain(open.map(|(group, it)| (group, it.why, String::new()))).collect()
     }
 
-    /// Says how a repair goes, for people.
+    /// Records and logs the human-readable status of a repair.
     pub(super) fn note_repair(&self, group: GroupId, repair: String) {
         if let Some(out) = self.out.lock().get_mut(&group)
             && out.repair != repair
@@ -108,7 +110,7 @@ impl LocalReplicas {
         }
     }
 
-    /// Takes a directory for a repair; false while another one has it.
+    /// Locks a group's directory for a repair. Returns false if it is already locked.
     pub(super) fn begin_repair(&self, group: GroupId) -> bool {
         self.repairing.lock().insert(group)
     }
@@ -121,7 +123,7 @@ impl LocalReplicas {
         self.repairing.lock().contains(&group)
     }
 
-    /// Whether a replica may be replaced again. The error is for people.
+    /// Fails with a human-readable reason if the replica was replaced too recently.
     pub(super) fn check_pause(&self, group: GroupId) -> Result<(), String> {
         let last = self.replaced.lock().get(&group).copied();
         let now = self.clock.monotonic();
@@ -134,13 +136,14 @@ impl LocalReplicas {
         }
     }
 
-    /// A replica was replaced just now.
+    /// Records that a replica was just replaced.
     pub(super) fn note_replaced(&self, group: GroupId) {
         let now = self.clock.monotonic();
         self.replaced.lock().insert(group, now);
     }
 
-    /// Data of topics that were deleted up to this index of the metadata is gone from the disk. 0 before the first look at it.
+    /// Returns the metadata index up to which the data of deleted topics has been removed from
+    /// disk; 0 before the first scan.
     pub(super) fn clean_index(&self) -> u64 {
         self.clean_index.load(Ordering::Acquire)
     }
@@ -149,7 +152,8 @@ impl LocalReplicas {
         self.clean_index.store(index, Ordering::Release);
     }
 
-    /// Those that are in service or known not to be, and those that belong on this node.
+    /// Counts the replicas assigned to this node. Returns how many are open or marked out of
+    /// service, and the total.
     pub(super) fn in_place(
         &self,
         metadata: &Metadata,

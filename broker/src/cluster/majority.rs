@@ -1,6 +1,7 @@
-//! Whether a group could do without some of its replicas: the one question before anything is taken away from it.
+//! Checks whether a Raft group would keep a quorum without some of its replicas.
 //!
-//! Owns: that question, and the facts that leaders tell for it. Never: changes anything; whoever is about to asks first.
+//! Callers run this read-only check before removing a replica. It uses the membership that leaders
+//! report. A replica is *complete* if it holds every committed entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -18,24 +19,24 @@ use crate::maps::IntoMap;
 use crate::replica::{Members, PartitionHandle};
 use crate::together::join_all;
 
-/// The feature level from which on every node answers GetMembers.
+/// The feature level from which every node supports `GetMembers`.
 pub(super) const MEMBERS_TOLD_FROM: u32 = 4;
 
-/// Longest wait until this node knows what the metadata group's leader knows.
+/// Timeout for a node to catch up with the metadata.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
-/// So many partitions are named that need a node; of the rest their number.
+/// Maximum number of partitions listed as depending on a node. The rest are only counted.
 const NEEDS_SHOWN_MAX: usize = 10;
 
 /// What the leaders of some groups reported.
 pub(super) struct MemberReports {
     /// A group is missing if it has no leader, or if that is one of the silent nodes.
     pub(super) groups: HashMap<GroupId, GroupMembers>,
-    /// Nodes that count as alive and did not respond.
+    /// Nodes that are considered alive but did not respond.
     pub(super) silent: Vec<NodeId>,
 }
 
-/// Whether a replica is lost, or about to be.
+/// Whether a replica is lost or about to be replaced.
 fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
     let assigned = match group {
         METADATA_GROUP => metadata.nodes.get(&node).map(|known| known.metadata_replica_id),
@@ -44,7 +45,8 @@ fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: No
     is_given_up_for(metadata, assigned, replica, node)
 }
 
-/// The same where the node is to hold `assigned` of that group. An older replica makes room for it, whatever it holds.
+/// Whether a replica is lost, or superseded by the newer replica `assigned` to its node, regardless
+/// of its data.
 fn is_given_up_for(
     metadata: &Metadata,
     assigned: Option<ReplicaId>,
@@ -56,7 +58,7 @@ fn is_given_up_for(
 }
 
 impl Node {
-    /// Answers NodeService.GetMembers.
+    /// Handles `NodeService.GetMembers`.
     pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
         let led = request.group_ids.iter().filter_map(|group| {
             let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
@@ -77,7 +79,7 @@ impl Node {
         }
     }
 
-    /// What this leader knows of its group's members.
+    /// Builds a leader's report on its group's members.
     fn members_told(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
         let holds_all = holders_of_all(leader);
@@ -93,8 +95,8 @@ impl Node {
         GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
     }
 
-    /// Of groups that this node leads, in their order: the nodes whose replicas vote and are not given up; if `complete`, only those
-    /// that surely hold all that is committed.
+    /// Returns, for each of `leaders`, the nodes with a voter that is neither lost nor superseded.
+    /// With `complete`, only voters known to hold every committed entry are included.
     pub(crate) fn standing_voters(
         &self,
         leaders: &[PartitionHandle],
@@ -115,8 +117,8 @@ impl Node {
         leaders.iter().map(standing).collect()
     }
 
-    /// Refuses unless the group would still have a majority of complete, living replicas without those on these nodes. The error says
-    /// what is missing, for people.
+    /// Fails with a human-readable reason unless the group would keep a majority of complete, live
+    /// replicas without `nodes`.
     pub(super) async fn check_without(
         &self,
         group: GroupId,
@@ -131,8 +133,9 @@ impl Node {
         shortage(&told, is_gone).map_or(Ok(()), Err)
     }
 
-    /// Waits until this node knows all metadata that were committed when it was asked. Answers in what the metadata group falls short of
-    /// the replicas that it is to have; the error says why its leader cannot tell.
+    /// Waits until this node has applied all metadata committed before the call. Returns a
+    /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
+    /// or this node cannot catch up.
     pub async fn catch_up_with_metadata(&self) -> Result<Option<String>, String> {
         let (told, index) = self.ask_for_members(METADATA_GROUP).await?;
         let mut seen = self.inner.metadata.applied.subscribe();
@@ -162,13 +165,14 @@ impl Node {
         }))
     }
 
-    /// Nodes that may come back with an empty data directory, and have not yet.
+    /// Returns the nodes that are allowed to rejoin with an empty data directory and have not yet
+    /// done so.
     pub fn awaited_nodes(&self) -> Vec<NodeId> {
         let metadata = self.metadata();
         metadata.nodes.values().filter(|node| node.awaits_directory).map(|node| node.id).collect()
     }
 
-    /// Nodes whose replicas of a partition are lost, or make room for newer ones.
+    /// Returns the nodes whose replicas of a partition are lost or superseded.
     pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
         let metadata = self.metadata();
         let lost = partition.replicas.iter();
@@ -178,7 +182,8 @@ impl Node {
         lost.map(|(_, node)| *node).collect()
     }
 
-    /// What would stand still, or hang on too few replicas, without a node; none if the cluster can do without it.
+    /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
+    /// stopped safely.
     pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
         self.needs_of_naming(node, str::to_owned).await
     }
@@ -220,7 +225,7 @@ impl Node {
         needs
     }
 
-    /// The members of these groups, from every node that leads some of them.
+    /// Fetches the members of `groups` from every live node that leads any of them.
     pub(super) async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> MemberReports {
         let view = self.shared_view();
         let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
@@ -246,12 +251,13 @@ impl Node {
         reports
     }
 
-    /// The members of a group, from a leader that knows the metadata up to here: one that is behind might still take in a replica that is given up.
+    /// Fetches a group's members from a leader that has applied the metadata up to `index`. A
+    /// lagging leader might still add a superseded replica.
     async fn ask_with_metadata(&self, group: GroupId, index: u64) -> Result<GroupMembers, String> {
         let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_MAX;
         loop {
             let (told, known) = self.ask_for_members(group).await?;
-            // Nodes of before do not say what they know.
+            // Older versions report no metadata index.
             if known == 0 || known >= index {
                 return Ok(told);
             }
@@ -262,7 +268,8 @@ impl Node {
         }
     }
 
-    /// The members of a group, from its leader, which has proved that it leads, and the index of the metadata that it knows.
+    /// Fetches a group's members and the applied metadata index from its leader, which first
+    /// confirms its leadership.
     async fn ask_for_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
         let request = GetMembersRequest { group_ids: vec![group], wants_proof: true };
@@ -286,7 +293,8 @@ impl Node {
         first(told.map_err(|error| error.to_string())?).ok_or_else(no_leader)
     }
 
-    /// The same of a leader that may be too old to be asked for members: the replicas by metadata, and who of them is in sync.
+    /// Derives members from the metadata and the in-sync set, for a leader that may not support
+    /// `GetMembers`.
     async fn members_from_in_sync(
         &self,
         group_ids: Vec<GroupId>,
@@ -314,8 +322,9 @@ impl Node {
     }
 }
 
-/// Whether a replica has all that is committed, as its leader knows. While the members change nobody counts: who is to vote is in the log then, and a
-/// replica that it names must not be taken away before that is known.
+/// Returns a predicate for whether a replica holds every committed entry, according to its leader.
+/// It is always false during a membership change: no replica in the pending configuration may be
+/// removed before the outcome is known.
 fn holders_of_all(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
     let (own, followers) = (leader.replica_id(), leader.followers());
     let is_changing = leader.is_changing_members();
@@ -323,12 +332,13 @@ fn holders_of_all(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
     move |id| !is_changing && (id == own || has_all(id))
 }
 
-/// The answer to a question about one group.
+/// Extracts the result of a request for a single group.
 fn first(told: GetMembersResponse) -> Option<(GroupMembers, u64)> {
     told.groups.into_iter().next().map(|group| (group, told.metadata_index))
 }
 
-/// What a group would lack without the members that are gone; `None` if it could do without them.
+/// Describes the group's quorum shortfall without the members that match `is_gone`; `None` if it
+/// keeps a quorum.
 pub(super) fn shortage(
     told: &GroupMembers,
     is_gone: impl Fn(&GroupMember) -> bool,
@@ -363,7 +373,7 @@ pub(super) fn shortage(
     })
 }
 
-/// Node ids as people write them.
+/// Formats node ids as a comma-separated list.
 pub(super) fn list(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     ids.join(", ")

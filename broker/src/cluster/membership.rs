@@ -1,7 +1,7 @@
-//! Which cluster this node belongs to, as whom, and what it still waits for.
+//! This node's cluster membership: its identity, its bootstrap and join records, and the lock on
+//! its data directory.
 //!
-//! Owns: the identity, in memory and on disk, what it promised and was told when it became a member, and the lock on its directory. Never: asks
-//! other nodes (`founding`, `joining` and `search` do).
+//! `founding`, `joining` and `search` do the communication with other nodes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::NodeId;
 use super::founding::Founder;
 use super::joined::Joined;
 
-/// See the module.
+/// This node's identity and membership state.
 pub(super) struct Membership {
     pub(super) founder: Founder,
     pub(super) joined: Joined,
@@ -26,9 +26,10 @@ pub(super) struct Membership {
     identity: Mutex<Identity>,
     /// Why the node does not belong to a cluster yet.
     waiting: Mutex<String>,
-    /// What came of the last look for the other nodes; empty while the metadata group's leader is reachable.
+    /// Outcome of the last search for the other nodes; empty while the metadata leader is
+    /// reachable.
     unheard: Mutex<String>,
-    /// The metadata group knows of this start of the node.
+    /// Whether this start is registered with the metadata group.
     is_registered: AtomicBool,
     /// Notified when the node has to register again.
     pub(super) unregistered: Notify,
@@ -66,7 +67,7 @@ impl Membership {
         self.identity.lock().clone()
     }
 
-    /// Empty until there is one.
+    /// Returns the cluster id; empty until the node is a member.
     pub(super) fn cluster_id(&self) -> String {
         self.identity.lock().cluster_id.clone()
     }
@@ -75,7 +76,8 @@ impl Membership {
         !self.identity.lock().cluster_id.is_empty()
     }
 
-    /// Makes the node a member: on disk, then by its id, then for everybody who asks. False, and nothing done, if it is one already.
+    /// Makes the node a member: persists the identity, sets the node id, and only then publishes
+    /// the cluster id. Returns false and does nothing if it is already a member.
     pub(super) fn enter(
         &self,
         cluster_id: &str,
@@ -95,13 +97,13 @@ impl Membership {
         Ok(true)
     }
 
-    /// Counts the starts of this directory from 0 again, on disk.
+    /// Resets the boot counter on disk to 0.
     pub(super) fn forget_starts(&self) -> Result<(), StorageError> {
         let forgotten = Identity { boot_counter: 0, ..self.identity() };
         forgotten.store(&*self.disk, &self.data_dir)
     }
 
-    /// Why the node does not belong to a cluster yet, for people.
+    /// Returns the human-readable reason why the node is not a member yet.
     pub(super) fn waiting(&self) -> String {
         self.waiting.lock().clone()
     }
@@ -114,7 +116,8 @@ impl Membership {
         }
     }
 
-    /// Why the other nodes are unreachable, for people; empty if they are not.
+    /// Returns the human-readable reason why the other nodes are unreachable; empty if they are
+    /// reachable.
     pub(super) fn unheard(&self) -> String {
         self.unheard.lock().clone()
     }
@@ -123,7 +126,7 @@ impl Membership {
         *self.unheard.lock() = why;
     }
 
-    /// Whether the metadata group knows of this start, and this node all that there was then.
+    /// Whether this start is registered, and the node has applied the metadata up to that point.
     pub(super) fn is_registered(&self) -> bool {
         self.is_registered.load(Ordering::Acquire)
     }
@@ -135,7 +138,7 @@ impl Membership {
         }
     }
 
-    /// Lets go of the directory.
+    /// Releases the lock on the data directory.
     pub(super) fn unlock(&self) {
         self.lock.lock().take();
     }

@@ -1,7 +1,8 @@
-//! Looks after the nodes: who holds the metadata group, and how a node leaves.
+//! Manages the metadata group's members and drains departing nodes.
 //!
-//! Owns: the next step of both, taken by whoever leads the metadata group, decided from nothing but metadata and members, so that the
-//! next leader goes on. Never: moves a partition (`reassignment` does, on its leader), or remembers anything.
+//! The controller runs on the metadata leader. It is stateless, deriving each step from the
+//! metadata and the Raft configuration, so a new leader simply continues. Partition leaders execute
+//! the moves (`reassignment`).
 
 mod plan;
 
@@ -23,17 +24,17 @@ use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::replica::PartitionHandle;
 
-/// Pause between two looks.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
-/// After so long without a leader of the metadata group a node asks whether that was recovered without it.
+/// Time without a metadata leader after which a node checks whether it missed a recovery.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
-/// How long a node that does not answer any more may still count as alive: longer than it takes to notice that it is not.
+/// Maximum wait for an unresponsive node to be considered dead. Longer than failure detection
+/// takes.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Longest wait for one change of the metadata group's members.
+/// Timeout for one change of the metadata group's members.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Runs until the node stops.
+    /// Runs the controller until the node stops.
     pub(super) async fn steward_loop(self) {
         let mut last_led = self.inner.deps.clock.monotonic();
         loop {
@@ -103,12 +104,12 @@ impl Node {
                         level,
                         "all nodes understand a higher feature level; the cluster uses it"
                     ),
-                    // There are other nodes by now; the next look asks them too.
+                    // The set of nodes has changed. The next pass includes the new ones.
                     Err(BrokerError::InvalidArgument { .. }) => {}
                     Err(error) => return Err(error),
                 }
             }
-            // If somebody was faster, the next look sees what they did.
+            // If a concurrent reassignment wins, the next pass sees its result.
             Action::Move { group, reassignments, to } => {
                 self.send_to(group, reassignments, to).await?;
             }
@@ -122,7 +123,7 @@ impl Node {
         Ok(())
     }
 
-    /// The nodes that replicas may go to.
+    /// Returns the nodes on which replicas may be placed.
     pub(super) fn placeable(&self, metadata: &Metadata) -> placement::Nodes {
         let racks = metadata.staying_nodes().map(|node| (node.id, node.rack.clone()));
         let alive = metadata.staying_nodes().map(|node| node.id);
@@ -132,7 +133,8 @@ impl Node {
         }
     }
 
-    /// Keeps a draining node; lets another come back once with an empty data directory, if it is not alive with the one it has.
+    /// Cancels the drain of a draining node. Allows any other node to rejoin once with an empty
+    /// data directory, unless it is running with its current one.
     pub async fn add_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
         self.shared_member_view()?;
         let known = self.metadata().nodes.get(&node_id).cloned();
@@ -151,7 +153,8 @@ impl Node {
         self.propose_metadata(command(Command::AdmitNode(admit))).await.map(drop)
     }
 
-    /// Whether a process runs on the data directory that the cluster knows of a node. One that has just ended is waited for.
+    /// Whether a node is running with its registered data directory. Waits for failure detection if
+    /// it does not respond.
     async fn lives_with_its_data(&self, known: &NodeImage) -> bool {
         if known.id == self.id() {
             return true;
@@ -169,7 +172,8 @@ impl Node {
         self.is_alive(known.id)
     }
 
-    /// Lets a node leave. Answers once that is decided; carrying it out takes longer.
+    /// Starts draining a node. Returns once the decision is committed, before its replicas have
+    /// moved.
     pub async fn remove_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
         self.shared_member_view()?;
         check_room(&self.metadata(), node_id)?;
@@ -177,7 +181,7 @@ impl Node {
         self.propose_metadata(command(Command::DrainNode(drain))).await.map(drop)
     }
 
-    /// What is on its way, for people.
+    /// Returns human-readable descriptions of the operations in progress.
     pub fn in_progress(&self) -> Vec<String> {
         self.in_progress_naming(str::to_owned)
     }
@@ -203,7 +207,7 @@ impl Node {
         lines
     }
 
-    /// That the metadata group does not have the members yet that it is to have.
+    /// Describes a pending change of the metadata group's members, if any.
     fn metadata_members_line(&self, metadata: &Metadata) -> Option<String> {
         let members = self.engine().get(METADATA_GROUP)?.members();
         let target = metadata.metadata_target();
@@ -248,7 +252,8 @@ impl Node {
     }
 }
 
-/// Whether as many nodes would stay as every partition of a node has replicas.
+/// Checks that enough nodes would remain for the replication factor of every partition on
+/// `node_id`.
 fn check_room(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
     let would_stay = metadata.staying_nodes().filter(|node| node.id != node_id).count();
     for topic in metadata.topics.values() {

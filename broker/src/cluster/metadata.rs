@@ -1,7 +1,7 @@
-//! The metadata group's state machine: nodes, topics, assignments, ids.
+//! The metadata group's state machine: nodes, topics, assignments and id allocation.
 //!
-//! Owns: what each command does, and the ids it hands out. Deterministic: nothing but the state and the command decides.
-//! Never: choices that depend on who is alive; those are made before a command is proposed.
+//! Applying a command is deterministic. Choices that depend on liveness are made before it is
+//! proposed.
 
 mod checks;
 mod nodes;
@@ -39,10 +39,11 @@ pub(crate) use recovery::RECOVERY_LEVEL;
 pub(crate) use requests::REQUEST_EXPIRED;
 use requests::Requests;
 
-/// Voters of the metadata group; further nodes follow as learners.
+/// Maximum number of voters in the metadata group. Further nodes are learners.
 const VOTERS_MAX: usize = 5;
 
-/// The applied state. Cheap to clone: what there may be much of is shared, and a command copies only the part that it changes.
+/// The applied state. Cheap to clone: large collections are shared, and a command copies only what
+/// it changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
     pub(crate) cluster_id: String,
@@ -50,10 +51,11 @@ pub(crate) struct Metadata {
     pub(crate) nodes: LiteMap<NodeId, NodeImage>,
     /// Nodes that have left.
     pub(crate) removed_nodes: BTreeSet<NodeId>,
-    /// Where they were reached; not known of all.
+    /// Last addresses of removed nodes, where known.
     pub(crate) removed_addresses: BTreeMap<NodeId, String>,
     pub(crate) topics: Topics,
-    /// Kept until the data is gone everywhere and nobody can ask for such a topic again (`forgetting`).
+    /// Tombstones, kept until every node has removed the data and `CreateTopic` can no longer be
+    /// retried (see `forgetting`).
     pub(crate) deleted_topic_ids: SharedMap<String, ()>,
     pub(crate) next_group_id: GroupId,
     pub(crate) next_replica_id: ReplicaId,
@@ -66,13 +68,13 @@ pub(crate) struct Metadata {
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
     pub(crate) requests: Requests,
-    /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it.
-    /// An image stands at an index of its own, which may be later: not every entry is a command.
+    /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it. A
+    /// snapshot's index may be higher, because not every entry is a command.
     pub(crate) applied_index: u64,
 }
 
 impl Metadata {
-    /// The state that a cluster is founded with: the same on every seed.
+    /// Returns the initial state of a cluster, which is identical on every seed.
     pub(crate) fn founded(founding: &Founding) -> Self {
         let mut state = Self {
             cluster_id: founding.cluster_id.clone(),
@@ -90,7 +92,7 @@ impl Metadata {
         state
     }
 
-    /// Replicas of the metadata group with their nodes: voters, then learners.
+    /// Returns the initial voters and learners of the metadata group, with their nodes.
     pub(crate) fn metadata_members(
         founding: &Founding,
     ) -> (BTreeMap<ReplicaId, NodeId>, BTreeMap<ReplicaId, NodeId>) {
@@ -141,12 +143,13 @@ impl Metadata {
         limits: Option<&TopicLimits>,
     ) -> MetadataOutcome {
         if self.deleted_topic_ids.contains_key(&create.id) {
-            // It was created, its first outcome was lost, and somebody has deleted it since. It must not come back under an id whose data
-            // every node may delete: one that replays the log after a start would delete the new topic's.
+            // This is a retry, and the topic has since been deleted. Recreating it under the same
+            // id is unsafe: a node that replays the log after a restart would delete the new
+            // topic's data.
             return MetadataOutcome::default();
         }
         if let Some(topic) = self.topics.get(&create.name) {
-            // The same command proposed twice, because its first outcome was lost, is no conflict.
+            // A retry after a lost response is not a conflict.
             if topic.id == create.id {
                 return MetadataOutcome::default();
             }
@@ -203,7 +206,7 @@ impl Metadata {
         let has = topic.partitions.len();
         let had = usize::try_from(add.partitions).unwrap_or(usize::MAX);
         if had.checked_add(add.placements.len()) == Some(has) {
-            // It has as many as it was to get: the same command was sent again, because its first outcome was lost.
+            // The topic already has the requested count, so this is a retry.
             return MetadataOutcome::default();
         }
         if had != has {
@@ -290,8 +293,8 @@ impl Metadata {
             && reassign.replace_node_ids.is_empty()
             && partition.destined().eq(nodes.iter().copied())
         {
-            // The same command sent again, because its first outcome was lost, or another that wanted the same. Whether a replica has been
-            // replaced does not show: who wants that has to look again.
+            // A retry, or another request for the same target. The state does not show whether a
+            // replica was replaced, so a retried replacement is rejected as stale.
             return MetadataOutcome::default();
         }
         if partition.reassignments != reassign.reassignments {
@@ -334,7 +337,7 @@ impl Metadata {
             return refused("STALE_REASSIGNMENT", "the partition has another target by now");
         }
         if partition.target.is_empty() {
-            // Told twice.
+            // A retry.
             return MetadataOutcome::default();
         }
         let before =
@@ -509,7 +512,7 @@ impl StateMachine for MetadataMachine {
         let image = MetadataImage::decode(image.clone()).map_err(|error| error.to_string())?;
         self.state = Metadata::from_image(image);
         if self.state.applied_index == 0 {
-            // Images did not always say it.
+            // Older snapshots lack this field.
             self.state.applied_index = index;
         }
         self.publish();
@@ -586,7 +589,7 @@ mod tests {
         assert!(second.group > first.group);
         assert!(second.replicas[0].0 > first.replicas[2].0);
         assert!(machine.state.deleted_topic_ids.contains_key("id-1"));
-        // The same delete, tried again because its first outcome was lost, leaves the new topic alone.
+        // A retried delete leaves the new topic alone.
         assert_eq!(apply(&mut machine, 9, delete).reason, "");
         assert!(machine.state.topics.contains_key("a"));
     }
@@ -684,7 +687,7 @@ mod tests {
             assert_eq!(apply(&mut machine, 7, change).reason, "");
             assert_eq!(machine.image(), once);
         }
-        // Others want something else, and do not know of it.
+        // Different changes based on the old state are rejected.
         assert_eq!(apply(&mut machine, 8, add(&[3, 4])).reason, "STALE_PARTITIONS");
         assert_eq!(apply(&mut machine, 9, reassign(&[1, 3], &[], 0)).reason, "STALE_REASSIGNMENT");
         assert_eq!(apply(&mut machine, 9, reassign(&[3, 1], &[3], 0)).reason, "STALE_REASSIGNMENT");

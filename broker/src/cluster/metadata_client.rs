@@ -1,6 +1,6 @@
-//! The cluster's metadata as this node has applied them, and what it holds because of them.
+//! This node's applied metadata, and the local state derived from it.
 //!
-//! Owns: both, for whoever asks or waits for a change. Never: what a command does (`metadata`), or how one is proposed (`commands`).
+//! `metadata` defines the commands, and `commands` proposes them.
 
 use std::sync::Arc;
 
@@ -12,21 +12,22 @@ use super::metadata::Metadata;
 use super::shared_view::SharedView;
 use super::view::ClusterView;
 
-/// See the module.
+/// The channels that publish the applied metadata, and related local state.
 #[derive(Default)]
 pub(super) struct MetadataClient {
     /// Written by the state machine.
     pub(super) applied: watch::Sender<Arc<Metadata>>,
-    /// The same with leaders and newer addresses, for the layers above.
+    /// The metadata with leaders and newer addresses added, for the layers above.
     pub(super) view: watch::Sender<Arc<SharedView>>,
-    /// A copy of it for programs that embed the broker; current only while one of them watches.
+    /// A copy of `view` for programs that embed the broker; current only while it has a subscriber.
     pub(super) copied_view: watch::Sender<Arc<ClusterView>>,
-    /// Held while one of them begins to watch, so that the next does not see the copy before it is current.
+    /// Held while subscribing to `copied_view`, so that a second subscriber cannot see a stale
+    /// copy.
     pub(super) subscribing: Mutex<()>,
-    /// Renewals of services' leases, heard while this node leads the metadata group.
+    /// Lease deadlines of service instances, tracked while this node is the metadata leader.
     pub(super) leases: Mutex<Leases>,
     /// Held during an edit of users, rules or quotas below feature level 6.
     pub(super) access_edit: tokio::sync::Mutex<()>,
-    /// Producer ids left of this node's lease: next and end.
+    /// The unused part of this node's lease of producer ids: next and end.
     pub(super) producer_ids: tokio::sync::Mutex<(i64, i64)>,
 }

@@ -1,7 +1,8 @@
-//! The node within its cluster: founding, the metadata group, who leads what, and which replicas live here.
+//! A node's part in the cluster: bootstrap, the metadata group, leader tracking, and creating and
+//! removing local replicas.
 //!
-//! Owns: [`Node`], the metadata state machine, founding, the reconciler that creates and removes replicas. Never: gRPC
-//! (peers are reached through the traits in [`peer`]), records.
+//! [`Node`] is the entry point. This module knows neither records nor gRPC: it reaches peers
+//! through the traits in [`peer`].
 
 mod access_edits;
 mod addresses;

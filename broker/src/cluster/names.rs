@@ -1,6 +1,4 @@
-//! What may be a name.
-//!
-//! Owns: the rules for names that users choose and that end up in file names, metrics and URLs. Never: what is named.
+//! Validates user-chosen names, which appear in file names, metrics and URLs.
 
 use highwater_proto::typed::excerpt;
 
@@ -8,15 +6,15 @@ use crate::error::BrokerError;
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// What a name with any other character is told.
+/// The error for a name with an illegal character.
 pub(super) const LEGAL: &str = "only letters, digits, '.', '_' and '-' are allowed";
 
-/// Whether a name of a topic, a service or an instance may have it.
+/// Whether a byte is allowed in the name of a topic, service or instance.
 pub(super) fn is_legal(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"._-".contains(&byte)
 }
 
-/// Letters, digits, '.', '_' and '-', at most 249 of them, and not a name that means a directory.
+/// Checks that a topic name has 1 to 249 letters, digits, '.', '_' or '-', and is not `.` or `..`.
 pub(crate) fn check_topic_name(name: &str) -> Result<(), BrokerError> {
     let why = if name.is_empty() {
         "a topic needs a name".to_owned()

@@ -1,7 +1,7 @@
-//! The node: what `rpc` asks and tells.
+//! [`Node`], the facade over metadata, routing and the local replicas.
 //!
-//! Owns: the facade over metadata, routing and the replicas on this node. Never: gRPC. The other files of this folder
-//! add to [`Node`]: `lifecycle` starts and stops it, `commands` changes metadata, `events` hears from peers.
+//! Other files in this directory extend it: `lifecycle` starts and stops it, `commands` changes
+//! metadata, and `events` handles peer streams.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,9 +41,8 @@ pub(super) struct Inner {
     pub(super) replicas: LocalReplicas,
     pub(super) peers: Peers,
     pub(super) leadership: Arc<Leadership>,
-    /// Where the other nodes are.
     pub(super) addresses: AddressBook,
-    /// Other clusters, by the addresses where nodes of this one were.
+    /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) strangers: Mutex<BTreeMap<String, String>>,
     pub(super) fences: Fences,
     /// Written by `startup_sync`.
@@ -52,13 +51,13 @@ pub(super) struct Inner {
     pub(super) full_disk: FullDisk,
     pub(super) stopping: watch::Sender<bool>,
     pub(super) fault: watch::Sender<Option<String>>,
-    /// The fault is one of the configuration, not of the machine.
+    /// Whether `fault` was caused by the configuration.
     pub(super) misconfigured: AtomicBool,
-    /// Ends the background tasks.
+    /// Stops the background tasks.
     pub(super) cancel: CancellationToken,
 }
 
-/// This node. Cheap to clone.
+/// A handle to the local node. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
     pub(super) inner: Arc<Inner>,
@@ -73,22 +72,23 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Its id; 0 where neither configuration, data directory nor seed list says one.
+    /// Returns the node's id; 0 until the configuration, data directory, seed list or cluster
+    /// provides one.
     pub fn id(&self) -> NodeId {
         self.inner.membership.id()
     }
 
-    /// The metadata as applied here.
+    /// Returns the locally applied metadata.
     pub(super) fn metadata(&self) -> Arc<Metadata> {
         self.inner.metadata.applied.borrow().clone()
     }
 
-    /// The replicas in service here.
+    /// Returns the engine that runs the local replicas.
     pub(super) fn engine(&self) -> &Engine {
         &self.inner.replicas.engine
     }
 
-    /// The cluster's feature level; what this node understands while it knows of none.
+    /// Returns the cluster's feature level, or this node's own while it has no cluster.
     pub fn feature_level(&self) -> u32 {
         match self.shared_view().feature_level {
             0 => self.inner.deps.feature_level,
@@ -96,13 +96,13 @@ impl Node {
         }
     }
 
-    /// The cluster as this node knows it.
+    /// Returns this node's view of the cluster.
     pub(crate) fn shared_view(&self) -> Arc<SharedView> {
         self.inner.metadata.view.borrow().clone()
     }
 
-    /// The same, for answers about the cluster: once the node belongs to one, and knows what there was when it started. Until then
-    /// `NotReady` with what it waits for; the view may be as old as the node's last stop.
+    /// Returns the view once this node is a member and has caught up with the metadata since it
+    /// started. Until then the view may be stale, and this fails with `NotReady` and the reason.
     pub(crate) fn shared_member_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.shared_view();
         if view.cluster_id.is_empty() {
@@ -114,8 +114,8 @@ impl Node {
         }
     }
 
-    /// Whether this node has applied all metadata there was when it started, and every recovery of
-    /// the metadata that it knows of.
+    /// Whether this node has applied all metadata committed before it started, and every metadata
+    /// recovery that it knows of.
     pub fn is_caught_up(&self) -> bool {
         self.inner.membership.is_registered() && !self.has_abandoned_metadata()
     }
@@ -129,7 +129,8 @@ impl Node {
         BrokerError::NotReady { why }
     }
 
-    /// An answer that clients take for final, if this node can know it: it has caught up and is not cut off with what it knew then.
+    /// Returns the non-retriable `error` only if this node has caught up and knows a metadata
+    /// leader. Otherwise its view may be stale, so it returns `NotReady`.
     fn surely(&self, error: BrokerError) -> BrokerError {
         match (self.is_caught_up(), self.metadata_leader()) {
             (false, _) => self.behind(),
@@ -142,23 +143,24 @@ impl Node {
         }
     }
 
-    /// What to say of a topic that is not in the view: a node that is still catching up after its start, or cut off, does not know that it
-    /// does not exist.
+    /// Returns the error for a topic that is not in the view. It is `NotReady` while the node is
+    /// catching up or has no metadata leader, since the topic may exist.
     pub fn unknown_topic(&self, topic: &str) -> BrokerError {
         self.surely(BrokerError::UnknownTopic { topic: topic.to_owned() })
     }
 
-    /// Changes whenever [`Node::shared_view`] does.
+    /// Subscribes to changes of [`Node::shared_view`].
     pub(crate) fn watch_shared_view(&self) -> watch::Receiver<Arc<SharedView>> {
         self.inner.metadata.view.subscribe()
     }
 
-    /// Becomes true when the node is asked to stop: streams say goodbye and end.
+    /// Subscribes to a flag that becomes true when shutdown starts, so that streams can close
+    /// gracefully.
     pub fn watch_stopping(&self) -> watch::Receiver<bool> {
         self.inner.stopping.subscribe()
     }
 
-    /// Whether the node serves, check by check.
+    /// Runs the readiness checks.
     pub fn ready_state(&self) -> ReadyState {
         let mut checks = Vec::new();
         let mut ready = true;
@@ -212,8 +214,9 @@ impl Node {
         ReadyState { ready, checks }
     }
 
-    /// The topic of this name. `topic_id` is what the caller knows it by, or empty. A node that is still catching up knows by the id alone
-    /// that it means the same topic: the name may belong to another by now, or the topic have more partitions.
+    /// Looks up a topic by name. `topic_id` is the id that the caller expects, or empty. While
+    /// catching up, a node succeeds only if the id matches: the topic may since have been recreated
+    /// or given more partitions.
     pub fn topic(&self, topic: &str, topic_id: &str) -> Result<Arc<TopicView>, BrokerError> {
         let view = self.shared_view();
         let known = view.topics.get(topic).filter(|known| known.id == topic_id);
@@ -229,8 +232,8 @@ impl Node {
         found.ok_or_else(|| self.unknown_topic(topic))
     }
 
-    /// The replica on this node that leads the partition. Errors: unknown topic or partition, id mismatch (an empty
-    /// `topic_id` matches any), `NotLeader` with a hint.
+    /// Returns the local replica that leads the partition. Fails on an unknown topic or partition,
+    /// on an id mismatch (an empty `topic_id` matches any), or with `NotLeader` and a hint.
     pub fn route(
         &self,
         topic: &str,
@@ -240,7 +243,7 @@ impl Node {
         self.find(topic, topic_id, partition, PartitionHandle::is_leader)
     }
 
-    /// The replica of the partition on this node, leading or not. Errors are those of [`Node::route`].
+    /// Returns the partition's local replica, leader or not. Fails like [`Node::route`].
     pub fn route_to_replica(
         &self,
         topic: &str,
@@ -281,7 +284,7 @@ impl Node {
         }
     }
 
-    /// The other node that leads a group, as far as this one knows.
+    /// Returns a group's last known leader, unless it is this node.
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         self.shared_view()
             .leaders
@@ -290,25 +293,26 @@ impl Node {
             .filter(|id| *id != self.id())
     }
 
-    /// The replica of a group on this node, leading or not.
+    /// Returns a group's local replica, leader or not.
     pub fn replica(&self, group: GroupId) -> Option<PartitionHandle> {
         self.engine().get(group)
     }
 
-    /// All replicas of partitions on this node.
+    /// Returns all local partition replicas.
     pub fn replicas(&self) -> Vec<(GroupId, PartitionHandle)> {
         let mut all = self.engine().all();
         all.retain(|(group, _)| *group != METADATA_GROUP);
         all
     }
 
-    /// The room there is for data, if that is known, and whether that is so little that publishing is refused.
+    /// Returns the disk space, if known, and whether it is so low that publishing is rejected.
     pub(crate) fn disk(&self) -> (Option<DiskSpace>, bool) {
         let Inner { deps, config, .. } = &*self.inner;
         (deps.disk.space(&config.data_dir).ok().flatten(), self.engine().lacks_room())
     }
 
-    /// Whether a message of a node has come within the election timeout. True for this node.
+    /// Whether a message from `node` arrived within twice the minimum election timeout. Always true
+    /// for this node.
     pub fn is_alive(&self, node: NodeId) -> bool {
         if node == self.id() {
             return true;
@@ -318,12 +322,12 @@ impl Node {
         self.inner.peers.is_heard_within(node, patience)
     }
 
-    /// Leader of the metadata group; 0 if none is known.
+    /// Returns the metadata leader; 0 if none is known.
     pub fn metadata_leader(&self) -> NodeId {
         self.engine().get(METADATA_GROUP).map_or(0, |replica| replica.status().leader_node)
     }
 
-    /// Answers NodeService.GetFoundingState.
+    /// Handles `NodeService.GetFoundingState`.
     pub fn founding_state(
         &self,
         request: &internal::GetFoundingStateRequest,
@@ -350,17 +354,19 @@ impl Node {
         }
     }
 
-    /// What this node is, or would be, in its cluster.
+    /// Describes this node as a current or prospective member.
     pub(super) fn own_member(&self) -> internal::FoundingMember {
         internal::FoundingMember { node_id: self.id(), ..self.inner.membership.founder.own.clone() }
     }
 
-    /// Whether the fault that [`Node::fatal_fault`] told of is mended in the configuration: the process exits with 2.
+    /// Whether the fault from [`Node::fatal_fault`] is a configuration error, for which the process
+    /// exits with code 2.
     pub fn is_misconfigured(&self) -> bool {
         self.inner.misconfigured.load(std::sync::atomic::Ordering::Acquire)
     }
 
-    /// Completes with the reason when the node hit a fault it must not survive (a failed sync): the process exits with 1.
+    /// Waits for a fault that the node must not survive, such as a failed fsync, and returns the
+    /// reason. The process then exits with code 1.
     pub async fn fatal_fault(&self) -> String {
         let mut fault = self.inner.fault.subscribe();
         match fault.wait_for(Option::is_some).await {

@@ -39,7 +39,7 @@ impl Node {
         *self.inner.stopping.borrow()
     }
 
-    /// What is wrong with this node, apart from its replicas.
+    /// Returns this node's problems, apart from those of its replicas.
     pub(super) fn own_problems(&self) -> Vec<String> {
         let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
         let checks = [
@@ -54,12 +54,12 @@ impl Node {
         problems.map(|(_, text)| text.into()).chain(self.unconfirmed()).collect()
     }
 
-    /// What is wrong with each node that responds.
+    /// Returns the problems of each node that responds.
     pub async fn nodes_problems(&self) -> Vec<(NodeId, String)> {
         self.node_reports().await.problems
     }
 
-    /// Asks every node about itself.
+    /// Requests a health report from every node.
     pub(crate) async fn node_reports(&self) -> NodeReports {
         let view = self.shared_view();
         let requests = view.nodes.values().map(|node| async move {

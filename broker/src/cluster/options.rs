@@ -1,6 +1,4 @@
-//! What a node is started with, and why it may not start.
-//!
-//! Owns: the types. Never: where the values come from.
+//! A node's configuration, dependencies and startup errors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,21 +11,22 @@ use super::peer::{PeerCalls, PeerStreams};
 use crate::env::{Clock, Tasks};
 use crate::metrics::Metrics;
 
-/// What a node needs to know to start.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its id; `None` takes what the data directory holds, else its place in the seed list (1 without seeds), else what the cluster
-    /// that it joins assigns.
+    /// The node's id. `None` uses the id in the data directory, else the node's position in the
+    /// seed list (1 without seeds), else the id assigned when it joins.
     pub node_id: Option<NodeId>,
-    /// The rack it stands in; empty if nobody says.
+    /// The node's rack; empty if not set.
     pub rack: String,
-    /// Where everything is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Internal addresses of the founding nodes, in the same order on every node; empty for a cluster of one.
+    /// Internal addresses of the bootstrap nodes, in the same order on every node; empty for a
+    /// single-node cluster.
     pub seeds: Vec<String>,
-    /// Where other nodes reach this one.
+    /// The address advertised to other nodes.
     pub internal_advertise: String,
-    /// Where clients reach it, by listener name.
+    /// The addresses advertised to clients, by listener name.
     pub listeners: BTreeMap<String, String>,
     /// Raft's clock tick in milliseconds.
     pub tick_ms: u64,
@@ -35,35 +34,37 @@ pub struct NodeConfig {
     pub heartbeat_ticks: u32,
     /// Shortest election timeout in ticks; the actual one is drawn between this and twice this.
     pub election_ticks: u32,
-    /// Replicas of a partition when a topic does not say; bounded by the number of nodes.
+    /// Replication factor of topics that specify none; capped at the number of nodes.
     pub default_replication_factor: u32,
-    /// Partitions whose replicas this node moves at the same time.
+    /// Maximum number of partition reassignments that this node runs concurrently.
     pub moves_max: u32,
-    /// Pause between two looks for leaders that are not the preferred ones, in milliseconds; 0 means never.
+    /// Interval between preferred-leader checks, in milliseconds; 0 disables them.
     pub leader_balance_ms: u64,
     /// Whether a replica that cannot be repaired is replaced without an operator.
     pub replace_damaged: bool,
-    /// Most topics in the cluster.
+    /// Maximum number of topics in the cluster.
     pub topics_max: u32,
-    /// Most partitions in the cluster, replicas not counted.
+    /// Maximum number of partitions in the cluster, not counting replicas.
     pub partitions_max: u32,
-    /// How often retention looks for segments to delete, in milliseconds.
+    /// Interval between retention checks, in milliseconds.
     pub retention_check_ms: u64,
-    /// Disk space kept back for what must still be written when the disk is full, in bytes; 0 means none.
+    /// Disk space reserved for essential writes when the disk is full, in bytes; 0 means none.
     pub reserve_bytes: u64,
-    /// Bytes a second at which sealed segments are read again in search of rot; 0 means never.
+    /// Rate at which sealed segments are scrubbed for corruption, in bytes per second; 0 disables
+    /// scrubbing.
     pub scrub_bytes_per_s: u64,
-    /// Disk space for files of dropped segments that wait to hold the next ones.
+    /// Disk space for deleted segment files that are kept for reuse, in bytes.
     pub spare_bytes: u64,
     /// Memory for the keys of one compaction, in bytes.
     pub compaction_map_bytes: u64,
-    /// Longest wait of a graceful stop for leaderships to move and appends to finish, in milliseconds.
+    /// Time that a graceful shutdown allows for leadership transfers and pending appends, in
+    /// milliseconds.
     pub shutdown_ms_max: u64,
-    /// Whether rights count from the first second of a cluster that this node founds.
+    /// Whether a cluster that this node bootstraps starts with authorization enforced.
     pub auth_is_on: bool,
 }
 
-/// What a node runs on: everything that the simulator or a test replaces.
+/// A node's dependencies, which the simulator and tests replace.
 #[derive(Clone)]
 pub struct NodeDeps {
     /// Unary calls to peers.
@@ -74,28 +75,28 @@ pub struct NodeDeps {
     pub clock: Arc<dyn Clock>,
     /// The disk.
     pub disk: Arc<dyn Disk>,
-    /// Where tasks run.
+    /// Spawns tasks.
     pub tasks: Tasks,
-    /// Where figures go.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
     /// Seeds every random choice of the node.
     pub seed: u64,
-    /// The highest feature level that the node understands.
+    /// The highest feature level that the node supports.
     pub feature_level: u32,
 }
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration does not fit the data directory or itself: exit code 2.
+    /// The configuration is inconsistent or does not match the data directory: exit code 2.
     #[error("{key}: {why}")]
     Config {
         /// The configuration key.
         key: &'static str,
-        /// What is wrong and how to mend it.
+        /// What is wrong and how to fix it.
         why: String,
     },
-    /// The machine or the data failed: exit code 1.
+    /// Storage failed or is corrupt: exit code 1.
     #[error("cannot start from {}: {source}", .data_dir.display())]
     Storage {
         /// The data directory.
@@ -103,7 +104,7 @@ pub enum StartError {
         /// What failed.
         source: StorageError,
     },
-    /// A thread or socket could not be had: exit code 1.
+    /// A thread or socket could not be created: exit code 1.
     #[error("cannot start: {0}")]
     Io(#[from] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! Replicas that are on disk here and cannot be used.
+//! The state of a local replica that is on disk but unusable.
 
 use highwater_storage::StorageError;
 
@@ -10,7 +10,7 @@ pub(super) struct OutOfService {
     pub(super) quarantine: Quarantine,
     /// It could not be opened because the disk was full.
     pub(super) lacks_room: bool,
-    /// How its repair goes, for people; empty before it begins.
+    /// Human-readable repair status; empty until a repair starts.
     pub(super) repair: String,
 }
 

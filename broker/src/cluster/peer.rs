@@ -1,6 +1,5 @@
-//! How this node reaches other nodes: traits that `rpc` implements and tests replace.
-//!
-//! Owns: the shape of the traffic between nodes. Never: sockets or gRPC.
+//! Transport-independent traits for traffic between nodes, which `rpc` implements and tests
+//! replace.
 
 use async_trait::async_trait;
 use highwater_proto::{internal, v1};
@@ -11,29 +10,30 @@ use crate::error::BrokerError;
 /// A call to another node that failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    /// Nothing was heard: not reachable, or no answer in time.
+    /// The node is unreachable or did not respond in time.
     #[error("{address} cannot be reached: {why}")]
     Unreachable {
-        /// Where.
+        /// The node's address.
         address: String,
-        /// What the transport said.
+        /// The transport's error.
         why: String,
     },
-    /// The other node answered with an error; `reason` as in [`BrokerError::reason`].
+    /// The node returned an error; `reason` is as in [`BrokerError::reason`].
     #[error("{address} refused: {message} ({reason})")]
     Refused {
-        /// Where.
+        /// The node's address.
         address: String,
-        /// Machine-readable.
+        /// The machine-readable reason code.
         reason: String,
-        /// For people.
+        /// The human-readable message.
         message: String,
-        /// Facts that go with the reason.
+        /// Details that accompany the reason.
         metadata: std::collections::BTreeMap<String, String>,
     },
 }
 
-/// Unary calls to another node's internal address. Every call has a deadline of its own (a few seconds).
+/// Unary calls to another node's internal address. Every call has a deadline of its own (a few
+/// seconds).
 #[async_trait]
 pub trait PeerCalls: Send + Sync + 'static {
     /// NodeService.GetFoundingState.
@@ -126,13 +126,13 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::FetchOffsetsRequest,
     ) -> Result<v1::FetchOffsetsResponse, PeerError>;
-    /// NodeService.ForwardAsk; waits as long as the asker does, plus the call's own deadline.
+    /// NodeService.ForwardAsk. The deadline is the requester's timeout plus the call's own.
     async fn forward_ask(
         &self,
         address: &str,
         request: internal::ForwardAskRequest,
     ) -> Result<v1::AskResponse, PeerError>;
-    /// NodeService.ForwardFetch; waits as long as the request asks for, plus the call's own deadline.
+    /// NodeService.ForwardFetch. The deadline is the request's wait time plus the call's own.
     async fn forward_fetch(
         &self,
         address: &str,
@@ -153,7 +153,7 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::TopicServiceTrimRequest,
     ) -> Result<v1::TopicServiceTrimResponse, PeerError>;
-    /// NodeService.ForwardRestore; waits for the disks.
+    /// NodeService.ForwardRestore. Waits until the records are durable.
     async fn forward_restore(
         &self,
         address: &str,
@@ -194,29 +194,33 @@ pub trait PeerCalls: Send + Sync + 'static {
     ) -> Result<v1::ResetOffsetsResponse, PeerError>;
 }
 
-/// Raft traffic to other nodes: one bounded queue and one stream a peer.
+/// Raft traffic to other nodes: one bounded queue and one stream per peer.
 pub trait PeerStreams: Send + Sync + 'static {
-    /// Queues a batch for a node. Never blocks: a full queue or a broken stream drops the batch and answers false, and the
-    /// caller reports the node unreachable to its groups.
+    /// Queues a batch for a node without blocking. If the queue is full or the stream is broken,
+    /// drops the batch and returns false; the caller then reports the node as unreachable to its
+    /// Raft groups.
     fn send(&self, to: NodeId, batch: internal::PeerBatch) -> bool;
-    /// The peers to keep streams to, by id and internal address. Called again whenever they change.
+    /// Sets the peers to keep streams to, by id and internal address. Called whenever they change.
     fn set_peers(&self, peers: Vec<(NodeId, String)>);
-    /// When a batch or hello from this node last arrived or a stream to it was last accepted is tracked by [`PeerEvents`]; this closes all streams.
+    /// Closes all streams.
     fn close(&self);
 }
 
-/// What the transport tells the node.
+/// Callbacks from the transport to the node.
 pub trait PeerEvents: Send + Sync + 'static {
-    /// A peer said hello; the answer is ours. An error refuses the stream.
+    /// Validates a peer's handshake and returns this node's. An error rejects the stream.
     fn hello(&self, from: &internal::PeerHello) -> Result<internal::PeerHello, BrokerError>;
-    /// Our hello to a peer.
+    /// Builds this node's handshake for a peer.
     fn own_hello(&self, to: NodeId) -> internal::PeerHello;
-    /// A peer answered our hello with this one: checked as in `hello`; on error the stream is closed and retried later.
+    /// Validates a peer's response to this node's handshake, as `hello` does. On error the stream
+    /// is closed and retried later.
     fn hello_answered(&self, answer: &internal::PeerHello) -> Result<(), BrokerError>;
-    /// A batch arrived from a node that has said hello. Blocks the stream's task (never others') while inboxes are full.
+    /// Delivers a batch from a peer that has completed the handshake. Blocks only that stream's
+    /// task while inboxes are full.
     fn deliver(&self, from: NodeId, batch: internal::PeerBatch);
-    /// The stream to a peer broke or could not be opened.
+    /// Reports that the stream to a peer broke or could not be opened.
     fn unreachable(&self, node: NodeId);
-    /// A stream that stood has ended: as a rule the peer's process has.
+    /// Reports that an established stream closed, which usually means that the peer's process
+    /// exited.
     fn broke(&self, node: NodeId);
 }

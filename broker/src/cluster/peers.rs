@@ -1,6 +1,4 @@
-//! What this node has heard of the others.
-//!
-//! Owns: when, of which of their starts, and what they say that they understand. Never: where they are (`addresses` knows), or sends anything.
+//! Tracks each peer's liveness, boot counter and feature level. `addresses` tracks its address.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,14 +11,14 @@ use parking_lot::Mutex;
 use super::NodeId;
 use crate::env::Clock;
 
-/// See the module.
+/// What this process has observed of the other nodes.
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
-    /// When each one's last message came, by the monotonic clock.
+    /// Monotonic time of each peer's last message.
     heard: Mutex<LiteMap<NodeId, Duration>>,
-    /// Each one's data directory, and the highest boot counter of it that was seen since this process started.
+    /// Each peer's incarnation, and its highest boot counter seen by this process.
     starts: Mutex<HashMap<NodeId, (String, u64)>>,
-    /// The feature level that each said it understands when it last said hello.
+    /// The feature level in each peer's last handshake.
     levels: Mutex<HashMap<NodeId, u32>>,
 }
 
@@ -29,24 +27,25 @@ impl Peers {
         Self { clock, heard: Mutex::default(), starts: Mutex::default(), levels: Mutex::default() }
     }
 
-    /// Something came from a node.
+    /// Records that a message arrived from a node.
     pub(super) fn hear(&self, node: NodeId) {
         let now = self.clock.monotonic();
         self.heard.lock().insert(node, now);
     }
 
-    /// Whether anything came from a node within this time.
+    /// Whether a message arrived from a node within `time`.
     pub(super) fn is_heard_within(&self, node: NodeId, time: Duration) -> bool {
         let heard = self.heard.lock().get(&node).copied();
         heard.is_some_and(|heard| self.clock.monotonic().saturating_sub(heard) < time)
     }
 
-    /// Takes in a start of a node. An old copy of its directory is refused, with the start that was seen of the original.
+    /// Records a node's boot counter. A lower one than before means a stale copy of the data
+    /// directory, and fails with the highest counter seen.
     pub(super) fn note_start(&self, known: &NodeImage, boot_counter: u64) -> Result<(), u64> {
         let mut starts = self.starts.lock();
         let (directory, seen) = starts.entry(known.id).or_default();
         if *directory != known.incarnation {
-            // Another directory took the place of one that was lost, and counts from 1.
+            // A new directory replaced a lost one, and counts from 1.
             directory.clone_from(&known.incarnation);
             *seen = 0;
         }
@@ -58,12 +57,12 @@ impl Peers {
         Ok(())
     }
 
-    /// A node has said what it understands.
+    /// Records the feature level that a node reported.
     pub(super) fn note_level(&self, node: NodeId, feature_level: u32) {
         self.levels.lock().insert(node, feature_level);
     }
 
-    /// The feature level that a node understands; 0 if it has said nothing yet.
+    /// Returns a node's supported feature level; 0 if it has not reported one.
     pub(super) fn level(&self, node: NodeId) -> u32 {
         self.levels.lock().get(&node).copied().unwrap_or(0)
     }

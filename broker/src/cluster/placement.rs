@@ -1,7 +1,7 @@
-//! Where replicas go: those of a new topic, those of a node that leaves, and what would make the cluster even.
+//! Chooses nodes for replicas: for new partitions, when draining a node, and when rebalancing.
 //!
-//! Owns: the choice, made by whoever proposes it: even in replicas and in leaders, different racks and live nodes first. Never:
-//! moves anything; a choice is only data.
+//! Placement prefers live nodes and distinct racks, then balances replicas and leaders. It runs on
+//! the proposing node and moves no data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ mod tests;
 
 pub(crate) use even::even_out;
 
-/// The nodes that replicas may go to.
+/// The nodes on which replicas may be placed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nodes {
-    /// Their racks; empty where nobody says.
+    /// Each node's rack; empty if not set.
     pub(crate) racks: BTreeMap<NodeId, String>,
-    /// Those that are reachable.
+    /// The reachable nodes.
     pub(crate) alive: BTreeSet<NodeId>,
 }
 
@@ -38,7 +38,7 @@ struct Load {
 pub(crate) struct Loads(LiteMap<NodeId, Load>);
 
 impl Loads {
-    /// What these topics put on the nodes, once the moves that are on their way are done.
+    /// Computes the loads as they will be once all reassignments in progress have finished.
     pub(crate) fn new(nodes: &Nodes, topics: &Topics) -> Self {
         let load = |id: &NodeId| {
             let share = topics.share_of(*id);
@@ -67,7 +67,7 @@ impl Loads {
 }
 
 impl Nodes {
-    /// How many of `others` stand in the same rack as a node. A node without one shares it with nobody.
+    /// Counts the `others` in the same rack as `node`. A node without a rack shares none.
     fn rack_mates(&self, node: NodeId, others: &[NodeId]) -> usize {
         let rack = self.racks.get(&node).filter(|rack| !rack.is_empty());
         let Some(rack) = rack else { return 0 };
@@ -75,8 +75,8 @@ impl Nodes {
     }
 }
 
-/// Nodes for each partition; the first of each is its preferred leader. `nodes` must not be fewer than
-/// `replication_factor`; dead ones are used only when the live ones are too few.
+/// Chooses nodes for each partition, preferred leader first. `nodes` must have at least
+/// `replication_factor` entries. Dead nodes are used only if there are too few live ones.
 pub(crate) fn place(
     nodes: &Nodes,
     mut loads: Loads,
@@ -86,8 +86,8 @@ pub(crate) fn place(
     let mut placed: Vec<Vec<NodeId>> = (0..partitions)
         .map(|number| {
             let mut free: Vec<NodeId> = nodes.racks.keys().copied().collect();
-            // Equal loads are taken in an order that starts at another node for each partition, so that followers too
-            // are spread over pairs of nodes.
+            // Rotate the tie-breaking order per partition, to spread followers over pairs of nodes
+            // too.
             let turn = usize::try_from(number).unwrap_or(0);
             let len = free.len().max(1);
             free.rotate_left(turn % len);
@@ -117,8 +117,8 @@ pub(crate) fn place(
     placed
 }
 
-/// Moves leaders among the replicas chosen, from nodes that lead more to nodes that lead less: one partition after the other
-/// could not know what was to come. Ends because every move makes the loads more even.
+/// Evens out preferred leaders among the chosen replicas, correcting the greedy first pass.
+/// Terminates because every swap reduces the imbalance.
 fn even_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<NodeId>) {
     let mut has_moved = true;
     while has_moved {
@@ -137,7 +137,8 @@ fn even_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<
     }
 }
 
-/// A partition's nodes without those that may hold no replicas: another in the place of each. `None` if there are too few.
+/// Replaces each of `holders` that is not in `nodes` with a live node. Returns `None` if there are
+/// too few.
 pub(crate) fn without_strangers(
     nodes: &Nodes,
     loads: &mut Loads,

@@ -1,7 +1,7 @@
-//! Fetches the compacted segments that a snapshot calls for from the node that sent it, and gives out our own.
+//! Transfers the compacted segments that a snapshot refers to, from the node that sent it.
 //!
-//! Owns: the transfer, chunk by chunk, one chunk in flight for each group and a few groups at once. Never: installs anything, or
-//! tries again; the leader sends a newer snapshot.
+//! A few groups transfer concurrently, each with one chunk in flight. The replica installs the
+//! result. A failed transfer is not retried, because the leader sends a newer snapshot.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use super::node::Node;
 use crate::error::BrokerError;
 use crate::replica::SegmentTransfer;
 
-/// Asked for, and given, at once.
+/// Maximum size of a requested or served chunk.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// Groups whose segments are fetched at once.
+/// Maximum number of concurrent transfers.
 const PULLS_MAX: usize = 4;
 
 impl Node {
-    /// Runs until the node stops.
+    /// Runs requested transfers until the node stops.
     pub(super) async fn pull_loop(self, mut wanted: mpsc::UnboundedReceiver<SegmentTransfer>) {
         let slots = Arc::new(Semaphore::new(PULLS_MAX));
         let mut pulls = FuturesUnordered::new();
@@ -76,7 +76,7 @@ impl Node {
         done.map_err(|error| format!("writing compacted segments failed: {error}"))
     }
 
-    /// Answers NodeService.ReadCompacted.
+    /// Handles `NodeService.ReadCompacted`.
     pub fn read_compacted(
         &self,
         request: &ReadCompactedRequest,

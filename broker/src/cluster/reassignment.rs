@@ -1,7 +1,7 @@
-//! Moves partitions: takes the groups that this node leads from the members they have to those the metadata says.
+//! Executes partition reassignments: changes the Raft configuration of each group that this node
+//! leads until it matches the target in the metadata.
 //!
-//! Owns: when the next step is taken, and how many partitions are on their way at once. Never: remembers anything: the target is
-//! metadata, the members are the group's, and whoever leads next goes on from there.
+//! It keeps no state of its own, so a new leader continues where the old one stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,15 +20,15 @@ use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::replica::{PartitionHandle, Step};
 
-/// How long the answer to what a group can do without may be no before it counts.
+/// How long a failing quorum check is retried before it is reported.
 const DOUBT_MAX: Duration = Duration::from_secs(3);
-/// Pause between two looks for partitions to move, and between two steps of one.
+/// Interval between checks for reassignments, and between the steps of one.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Runs until the node stops.
+    /// Executes reassignments until the node stops.
     pub(super) async fn move_loop(self) {
-        // The data of each goes over the network and to a disk.
+        // Bound the network and disk load.
         let slots = Semaphore::new(usize::try_from(self.inner.config.moves_max).unwrap_or(1));
         let mut under_way = BTreeSet::new();
         let mut moves = FuturesUnordered::new();
@@ -49,7 +49,7 @@ impl Node {
         }
     }
 
-    /// Groups with a target that this node leads.
+    /// Returns the groups that this node leads and that are being reassigned.
     fn reassigned_here(&self) -> Vec<GroupId> {
         let metadata = self.metadata();
         let leads = |group: &GroupId| self.engine().get(*group).is_some_and(|r| r.is_leader());
@@ -70,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Takes one step; false when there is nothing (left) to do here, or nothing can be done before a node is back: others may move
-    /// meanwhile.
+    /// Takes one step. Returns false to free the slot: there is nothing left to do here, or the
+    /// move must wait for a dead node.
     async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
         if self.has_abandoned_metadata() {
             return Ok(false);
@@ -93,8 +93,8 @@ impl Node {
             Next::GiveWay => return Ok(false),
             Next::Take(step) => self.carry_out(group, &replica, step).await?,
             Next::Finish => {
-                // One that was deposed and does not know it yet may see a target as reached that was given up and chosen again, and
-                // replicas would be deleted that are members. Only a commit proves that it leads.
+                // A deposed leader could see an earlier, identical target as reached, and finishing
+                // would then delete current members. Only a commit proves leadership.
                 replica.confirm_leadership().await?;
                 if replica.step_towards(&target, &BTreeMap::new()) != Step::Done {
                     return Ok(true);
@@ -104,7 +104,7 @@ impl Node {
                 self.propose_metadata(command(Command::FinishReassignment(finish))).await?;
                 tracing::info!(group, "a partition has the replicas it was to get");
                 if let Some((_, preferred)) = partition.target.first() {
-                    // The balancing of leaders tries again if this comes to nothing.
+                    // Leader balancing retries if this fails.
                     let _ = replica.transfer_leadership(*preferred).await;
                 }
                 return Ok(false);
@@ -113,7 +113,7 @@ impl Node {
         Ok(true)
     }
 
-    /// Takes a step of a group that this node leads.
+    /// Executes a configuration step on a group that this node leads.
     pub(super) async fn carry_out(
         &self,
         group: GroupId,
@@ -131,8 +131,9 @@ impl Node {
         Ok(())
     }
 
-    /// Gives a partition other nodes, the first of them its preferred leader; none means those it has. Replicas on
-    /// `replace` have lost their data and make room for new ones. Answers once that is decided; carrying it out takes longer.
+    /// Reassigns a partition to `nodes`, preferred leader first; an empty list keeps the current
+    /// nodes. Replicas on the nodes in `replace` have lost their data and are replaced. Returns
+    /// once the target is committed, before data has moved.
     pub async fn reassign_partition(
         &self,
         topic: &str,
@@ -184,7 +185,8 @@ impl Node {
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
     }
 
-    /// Between two leaders, and for a moment after a group has come into being, nobody knows who has everything: that passes.
+    /// Retries the quorum check briefly, because follower progress is unknown during an election
+    /// and just after a group is created.
     async fn check_without_for_a_while(
         &self,
         group: GroupId,
@@ -201,7 +203,7 @@ impl Node {
         }
     }
 
-    /// Refuses nodes on which a partition could not come to life.
+    /// Rejects a target that puts a new replica on a dead node, or has no live majority.
     fn check_destination(
         &self,
         holders: &[NodeId],
@@ -233,7 +235,8 @@ impl Node {
         Ok(())
     }
 
-    /// Has a partition go to other nodes; false if it was moved or deleted since it was looked at.
+    /// Proposes a reassignment. Returns false if the partition has been reassigned or deleted since
+    /// it was read.
     pub(super) async fn send_to(
         &self,
         group_id: GroupId,
@@ -250,16 +253,16 @@ impl Node {
     }
 }
 
-/// What is next for a partition on its way.
+/// The next action for a reassignment in progress.
 #[derive(Debug, PartialEq)]
 enum Next {
-    /// One more step.
+    /// Execute this step.
     Take(Step),
-    /// Its new replicas are catching up.
+    /// Wait for the new replicas to catch up.
     LookAgain,
-    /// A node must come back first: others may move meanwhile.
+    /// Free the slot until a dead node returns.
     GiveWay,
-    /// It has the members that it was to get.
+    /// The target configuration has been reached.
     Finish,
 }
 

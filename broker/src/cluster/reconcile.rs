@@ -1,7 +1,7 @@
-//! Makes the replicas on this node what the metadata says.
+//! Creates, opens, configures and removes local replicas to match the metadata.
 //!
-//! Owns: creating, opening, configuring and removing replicas. Never: deletes data because metadata does not mention it; only the
-//! recorded deletion of a topic or removal of a replica authorises that.
+//! Data is never deleted merely because the metadata does not mention it. Only the recorded
+//! deletion of a topic or removal of a replica authorizes that.
 
 use std::cell::LazyCell;
 use std::ops::Deref;
@@ -17,25 +17,27 @@ use crate::maps::IntoMap;
 use crate::open_files;
 use crate::replica::{NewReplica, PartitionSettings, ReplicaError};
 
-/// Pause before another look at whether a group can do without the replica that is to make room.
+/// Interval between checks of whether a group can spare a superseded replica.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
-/// Pause between two looks at whether a repair has let go of a directory.
+/// Interval between checks of whether a repair has released a directory.
 const REPAIR_PAUSE: Duration = Duration::from_millis(50);
 
-/// What was looked at last: most of it is the same the next time.
+/// The outcome of the previous pass, which lets the next one skip unchanged topics.
 #[derive(Default)]
 struct LastPass {
     metadata: Option<Arc<Metadata>>,
-    /// It left the right replicas in service and no doubt about any other, when so many had ever been taken out.
+    /// The engine's count of replicas ever taken out of service, if the pass left all assigned
+    /// replicas in service and no other in doubt.
     complete_at: Option<u64>,
-    /// Data is still there that should be gone.
+    /// Some data that should be deleted is still on disk.
     is_unfinished: bool,
     /// The id floor of the metadata with which all abandoned replicas were set aside.
     set_aside_at: Option<u64>,
 }
 
 impl LastPass {
-    /// The topics whose replicas may need something done: only those that have changed, if all was in order and has stayed so.
+    /// Returns the topics to reconcile: only the changed ones, if the last pass was complete and no
+    /// replica has left service since.
     fn topics_to_look_at(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
         let is_in_order = self.complete_at == Some(taken_out) && !self.is_unfinished;
         match self.metadata.as_ref().filter(|_| is_in_order) {
@@ -53,7 +55,8 @@ impl LastPass {
 }
 
 impl Node {
-    /// Runs until the node stops: once for each change of the metadata, and again while a replica cannot make room yet.
+    /// Reconciles after each metadata change until the node stops. Retries while an old replica
+    /// cannot be moved aside yet.
     pub(super) async fn reconcile_loop(self) {
         let mut changes = self.inner.metadata.applied.subscribe();
         let mut last = LastPass::default();
@@ -63,14 +66,15 @@ impl Node {
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(ROOM_PAUSE), if !is_done => {}
-                // It may have been opened by metadata that is old by now, and nobody would look at what has not changed since.
+                // The replica may have been opened under stale metadata, which an incremental pass
+                // would miss.
                 () = self.inner.replicas.reopened.notified() => last = LastPass::default(),
                 () = self.inner.cancel.cancelled() => return,
             }
         }
     }
 
-    /// Answers whether everything is as the metadata says.
+    /// Runs one pass. Returns false if it must be retried even without a metadata change.
     async fn reconcile(&self, metadata: Arc<Metadata>, last: &mut LastPass) -> bool {
         if last.set_aside_at != Some(metadata.id_floor) && self.set_aside_abandoned(&metadata).await
         {
@@ -83,7 +87,7 @@ impl Node {
         let is_clear = self.clear_superseded(&topics).await;
         let (node, to_serve) = (self.clone(), Arc::clone(&topics));
         let serve = move || node.serve_all(&to_serve, before.as_deref());
-        // Opening files blocks: not on the runtime's threads.
+        // Opening files blocks.
         match self.inner.deps.tasks.run_blocking(serve).await {
             Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
             Err(_) => {
@@ -105,7 +109,7 @@ impl Node {
                 last.is_unfinished = true;
             }
             self.inner.replicas.clear_out(group);
-            // It counts as taken out, but does not belong here: that is no reason to look at all the others.
+            // This raised the engine's count, but an intended removal needs no full pass.
             last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
         if !last.is_unfinished {
@@ -114,8 +118,8 @@ impl Node {
         is_clear && last.set_aside_at == Some(metadata.id_floor)
     }
 
-    /// Puts the replicas of these topics into service that belong here, and answers whether all are. `before` is what was looked at last.
-    /// Blocks.
+    /// Puts this node's replicas of `topics` into service, and returns whether all of them are.
+    /// `before` is the previous pass's metadata. Blocks.
     fn serve_all(&self, topics: &[Arc<TopicView>], before: Option<&Metadata>) -> bool {
         let mut missing = Vec::new();
         for topic in topics {
@@ -126,29 +130,29 @@ impl Node {
                 if self.inner.cancel.is_cancelled() {
                     return false;
                 }
-                // Nearly all partitions are in service and as they were, whatever has changed.
+                // Skip the common case: in service and unchanged.
                 if !is_same || self.engine().get(partition.group).is_none() {
                     missing.extend(self.serve(topic, number, partition, &settings));
                 }
             }
         }
-        // A node that is behind may see topics that are deleted by now, and whose ids the others have forgotten: nothing would ever tell it
-        // to delete their data.
+        // A lagging node may see topics whose tombstones have already expired. It would never learn
+        // to delete replicas created for them.
         if self.is_caught_up() {
             self.create(missing);
         }
         topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
-            // An older replica that has yet to make room does not count.
+            // A superseded replica does not count.
             self.engine().get(partition.group).is_some_and(|it| it.replica_id() >= assigned)
                 || self.inner.fences.is_retired(partition.group, assigned)
         })
     }
 
-    /// Makes room for replicas that come in the place of older ones on this node. Answers whether there is room for all.
+    /// Moves aside local replicas that newer ones supersede. Returns whether none is left.
     async fn clear_superseded(&self, topics: &[Arc<TopicView>]) -> bool {
         let mut is_clear = true;
-        // Only partitions that were ever reassigned can have such.
+        // Only a partition that has been reassigned can have one.
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(|partition| partition.joined_from != 0) {
             let group = partition.group;
@@ -160,7 +164,8 @@ impl Node {
             if self.off_thread(move || engine.is_superseded(group, assigned)).await {
                 is_clear &= self.clear(partition).await;
             } else if self.engine().get(group).is_none() && self.engine().has_nothing_of(group) {
-                // Its directory is gone; what stood in the way of an older replica is not in the way of a new one.
+                // The directory is gone, so the old replica's failure does not apply to the new
+                // one.
                 self.inner.replicas.clear_out(group);
             }
         }
@@ -172,7 +177,7 @@ impl Node {
         while self.inner.replicas.is_repairing(group) {
             tokio::time::sleep(REPAIR_PAUSE).await;
         }
-        // What was in its way may be the replica that belongs here by now.
+        // The directory may hold the assigned replica by now.
         let Some(assigned) = partition.assigned_to(self.id()) else { return true };
         let engine = self.engine().clone();
         if !self.off_thread(move || engine.is_superseded(group, assigned)).await {
@@ -184,7 +189,7 @@ impl Node {
         }
         let older = self.engine().replica_of(group).ok().flatten();
         let was_removed = older.is_some_and(|older| partition.removed.contains(&older));
-        // That was so when the replacement was accepted, but another node may have died since.
+        // This held when the replacement was accepted, but another node may have died since.
         if !was_removed && let Err(why) = self.check_without(group, &[]).await {
             tracing::debug!(group, %why, "the older replica stays until the group can do without it");
             return false;
@@ -209,7 +214,8 @@ impl Node {
         }
     }
 
-    /// Puts the replica of a partition that belongs here into service, with its settings. Answers the one to create if there is none.
+    /// Opens and configures a partition's local replica. Returns the replica to create if it is
+    /// missing.
     fn serve(
         &self,
         topic: &TopicView,
@@ -232,7 +238,7 @@ impl Node {
         })
     }
 
-    /// Opens a replica that is on disk, or answers the one to create.
+    /// Opens a replica that is on disk, or returns the one to create.
     fn open_or_missing(
         &self,
         topic: &TopicView,
@@ -247,7 +253,7 @@ impl Node {
             replica,
             topic_id: topic.id.clone(),
             partition: number,
-            // Once members may have changed, they come with a snapshot.
+            // After a reassignment, the Raft configuration arrives with a snapshot.
             voters: match partition.joined_from {
                 0 => partition.replicas.iter().copied().into_map(),
                 _ => Default::default(),
@@ -272,10 +278,10 @@ impl Node {
         }
     }
 
-    /// Puts a replica back into service that was out of it.
+    /// Puts a replica back into service.
     pub(super) fn reopen(&self, group: GroupId) -> Result<(), ReplicaError> {
         let opened = self.open_again(group);
-        // Tries that fail may come many times a second, and leave nothing to look at.
+        // Failed attempts can be frequent, and change nothing that needs reconciling.
         if opened.is_ok() {
             self.inner.replicas.reopened.notify_one();
         }
@@ -298,7 +304,8 @@ impl Node {
         }
     }
 
-    /// Opens every replica that is on disk, before any metadata is known: partitions serve without the metadata group.
+    /// Opens every replica that is on disk, before any metadata is known: partitions serve without
+    /// the metadata group.
     pub(super) fn open_all(&self) -> Result<(), highwater_storage::StorageError> {
         let groups = self.engine().groups_on_disk()?;
         open_files::check(groups.len());
@@ -307,7 +314,7 @@ impl Node {
             if group == METADATA_GROUP {
                 continue;
             }
-            // The settings come with the metadata; nothing is deleted by the defaults.
+            // The real settings arrive with the metadata. The defaults delete nothing.
             match self.engine().open_settled(group, PartitionSettings::default(), &settled) {
                 Ok(_) => {}
                 Err(error) => self.inner.replicas.put_out_for(group, &error),
@@ -316,7 +323,7 @@ impl Node {
         Ok(())
     }
 
-    /// Groups with data here whose topics were deleted.
+    /// Returns the groups that have local data and whose topics were deleted.
     fn deleted_here(&self, metadata: &Metadata, last: &mut LastPass) -> Vec<GroupId> {
         let on_disk = self.engine().groups_on_disk();
         last.is_unfinished |= on_disk.is_err();
@@ -326,7 +333,8 @@ impl Node {
             .filter(|g| *g != METADATA_GROUP && metadata.topics.partition(*g).is_none());
         strangers
             .filter(|group| match self.engine().topic_of(*group) {
-                // Without one it is no complete replica: its creation was cut short, and it never acknowledged anything.
+                // Without a topic id, the replica's creation was interrupted, and it never
+                // acknowledged anything.
                 Ok(topic_id) => may_go(metadata, None, topic_id.as_deref(), None),
                 Err(_) => {
                     last.is_unfinished = true;
@@ -336,7 +344,7 @@ impl Node {
             .collect()
     }
 
-    /// Groups of these topics whose replica here was taken from the members by a committed change.
+    /// Returns the groups of `topics` whose local replica was removed by a committed change.
     fn removed_here(
         &self,
         metadata: &Metadata,
@@ -349,7 +357,7 @@ impl Node {
             |partition: &&PartitionView| match self.engine().replica_of(partition.group) {
                 Ok(here) => may_go(metadata, Some(partition), None, here),
                 Err(_) => {
-                    // The next pass asks again, though the topic has not changed.
+                    // Make the next pass check again, although the topic has not changed.
                     last.complete_at = None;
                     false
                 }
@@ -360,8 +368,9 @@ impl Node {
     }
 }
 
-/// Whether the data of a replica may be deleted. Of a partition that there is: once just this replica was removed from its members. Else: once
-/// the deletion of its topic was recorded. That the metadata do not know it is no reason: they may be old, or another cluster's.
+/// Whether a replica's data may be deleted. If its partition exists, this exact replica must have
+/// been removed. Otherwise its topic must have a tombstone. Absence from the metadata is not
+/// enough: the metadata may be stale, or another cluster's.
 fn may_go(
     metadata: &Metadata,
     partition: Option<&PartitionView>,
@@ -374,7 +383,7 @@ fn may_go(
     }
 }
 
-/// What a topic's configuration means for its replicas.
+/// Derives replica settings from a topic's configuration.
 fn partition_settings(config: &TopicConfig) -> PartitionSettings {
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     PartitionSettings {

@@ -1,7 +1,7 @@
-//! How a group that has lost its majority comes back: an operator names the copy that is the truth from now on.
+//! Recovers a Raft group that has lost its majority, from a copy that an operator chooses.
 //!
-//! Owns: looking for copies on all nodes, refusing while the group can still decide for itself, and the order of steps, each of which may
-//! be the last before a crash. Never: chooses a copy.
+//! Recovery is rejected while the group could still elect a leader. Its steps are ordered so that a
+//! crash after any of them is safe.
 
 mod metadata;
 
@@ -24,10 +24,10 @@ use crate::replica::{Quarantine, ReplicaError};
 use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
-/// How long a node may take to look through its copies.
+/// Timeout for a node to list its copies.
 const LOOK_MAX: Duration = Duration::from_secs(4);
 
-/// What is to be recovered: a group, and the nodes that were to hold it.
+/// The group to recover, and the nodes assigned to it.
 struct Lost {
     group: GroupId,
     holders: BTreeSet<NodeId>,
@@ -35,7 +35,8 @@ struct Lost {
 }
 
 impl Node {
-    /// The copies of a partition, or of the metadata if `topic` is empty. With `from` the best one there is the truth from now on.
+    /// Lists the copies of a partition, or of the metadata if `topic` is empty. If `from` is not 0,
+    /// also recovers the group from the best copy on that node.
     pub async fn recover(
         &self,
         topic: &str,
@@ -101,7 +102,8 @@ impl Node {
         Ok(Lost { group: place.group, holders, partition: Some(place.clone()) })
     }
 
-    /// What every node that answers has, for a replica may have been set aside anywhere.
+    /// Lists the copies on all nodes that respond, because a replica may have been set aside on any
+    /// of them.
     async fn find_copies(&self, lost: &Lost) -> v1::RecoverResponse {
         let request = GetCopiesRequest { group_id: lost.group };
         let nodes = self.other_nodes();
@@ -124,7 +126,7 @@ impl Node {
         found
     }
 
-    /// Answers NodeService.GetCopies.
+    /// Handles `NodeService.GetCopies`.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         let engine = self.engine().clone();
         let copies = self.off_thread(move || engine.copies(group)).await;
@@ -146,7 +148,8 @@ impl Node {
         told.collect()
     }
 
-    /// Refuses while the group has a leader, or could still elect one: then nothing needs to be given up.
+    /// Fails while the group has a leader or could elect one, since no data needs to be given up
+    /// then.
     async fn check_is_lost(
         &self,
         lost: &Lost,
@@ -167,7 +170,7 @@ impl Node {
                 (metadata.metadata_target().voters.into_values().collect(), Vec::new())
             }
         };
-        // One without any entry has just been made, and one from before a recovery is fenced.
+        // An empty copy has just been created, and one from before a recovery is fenced.
         let recovered_at = self.inner.fences.get(lost.group).leader_epoch;
         let holds = |node: &NodeId| {
             copies.iter().any(|copy| {
@@ -189,8 +192,9 @@ impl Node {
         Ok(())
     }
 
-    /// Gives the partition replicas under new ids on nodes that are alive, `from` first. Answers the id there. If nothing follows, those
-    /// that are there now go on as soon as they are a majority: none makes room before its group can do without it.
+    /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. If
+    /// recovery stops here, the old replicas resume once they form a majority: none is replaced
+    /// until its group can spare it.
     async fn assign_anew(
         &self,
         partition: &PartitionView,
@@ -218,7 +222,7 @@ impl Node {
         assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic is gone".into() })
     }
 
-    /// Answers NodeService.RecoverGroup.
+    /// Handles `NodeService.RecoverGroup`.
     pub async fn recover_here(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         // A caller that times out must not leave the replica locked and half replaced.
         let (node, request) = (self.clone(), *request);
@@ -244,7 +248,7 @@ impl Node {
             return Err(refuse("a later recovery of the partition has begun".into()));
         }
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
-        // Neither the reconciler nor a repair touches it meanwhile.
+        // Lock out the reconciler and repairs.
         while !self.inner.replicas.begin_repair(group) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -262,8 +266,8 @@ impl Node {
         Ok(())
     }
 
-    /// The fence is durable first. After a crash in between the group has no leader and the
-    /// command is repeated, whereas the other order could leave it with two.
+    /// Makes the local copy the group's only member. The fence is persisted first: a crash in
+    /// between leaves no leader, and the command can be repeated. The other order could leave two.
     async fn continue_alone(&self, fence: Fence) -> Result<(), ReplicaError> {
         let Fence { group_id, first_replica_id, leader_epoch } = fence;
         self.raise_fence(fence).await?;

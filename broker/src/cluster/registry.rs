@@ -1,7 +1,6 @@
-//! The registry of services: which instances are announced, and under which lease.
+//! The service registry: registered instances and their leases, as part of the metadata.
 //!
-//! Owns: what the metadata group knows of it, its bounds, and the image of it. Never: when a lease expires (`leases` knows, on the
-//! leader): here an instance stays until a command ends it.
+//! An instance stays until a command removes it. `leases` tracks expiry on the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +13,21 @@ use prost::Message;
 use super::names;
 use crate::error::BrokerError;
 
-/// Most instances. Like [`BYTES_MAX`] this is part of what the state machine does: it may change with a feature level only.
+/// Maximum number of instances. Like [`BYTES_MAX`], it affects the state machine, so changing it
+/// requires a new feature level.
 const INSTANCES_MAX: usize = 10_000;
-/// Most bytes of all instances, encoded: so the whole registry fits into one message, and into the metadata group's image.
+/// Maximum encoded size of all instances, so that the registry fits in one message and in the
+/// metadata snapshot.
 const BYTES_MAX: usize = 4 << 20;
-/// Longest name of a service, longest id and longest address.
+/// Maximum lengths of a service name, an id and an address.
 const SERVICE_BYTES_MAX: usize = 249;
 const ID_BYTES_MAX: usize = 64;
 const ADDRESS_BYTES_MAX: usize = 256;
-/// Most attributes, and their longest key and value.
+/// Maximum number of attributes, and lengths of their keys and values.
 const ATTRIBUTES_MAX: usize = 32;
 const KEY_BYTES_MAX: usize = 64;
 const VALUE_BYTES_MAX: usize = 256;
-/// Bounds of a lease. Shorter than the shortest, a pause of the network would look like an end.
+/// Bounds of a lease. Below the minimum, a network hiccup would expire it.
 const LEASE_MS_MIN: u32 = 1_000;
 const LEASE_MS_MAX: u32 = 3_600_000;
 const LEASE_MS_DEFAULT: u32 = 10_000;
@@ -36,47 +37,48 @@ const LEASE_MS_DEFAULT: u32 = 10_000;
 pub struct Lease {
     /// The instance.
     pub instance: Arc<ServiceInstance>,
-    /// Index of the command that granted the lease, which names it: each has another one.
+    /// Index of the command that granted the lease, which identifies it.
     pub granted_index: u64,
 }
 
 /// A service's instances by id.
 pub type ServiceInstances = BTreeMap<String, Lease>;
-/// The name that [`ServiceInstances`] had.
+/// The former name of [`ServiceInstances`].
 #[deprecated(note = "it is called ServiceInstances")]
 pub type Service = ServiceInstances;
 
-/// What is announced. A service that does not change is shared between one state and the next.
+/// The registered services. Successive states share the services that did not change.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     services: LiteMap<String, Arc<ServiceInstances>>,
-    /// Instances of all services, and their encoded bytes: derived.
+    /// Cached count of all instances. `bytes` is their encoded size.
     instances: usize,
     bytes: usize,
 }
 
 impl Registry {
-    /// A service's instances; none where nobody has announced it.
+    /// Returns a service's instances; empty if it has none.
     pub fn service(&self, name: &str) -> Arc<ServiceInstances> {
         self.services.get(name).cloned().unwrap_or_default()
     }
 
-    /// How many instances there are.
+    /// Returns the number of instances.
     pub fn len(&self) -> usize {
         self.instances
     }
 
-    /// Whether nothing is announced.
+    /// Whether no instance is registered.
     pub fn is_empty(&self) -> bool {
         self.instances == 0
     }
 
-    /// All instances, by service and id.
+    /// Returns all instances, ordered by service and id.
     pub fn leases(&self) -> impl Iterator<Item = &Lease> {
         self.services.values().flat_map(|service| service.values())
     }
 
-    /// Announces an instance under a new lease, in the place of one of the same id; why not, if there is no room.
+    /// Registers an instance under a new lease, replacing any with the same id. The error is the
+    /// limit that would be exceeded.
     pub(super) fn grant(
         &mut self,
         instance: &ServiceInstance,
@@ -91,7 +93,7 @@ impl Registry {
         if bytes > BYTES_MAX {
             return Err(format!("{BYTES_MAX} bytes"));
         }
-        // Who watches compares instances: what is announced again as it was is the same one.
+        // Reuse the `Arc` of an unchanged instance, because watchers compare instances.
         let same = before.map(|lease| &lease.instance).filter(|before| ***before == *instance);
         let lease = Lease {
             instance: same.cloned().unwrap_or_else(|| Arc::new(instance.clone())),
@@ -104,7 +106,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Takes an instance out, unless it has another lease by now.
+    /// Removes an instance, unless it has since been granted another lease.
     pub(super) fn end(&mut self, ended: &EndedLease) {
         let Some(service) = self.services.get_mut(&ended.service) else { return };
         let Some(lease) = service.get(&ended.id) else { return };
@@ -128,7 +130,7 @@ impl Registry {
         self.leases().map(image).collect()
     }
 
-    /// From an image, whose bounds are those of when it was taken.
+    /// Restores a snapshot without checking the limits, which may have been different then.
     pub(super) fn from_image(leases: Vec<LeaseImage>) -> Self {
         let mut registry = Self::default();
         for LeaseImage { instance, granted_index } in leases {
@@ -143,7 +145,7 @@ impl Registry {
     }
 }
 
-/// The instance as it is announced, if it may be.
+/// Validates an instance and fills in the default lease duration.
 pub(super) fn checked(mut instance: ServiceInstance) -> Result<ServiceInstance, BrokerError> {
     check_key(&instance.service, &instance.id)?;
     check_text("address", &instance.address, ADDRESS_BYTES_MAX)?;
@@ -172,12 +174,12 @@ pub(super) fn checked(mut instance: ServiceInstance) -> Result<ServiceInstance, 
     Ok(instance)
 }
 
-/// Whether a service may have this name; whoever asks for one that cannot be has made a mistake.
+/// Validates a service name.
 pub(crate) fn check_service_name(name: &str) -> Result<(), BrokerError> {
     check_name("service", name, SERVICE_BYTES_MAX)
 }
 
-/// Whether there can be such an instance.
+/// Validates a service name and an instance id.
 pub(super) fn check_key(service: &str, id: &str) -> Result<(), BrokerError> {
     check_service_name(service)?;
     check_name("id", id, ID_BYTES_MAX)

@@ -1,7 +1,7 @@
-//! Mending damaged replicas with the entries of others.
+//! Repairs corrupt replicas with entries fetched from other replicas.
 //!
-//! Owns: carrying out what `plan` decides, and when to try again. Never: decides that an entry is the right one
-//! (`highwater_storage::Repair` proves that), and never deletes what is damaged.
+//! This module executes and retries what `plan` decides. `highwater_storage::Repair` verifies the
+//! entries. Corrupt data is never deleted.
 
 mod plan;
 
@@ -24,19 +24,19 @@ use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::replica::ReplicaError;
 
-/// Pause between two looks for damaged replicas.
+/// Interval between checks for corrupt replicas.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
-/// Replicas that are repaired at the same time.
+/// Maximum number of concurrent repairs.
 const REPAIRS_MAX: usize = 2;
-/// Pause after a repair that came no further, since no other replica had what is needed.
+/// Backoff after no other replica could supply the missing entries.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Payload of the entries that are asked for at once.
+/// Maximum payload of one `FetchEntries` response.
 const FETCH_BYTES: u64 = 2 << 20;
 
 const _: () = assert!(FETCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX as u64 <= 7 << 20);
 
 impl Node {
-    /// Runs until the node stops: repairs what is damaged, a few replicas at a time.
+    /// Repairs corrupt replicas, a few at a time, until the node stops.
     pub(super) async fn repair_loop(self) {
         let slots = Semaphore::new(REPAIRS_MAX);
         let mut taken = BTreeSet::new();
@@ -64,7 +64,7 @@ impl Node {
         }
     }
 
-    /// Tries again to open what a full disk kept from opening.
+    /// Retries opening a replica that failed because the disk was full.
     async fn open_if_there_is_room(&self, group: GroupId) {
         let node = self.clone();
         match self.off_thread(move || node.reopen(group)).await {
@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// Whether a newer replica is to come in this one's place: then it is left alone.
+    /// Whether the local replica is superseded, fenced or orphaned, and so must not be repaired.
     pub(super) fn is_replaced(&self, group: GroupId) -> bool {
         if group == METADATA_GROUP {
             let newer = self.inner.membership.joined.metadata_replica();
@@ -93,7 +93,7 @@ impl Node {
         newer.is_some_and(|newer| self.engine().is_superseded(group, newer))
     }
 
-    /// Repairs a replica, however long that takes, unless it is replaced; answers its group.
+    /// Retries a repair until the replica is repaired or replaced. Returns `group`.
     async fn repair_until_done(&self, group: GroupId, slots: &Semaphore) -> GroupId {
         loop {
             self.inner.replicas.begin_repair(group);
@@ -116,7 +116,7 @@ impl Node {
         }
     }
 
-    /// Until another replica is in the place of one that cannot be repaired.
+    /// Requests a replacement for an unrepairable replica, and waits for it.
     async fn wait_until_replaced(&self, group: GroupId, why: &str) {
         while self.inner.replicas.is_out(group) {
             let replaced = match group {
@@ -137,7 +137,7 @@ impl Node {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 
-    /// Every replica on this node that is out of service.
+    /// Returns the local replicas that are out of service.
     pub fn quarantined_replicas(&self) -> Vec<(GroupId, QuarantinedReplica)> {
         let node = self.id();
         let replica = |(group, why, repair)| (group, QuarantinedReplica { node, why, repair });
@@ -160,7 +160,7 @@ impl Node {
         let mut repair = begun.map_err(|error| plan::after_failed_start(&error))?;
         let mut entries = 0;
         while repair.gap().is_some() {
-            // Its topic may be deleted meanwhile, too.
+            // The topic may also have been deleted meanwhile.
             if self.is_replaced(group) || !self.inner.replicas.is_out(group) {
                 return Ok(());
             }
@@ -193,7 +193,8 @@ impl Node {
         Ok(())
     }
 
-    /// Fills what it can of the gap from the first replica that has the right entries; answers how many.
+    /// Fills as much of the gap as possible from the first replica with matching entries. Returns
+    /// their number.
     async fn fill(&self, group: GroupId, mut repair: Repair) -> (Repair, Result<u64, Stuck>) {
         let addresses = match self.holders(group) {
             Ok(addresses) => addresses,
@@ -201,7 +202,7 @@ impl Node {
         };
         let mut misses = Vec::new();
         for (node, address) in addresses {
-            // What was refused begins anew, maybe further back.
+            // After rejected entries the gap restarts, possibly at an earlier index.
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
             self.inner
@@ -246,15 +247,15 @@ impl Node {
         (repair, Err(plan::after_misses(&misses)))
     }
 
-    /// The other nodes that hold a replica of a group, with their addresses.
+    /// Returns the other nodes that hold a replica of a group, with their addresses.
     fn holders(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, Stuck> {
         let nodes = self.engine().nodes_of(group);
         let nodes = nodes.map_err(|error| Stuck::ForGood(error.to_string()))?;
         plan::whom_to_ask(self.id(), &nodes, self.other_nodes())
     }
 
-    /// The other nodes of the cluster, with their addresses. Without metadata those are known that were there when this node became
-    /// a member.
+    /// Returns the other nodes with their addresses. Without metadata, these are the nodes known
+    /// when this one became a member.
     pub(super) fn other_nodes(&self) -> BTreeMap<NodeId, String> {
         let metadata = self.metadata();
         let mut nodes = self.inner.addresses.nodes(&metadata);
@@ -268,12 +269,12 @@ impl Node {
     ) -> T {
         match self.inner.deps.tasks.run_blocking(work).await {
             Ok(done) => done,
-            // The runtime cancels it only when it ends, and then nobody waits here.
+            // The runtime cancels the task only at shutdown, when this future is no longer polled.
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
     }
 
-    /// Answers NodeService.FetchEntries.
+    /// Handles `NodeService.FetchEntries`.
     pub fn fetch_entries(
         &self,
         request: &FetchEntriesRequest,
@@ -317,7 +318,7 @@ fn stored(entry: LogEntry) -> StoredEntry {
         meta: EntryMeta {
             index: entry.index,
             term: entry.term,
-            // One that is out of range is of a newer version, and is met as such when it is read.
+            // An out-of-range kind comes from a newer version, and is treated as unknown when read.
             kind: u8::try_from(entry.kind).unwrap_or(u8::MAX),
             offset_span: entry.offset_span,
             append_time_ms: entry.append_time_ms,

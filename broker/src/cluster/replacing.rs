@@ -1,7 +1,7 @@
-//! A replica on this node that cannot be repaired makes room for a new one, by itself.
+//! Automatically replaces a local replica that `repair` has given up on.
 //!
-//! Owns: when that is safe to ask for, and how often; for the metadata group also the way from the old replica to the new one. Never:
-//! repairs (`repair` has given up by then), or deletes; what is left of the old replica is set aside.
+//! Replacement is rate-limited, and requested only when it is safe. The old replica is set aside,
+//! never deleted.
 
 use highwater_proto::internal::{JoinClusterRequest, JoinClusterResponse};
 
@@ -11,7 +11,7 @@ use super::repair::Stuck;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 
 impl Node {
-    /// Asks for a new replica in the place of the one here. The error says what it waits for, for people.
+    /// Requests a replacement for the local replica. The error describes what it is waiting for.
     pub(super) async fn replace_here(&self, group: GroupId) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
             return Err(
@@ -25,7 +25,8 @@ impl Node {
         if !partition.target.is_empty() {
             return Err("the partition is on its way to other replicas".to_owned());
         }
-        // No change could be agreed on otherwise, and what is left here might be the last copy.
+        // Without a quorum of the others no change could commit, and the local data might be the
+        // last copy.
         self.check_without(group, &[self.id()]).await?;
         self.inner.replicas.check_pause(group)?;
         let topic = &topic.name;
@@ -36,9 +37,11 @@ impl Node {
         Ok(())
     }
 
-    /// Gets another replica of the metadata group for this node, in the place of the one here. The error says what it waits for, for
-    /// people. That the others can decide on it is what makes it safe: a majority of them holds all that was committed, without the
-    /// replica that is lost, and the new one has promised nothing.
+    /// Replaces this node's metadata replica. The error describes what it is waiting for.
+    ///
+    /// This is safe because the other nodes commit the replacement: a majority without the lost
+    /// replica holds every committed entry, and the new replica has neither voted nor acknowledged
+    /// anything.
     pub(super) async fn replace_metadata_here(&self) -> Result<(), String> {
         let is_decided =
             self.is_replaced(METADATA_GROUP) || self.engine().has_nothing_of(METADATA_GROUP);
@@ -51,7 +54,7 @@ impl Node {
         }
     }
 
-    /// Answers once the cluster has decided and this node has written down what.
+    /// Requests a new metadata replica. Returns once it is committed and saved locally.
     async fn ask_for_metadata_replica(&self) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
             return Err("cluster.replace_damaged is off: stop the node, delete its data directory and let it join again with \
@@ -99,10 +102,10 @@ impl Node {
         Ok(())
     }
 
-    /// Sets the old replica of the metadata group aside, and puts the one into service that the node was last told of.
+    /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
     pub(super) async fn begin_metadata_anew(&self) -> Result<(), Stuck> {
         let failed = |why: String| Stuck::ForNow(why);
-        // Until it has caught up it knows less than the one before.
+        // The new replica is behind the old one until it catches up.
         self.inner.membership.set_registered(false);
         if !self.engine().has_nothing_of(METADATA_GROUP) {
             let to = self.engine().set_aside(METADATA_GROUP).await;
@@ -116,7 +119,7 @@ impl Node {
         Ok(())
     }
 
-    /// The replica of the metadata group that this node was last told to have.
+    /// Returns the id of the metadata replica most recently assigned to this node.
     fn own_metadata_replica(&self) -> Option<ReplicaId> {
         if let Some(joined) = self.inner.membership.joined.metadata_replica() {
             return Some(joined.replica);
@@ -128,7 +131,7 @@ impl Node {
     }
 }
 
-/// Whether a cluster has answered with another replica than the one that is lost.
+/// Whether a response assigns this node a newer replica than `lost`.
 fn is_newer(joined: &JoinClusterResponse, cluster_id: &str, node: NodeId, lost: ReplicaId) -> bool {
     joined.cluster_id == cluster_id && joined.node_id == node && joined.metadata_replica_id > lost
 }

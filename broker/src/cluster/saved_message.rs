@@ -1,6 +1,4 @@
-//! A message in a small file of the data directory: none yet, or the last one that was written.
-//!
-//! Owns: the file. Never: what the message says.
+//! Persists one protobuf message in a small file in the data directory.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +10,7 @@ use prost::Message;
 
 const VERSION: u32 = 1;
 
-/// See the module.
+/// An optional message, stored in a file and cached in memory.
 pub(crate) struct SavedMessage<M> {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -40,7 +38,7 @@ impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
         self.held.lock().clone()
     }
 
-    /// Durable when it returns; replaces what there was.
+    /// Durably replaces the message.
     pub(crate) fn hold(&self, message: M) -> Result<(), StorageError> {
         let mut held = self.held.lock();
         if held.as_ref() != Some(&message) {

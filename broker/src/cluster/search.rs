@@ -1,6 +1,5 @@
-//! Looks for the other nodes while the metadata group's leader is unreachable: they may all have other addresses than before.
-//!
-//! Owns: whom to ask, and when, and what to say when nobody answers. Never: which of two addresses counts (`addresses` knows), or founding.
+//! Searches for the other nodes while the metadata leader is unreachable, since all of their
+//! addresses may have changed. `addresses` merges the results.
 
 use std::time::Duration;
 
@@ -12,16 +11,17 @@ use super::node::Node;
 use super::peer::PeerError;
 use crate::together::join_all;
 
-/// First and longest pause between two looks. A start among nodes that are where they were has come further before the first.
+/// Initial and maximum backoff between searches. A restart with unchanged addresses usually
+/// reconnects before the first.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
-/// Most addresses that are asked at once, beside the seeds.
+/// Maximum number of addresses queried per search, besides the seeds.
 const ASKED_MAX: usize = 16;
 
-/// What was heard at an address.
+/// An address and the result of querying it.
 pub(super) type Heard = (String, Result<GetFoundingStateResponse, PeerError>);
 
 impl Node {
-    /// Runs until the node stops.
+    /// Searches whenever the node is out of contact, until it stops.
     pub(super) async fn search_loop(self) {
         let mut pause = PAUSE.0;
         let mut turn = 0;
@@ -46,7 +46,8 @@ impl Node {
         }
     }
 
-    /// Asks the seeds and other nodes where everybody is, and takes in what they say; in a large cluster others in each turn.
+    /// Queries the seeds and other nodes, and merges the addresses that they report. In a large
+    /// cluster, `turn` selects the subset.
     pub(super) async fn search(&self, turn: usize) -> Vec<Heard> {
         let config = &self.inner.config;
         let mut addresses = config.seeds.clone();
@@ -62,7 +63,7 @@ impl Node {
             (address, answer)
         });
         let mut heard = join_all(asked).await;
-        // A seed may be this node, spelt differently.
+        // A seed may be this node under another name.
         let own = &self.inner.membership.founder.own.incarnation;
         heard.retain(|(_, answer)| {
             let member = answer.as_ref().ok().and_then(|answer| answer.member.as_ref());
@@ -72,7 +73,7 @@ impl Node {
         heard
     }
 
-    /// What this node asks others with, so that they learn where it is.
+    /// Builds a state request that also announces this node's address.
     pub(super) fn introduction(&self) -> GetFoundingStateRequest {
         let identity = self.inner.membership.identity();
         GetFoundingStateRequest {
@@ -92,7 +93,7 @@ impl Node {
         }
     }
 
-    /// Takes in where a node of this cluster says that it is.
+    /// Records the address that a member reports for itself.
     pub(super) fn meet(&self, member: Option<&FoundingMember>, boot_counter: u64) {
         let metadata = self.metadata();
         let met = member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
@@ -101,7 +102,7 @@ impl Node {
         }
     }
 
-    /// What to say of a look that has not brought the others back yet.
+    /// Describes the nodes that a search failed to reach; empty if there are none.
     fn unheard(&self, heard: &[Heard]) -> String {
         let own = self.inner.membership.cluster_id();
         let silent = heard.iter().filter_map(|(address, answer)| match answer {
@@ -124,7 +125,7 @@ impl Node {
         }
     }
 
-    /// What is wrong if this data directory is not of the cluster that the seeds belong to.
+    /// Returns an error message if this data directory and the seeds belong to different clusters.
     pub(super) fn foreign_directory(&self, heard: &[Heard]) -> Option<String> {
         let own = self.inner.membership.cluster_id();
         let answered = || heard.iter().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?)));
@@ -135,8 +136,8 @@ impl Node {
         let metadata = self.metadata();
         let known = metadata.nodes.get(&self.id());
         if known.is_some_and(|node| node.internal_address == config.internal_advertise) {
-            // It stands where it stood. The seeds do not: machines that left long ago may have begun another cluster, and this node must
-            // be there when its own comes back.
+            // This node's address is unchanged, so the seeds are at fault: removed machines may
+            // have bootstrapped another cluster. Keep running until this cluster returns.
             return None;
         }
         let (seed, answer) = answered()

@@ -1,7 +1,7 @@
-//! The cluster as a node shows it to the layers above.
+//! The view of the cluster that the layers above read.
 //!
-//! Owns: making each view from the one before, without going through the topics and leaders that have not changed. Never: when that
-//! happens (`lifecycle` decides).
+//! Each view is derived from the previous one without visiting unchanged topics and leaders.
+//! `lifecycle` decides when.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -19,8 +19,8 @@ use super::{GroupId, NodeId};
 use crate::access::Access;
 use crate::maps::IntoMap;
 
-/// The cluster as this node knows it; immutable, replaced as a whole. Its fields mean what those of [`ClusterView`] do, but it shares topics
-/// and leaders with the views before it.
+/// An immutable view of the cluster. Its fields match those of [`ClusterView`], but it shares
+/// topics and leaders with earlier views.
 #[derive(Debug, Default)]
 pub(crate) struct SharedView {
     pub(crate) cluster_id: String,
@@ -31,7 +31,7 @@ pub(crate) struct SharedView {
     pub(crate) removed_nodes: Vec<NodeId>,
     pub(crate) topics: Topics,
     pub(crate) registry: Arc<Registry>,
-    /// Users and what they may do.
+    /// Users and their permissions.
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
     pub(crate) leaders: Leaders,
@@ -42,7 +42,7 @@ pub(crate) struct SharedView {
 }
 
 impl SharedView {
-    /// The view after this one.
+    /// Derives the next view.
     pub(super) fn next(&self, metadata: &Metadata, leaders: Leaders) -> Self {
         let mut next = Self {
             cluster_id: metadata.cluster_id.clone(),
@@ -70,12 +70,13 @@ impl SharedView {
         next
     }
 
-    /// How many partitions a node leads.
+    /// Returns how many partitions a node leads.
     pub(crate) fn led_by(&self, node: NodeId) -> usize {
         self.led.get(&node).copied().unwrap_or(0)
     }
 
-    /// The same in ordinary maps, made when it is first asked for. That takes as long as there are partitions.
+    /// Returns a copy in ordinary maps. The first call takes time linear in the number of
+    /// partitions.
     pub(super) fn copied(&self) -> Arc<ClusterView> {
         let copy = || ClusterView {
             cluster_id: self.cluster_id.clone(),
@@ -91,13 +92,14 @@ impl SharedView {
         Arc::clone(self.copied.get_or_init(|| Arc::new(copy())))
     }
 
-    /// Leaders are known of other groups too: the metadata group, and those of topics that are not known here yet or any more.
+    /// Returns a partition's leader. Ignores the other groups in `leaders`: the metadata group, and
+    /// those of topics that are not in this view.
     fn partition_leader(&self, group: GroupId) -> Option<NodeId> {
         self.topics.partition(group)?;
         self.leaders.get(&group).map(|(node, _)| *node)
     }
 
-    /// The groups that came or went between two views, and those whose leader did.
+    /// Returns the groups that were added or removed between two views, or whose leader changed.
     fn groups_that_differ(&self, other: &Self) -> BTreeSet<GroupId> {
         let mut groups = BTreeSet::new();
         for (one, other) in [(self, other), (other, self)] {
@@ -127,7 +129,7 @@ mod tests {
     use super::*;
     use crate::cluster::{PartitionView, TopicView};
 
-    /// One of ten topics, of which each has two of the groups from 1 on.
+    /// Builds one of ten topics, each with two consecutive groups, starting at group 1.
     fn topic(number: u64) -> TopicView {
         let partition = |group| PartitionView { group, ..PartitionView::default() };
         let partitions = [2 * number + 1, 2 * number + 2].map(partition).into();

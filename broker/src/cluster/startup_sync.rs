@@ -17,7 +17,8 @@ use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Election timeouts for which a group may lack a leader while a majority of its nodes is up.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
-/// The same while a majority is down. Nodes that run may not have connected yet.
+/// Election timeouts to wait while a majority appears to be down. Running nodes may not have
+/// connected yet.
 const CONNECT_TIMEOUTS_MAX: u32 = 2;
 
 /// What is known about a local replica.
@@ -86,9 +87,8 @@ impl Node {
         *self.inner.replicas_behind.lock()
     }
 
-    /// Waits until every replica is in sync or has no leader to catch up with. A node that has
-    /// just become a member is not yet counted on by the metadata group, so only a restart waits
-    /// for that one.
+    /// Waits until every replica is in sync or has no leader to catch up with. The metadata replica
+    /// is awaited only after a restart, because that group does not yet depend on a new member.
     pub(super) async fn wait_for_replicas(&self, is_restart: bool) {
         let metadata = self.metadata();
         let partitions = metadata.topics.partitions().map(|partition| partition.group);

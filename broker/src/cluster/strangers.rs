@@ -1,10 +1,9 @@
-//! Finds other clusters at addresses where this one was.
+//! Detects foreign clusters at former addresses of this cluster's nodes.
 //!
-//! A machine that has left, and is started again with an empty data directory and the configuration it had, finds no node of its cluster at its
-//! seeds: it founds another one there, and clients that still have its address write to that. It cannot tell. This cluster can, since it
-//! remembers where it was.
-//!
-//! Owns: asking there, slowly, and what was found. Never: does anything about it.
+//! A removed machine that restarts with an empty data directory and its old configuration may find
+//! no member at its seeds. It then bootstraps a new cluster, and clients that still have its
+//! address write there. Only the original cluster can detect this, by polling its former addresses.
+//! It reports what it finds and takes no action.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,15 +13,14 @@ use highwater_proto::internal::GetFoundingStateRequest;
 use super::node::Node;
 use crate::together::join_all;
 
-/// Pause between two looks.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
-/// Most addresses that are asked in one look.
+/// Maximum number of addresses queried per poll.
 const ASKED_MAX: usize = 4;
-/// Nodes whose addresses are remembered: those that left last.
+/// Maximum number of removed nodes to check, highest ids first.
 const REMEMBERED_MAX: usize = 100;
 
 impl Node {
-    /// Other clusters that run where nodes of this one were, in one sentence each, for people.
+    /// Returns a human-readable warning for each foreign cluster at a former address of this one.
     pub fn other_clusters(&self) -> Vec<String> {
         let sentence = |(address, cluster): (&String, &String)| {
             format!(
@@ -33,7 +31,7 @@ impl Node {
         self.inner.strangers.lock().iter().map(sentence).collect()
     }
 
-    /// Runs until the node stops.
+    /// Polls former addresses until the node stops.
     pub(super) async fn stranger_loop(self) {
         let mut turn = 0;
         loop {
@@ -56,8 +54,8 @@ impl Node {
         }
     }
 
-    /// Where nodes of this cluster were and none is now. The seeds are such places too: who left before the cluster remembered addresses
-    /// may stand there.
+    /// Returns the former addresses that no current node uses. The seeds are included, because they
+    /// may be nodes that were removed before the cluster recorded addresses.
     fn left_addresses(&self) -> BTreeSet<String> {
         let metadata = self.metadata();
         let config = &self.inner.config;
@@ -75,7 +73,7 @@ impl Node {
             seeds: self.inner.config.seeds.clone(),
             ..GetFoundingStateRequest::default()
         };
-        // That nobody is there is as it should be.
+        // No response is the normal case.
         let answer = self.inner.deps.calls.get_founding_state(address, request).await;
         let cluster = answer.map(|answer| answer.cluster_id).unwrap_or_default();
         let own = self.inner.membership.cluster_id();

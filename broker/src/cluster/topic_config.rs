@@ -1,7 +1,7 @@
-//! Configuration of a topic: every key with its default, bounds and meaning.
+//! Topic configuration: every key with its default, bounds and description.
 //!
-//! Owns: the one table that creation, alteration, `options` and the replicas read. The names are Kafka's on purpose. Never:
-//! where the configuration is kept.
+//! Topic creation, updates, `options` and the replicas all read this one table. The key names
+//! deliberately match Kafka's.
 
 mod kafka;
 
@@ -15,30 +15,30 @@ use crate::maps::IntoMap;
 use crate::quantity::Quantity;
 use crate::sorting::sort_by_key;
 
-/// One key.
+/// A topic configuration key.
 #[derive(Debug)]
 pub struct TopicKey {
-    /// Its name.
+    /// The key's name.
     pub name: &'static str,
-    /// Its default, as it would be written.
+    /// The default value, as text.
     pub default_value: &'static str,
-    /// Accepted values, for people.
+    /// Human-readable description of the accepted values.
     pub bounds: &'static str,
     /// What it does, in a sentence.
     pub description: &'static str,
     kind: Kind,
 }
 
-/// How a value is read.
+/// How a value is parsed.
 #[derive(Debug)]
 enum Kind {
     /// A whole number within bounds.
     Number { min: i64, max: i64 },
-    /// A limit from 1 on; what is more than the most there is counts as that.
+    /// A limit of at least 1. Values above `max` are clamped.
     Limit { max: i64 },
-    /// -1 for no limit, or a whole number from 1 on.
+    /// A positive integer, or -1 for no limit.
     NumberOrUnlimited,
-    /// One of a few words; some may be known but not available yet.
+    /// One of a fixed set of words. Those in `later` are recognized but not supported yet.
     Word { accepted: &'static [&'static str], later: &'static [&'static str] },
 }
 
@@ -47,7 +47,7 @@ const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
 const COMPACT_DELETE: &str = "compact,delete";
 
-/// Every key, by name.
+/// Every key, sorted by name.
 pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: CLEANUP_POLICY,
@@ -124,36 +124,37 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
     },
 ];
 
-/// Longest value of a key: far more than any accepted one needs.
+/// Maximum length of a value, well above that of any valid one.
 const VALUE_BYTES_MAX: usize = 64;
 
-/// A topic's configuration, read.
+/// A topic's parsed configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// Age from which on segments are deleted, in milliseconds; `None`: never.
+    /// Age at which segments are deleted, in milliseconds; `None` means never.
     pub retention_ms: Option<u64>,
-    /// Size from which on segments are deleted, in bytes; `None`: never.
+    /// Partition size above which segments are deleted, in bytes; `None` means no limit.
     pub retention_bytes: Option<u64>,
-    /// Size at which a new segment begins, in bytes.
+    /// Size at which a segment is rolled, in bytes.
     pub segment_bytes: u64,
-    /// Age at which a new segment begins, in milliseconds.
+    /// Age at which a segment is rolled, in milliseconds.
     pub segment_ms: u64,
     /// Largest record, in bytes.
     pub record_bytes_max: u32,
     /// Codec to store with; `None`: the publisher's.
     pub compression: Option<Compression>,
-    /// Of each key only the last record is kept.
+    /// Whether only the last record of each key is kept.
     pub compact: bool,
-    /// Old segments are deleted by age and size.
+    /// Whether old segments are deleted by age and size.
     pub delete: bool,
     /// How long tombstones are kept in a compacted topic, in milliseconds.
     pub delete_retention_ms: u64,
-    /// Age from which on records may be compacted, in milliseconds.
+    /// Minimum age at which records may be compacted, in milliseconds.
     pub min_compaction_lag_ms: u64,
 }
 
 impl TopicConfig {
-    /// Reads what a topic sets over the defaults. What cannot be read, which no checked topic holds, counts as not set.
+    /// Applies a topic's overrides to the defaults. Invalid values, which a validated topic never
+    /// has, are ignored.
     pub fn read(config: &BTreeMap<String, String>) -> Self {
         let word = |name: &str| {
             let key = find(name);
@@ -183,7 +184,7 @@ impl TopicConfig {
 }
 
 impl TopicKey {
-    /// Whether this is a value as topics hold it.
+    /// Whether `value` is valid and in its stored form.
     fn holds(&self, value: &str) -> bool {
         let number = |min, max| value.parse::<i64>().is_ok_and(|it| (min..=max).contains(&it));
         match self.kind {
@@ -194,7 +195,8 @@ impl TopicKey {
         }
     }
 
-    /// What a topic holds of a value as people write it, with units or in Kafka's words. The error is for people.
+    /// Converts user input, possibly with units or in Kafka's spelling, to the stored form. The
+    /// error is human-readable.
     fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!(
@@ -232,13 +234,14 @@ impl TopicKey {
     }
 }
 
-/// A word or a list of words without the brackets that Kafka prints around it, in small letters and in one order.
+/// Normalizes a word or list of words: lowercase, sorted, and without the brackets that Kafka
+/// prints.
 fn plain_word(value: &str) -> String {
     let value = value.trim().trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
     let mut words: Vec<&str> = value.split(',').map(str::trim).collect();
     words.sort_unstable();
     match words[..] {
-        // Kafka's word for topics; 'none' is its producers'.
+        // Kafka spells this 'uncompressed' for topics and 'none' for producers.
         ["uncompressed"] => "none".to_owned(),
         _ => words.join(","),
     }
@@ -248,7 +251,7 @@ fn find(name: &str) -> Option<&'static TopicKey> {
     TOPIC_KEYS.iter().find(|key| key.name == name)
 }
 
-/// The key, or an error that lists all of them.
+/// Looks up a key. The error lists all keys.
 fn known(name: &str) -> Result<&'static TopicKey, BrokerError> {
     find(name).ok_or_else(|| {
         let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
@@ -264,8 +267,8 @@ pub fn check(config: &BTreeMap<String, String>) -> Result<(), BrokerError> {
     check_and_settle(&mut config.clone())
 }
 
-/// The same, and puts each value as topics hold it. Settings that only Kafka has are kept as they came: whoever set them looks whether they are
-/// there.
+/// Validates keys and values, and converts each value to its stored form. Kafka-only settings are
+/// kept as given, because clients read them back.
 pub(crate) fn check_and_settle(config: &mut BTreeMap<String, String>) -> Result<(), BrokerError> {
     for (name, value) in std::mem::take(config) {
         let refused = |why| BrokerError::InvalidArgument {
@@ -281,8 +284,8 @@ pub(crate) fn check_and_settle(config: &mut BTreeMap<String, String>) -> Result<
     Ok(())
 }
 
-/// Checks that a change leaves alone what is fixed when a topic is created: what was compacted cannot be had back, and what was
-/// written without keys cannot be compacted. Whether old segments go by age and size, too, may change.
+/// Rejects a change that turns compaction on or off: compacted records cannot be restored, and
+/// records without keys cannot be compacted. Deletion by age and size may be toggled.
 pub fn check_change(
     current: &BTreeMap<String, String>,
     set: &BTreeMap<String, String>,
@@ -300,7 +303,7 @@ pub fn check_change(
     })
 }
 
-/// Checks names that are to be put back to their defaults.
+/// Validates the names of keys to reset to their defaults.
 pub fn check_names(names: &[String]) -> Result<(), BrokerError> {
     let ours = names.iter().filter(|name| kafka::find(name).is_none());
     ours.into_iter().try_for_each(|name| known(name).map(|_| ()))
@@ -311,7 +314,7 @@ pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
     TOPIC_KEYS.iter().map(|key| key.name).chain(kafka::all().map(|(name, ..)| name))
 }
 
-/// Every key with its value, defaults included.
+/// Returns every key with its value, defaults included.
 pub fn complete(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let defaults = TOPIC_KEYS.iter().map(|key| (key.name.to_owned(), key.default_value.to_owned()));
     let mut all: BTreeMap<String, String> = defaults.into_map();
@@ -319,7 +322,7 @@ pub fn complete(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     all
 }
 
-/// What kind of value a setting has, as clients of Kafka are told.
+/// A setting's type, as reported to Kafka clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
     Boolean,
@@ -330,19 +333,19 @@ pub(crate) enum ValueKind {
     List,
 }
 
-/// A setting as clients of Kafka know it.
+/// A setting as reported to Kafka clients.
 #[derive(Debug)]
 pub(crate) struct Setting {
     pub(crate) name: String,
     pub(crate) value: String,
-    /// What it would be if the topic did not set it.
     pub(crate) default_value: &'static str,
     pub(crate) is_set: bool,
     pub(crate) kind: ValueKind,
     pub(crate) description: &'static str,
 }
 
-/// Every setting that a topic has to clients of Kafka: those that only Kafka has are among them, and change nothing.
+/// Returns a topic's settings for Kafka clients, including the Kafka-only ones, which have no
+/// effect.
 pub(crate) fn settings(config: &BTreeMap<String, String>) -> Vec<Setting> {
     let own = TOPIC_KEYS.iter().map(|key| {
         let kind = match (key.name, &key.kind) {
@@ -459,7 +462,7 @@ mod tests {
             ("cleanup.policy", "[delete, compact]", "compact,delete"),
             ("compression.type", "uncompressed", "none"),
             ("message.timestamp.type", "createtime", "CreateTime"),
-            // As 6109f82 took and stored it.
+            // As release 6109f82 accepted and stored it.
             ("retention.ms", "007", "007"),
         ] {
             assert_eq!(checked(one(name, value)).unwrap(), one(name, held), "{name}={value}");
@@ -468,7 +471,7 @@ mod tests {
 
     #[test]
     fn the_settings_of_a_default_topic_of_kafka_are_taken() {
-        // What `kafka-configs --describe --all` prints of a topic that sets nothing.
+        // Output of `kafka-configs --describe --all` for a topic without overrides.
         let printed = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 \
             compression.type=producer compression.zstd.level=3 delete.retention.ms=86400000 \
             file.delete.delay.ms=60000 flush.messages=9223372036854775807 flush.ms=9223372036854775807 \

@@ -1,7 +1,7 @@
-//! The topics of a cluster, with what is asked about all of them together.
+//! The cluster's topics, with an index by Raft group and per-node counts.
 //!
-//! Owns: keeping the index of groups and the counts in step with the topics, so that neither a change nor a question goes through all of
-//! them. Never: whether a change is allowed (`metadata` decides).
+//! Both are maintained incrementally, so that no update or query scans all topics. `metadata`
+//! validates changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId};
 use crate::shared_map::SharedMap;
 
-/// Topics by name. A copy shares all of them, and a change copies only the topic that it is about.
+/// Topics by name. Clones share their topics, and a change copies only the affected one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topics {
     by_name: SharedMap<Arc<str>, Arc<TopicView>>,
@@ -21,22 +21,22 @@ pub(crate) struct Topics {
     tally: Tally,
 }
 
-/// How many partitions have to do with a node.
+/// A node's partition counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Share {
-    /// Those with a replica on it now.
+    /// Partitions with a replica on the node now.
     pub(crate) replicas: usize,
-    /// Those with a replica on it once their moves are done.
+    /// Partitions with a replica on the node once reassignments finish.
     pub(crate) destined: usize,
-    /// Those of them whose preferred leader it is.
+    /// Partitions whose preferred leader it is once reassignments finish.
     pub(crate) preferred: usize,
 }
 
-/// What follows from the replicas of all partitions.
+/// Aggregates over the replicas of all partitions.
 #[derive(Clone, Debug, Default)]
 struct Tally {
     shares: LiteMap<NodeId, Share>,
-    /// Groups with a target.
+    /// Groups that are being reassigned.
     moving: SharedMap<GroupId, ()>,
 }
 
@@ -84,18 +84,18 @@ impl Topics {
         self.by_name.contains_key(name)
     }
 
-    /// All of them, by name.
+    /// Returns all topics, ordered by name.
     pub(crate) fn values(&self) -> impl Iterator<Item = &Arc<TopicView>> {
         self.by_name.iter().map(|(_, topic)| topic)
     }
 
-    /// Those that were created or changed since an earlier copy.
+    /// Returns the topics created or changed since `earlier`.
     pub(super) fn changed_since(&self, earlier: &Self) -> Vec<Arc<TopicView>> {
         let changed = self.by_name.difference(&earlier.by_name, Arc::ptr_eq);
         changed.into_iter().map(|(_, topic)| Arc::clone(topic)).collect()
     }
 
-    /// The groups that are here and not in another copy.
+    /// Returns the groups that are absent from `other`.
     pub(super) fn groups_not_in(&self, other: &Self) -> Vec<GroupId> {
         let only_here = self.places.difference(&other.places, |_, _| true);
         only_here.into_iter().map(|(group, _)| *group).collect()
@@ -110,12 +110,12 @@ impl Topics {
         self.places.len()
     }
 
-    /// A partition by its group.
+    /// Looks up a partition by its Raft group.
     pub(super) fn partition(&self, group: GroupId) -> Option<&PartitionView> {
         self.place(group).map(|(_, _, partition)| partition)
     }
 
-    /// The same with its topic and its number.
+    /// Looks up a Raft group's topic, partition number and partition.
     pub(super) fn place(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
         let (name, number) = self.places.get(&group)?;
         let topic = self.get(name)?;
@@ -131,7 +131,7 @@ impl Topics {
         self.tally.shares.get(&node).copied().unwrap_or_default()
     }
 
-    /// Adds a topic, in the place of one of the same name.
+    /// Adds a topic, replacing any of the same name.
     pub(super) fn insert(&mut self, mut topic: TopicView) {
         self.remove(&topic.name);
         let name: Arc<str> = topic.name.as_str().into();
@@ -148,7 +148,7 @@ impl Topics {
         }
     }
 
-    /// Gives a topic more partitions, if there is such a topic.
+    /// Appends partitions to a topic, if it exists.
     pub(super) fn add_partitions(&mut self, name: &str, partitions: Vec<PartitionView>) {
         let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
         let name: Arc<str> = name.into();
@@ -161,7 +161,7 @@ impl Topics {
         topic.partitions.extend(partitions);
     }
 
-    /// Puts a partition in the place of the one of its group, if there is one.
+    /// Replaces the partition with the same Raft group, if it exists.
     pub(super) fn replace_partition(&mut self, partition: PartitionView) {
         let Some((name, number)) = self.places.get(&partition.group) else { return };
         let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
@@ -195,7 +195,7 @@ impl std::ops::Index<&str> for Topics {
 
 #[cfg(test)]
 impl Topics {
-    /// Panics unless index and counts are what one finds by going through all partitions.
+    /// Panics unless the index and counts match a full scan.
     pub(super) fn assert_in_step(&self) {
         assert_eq!(self.partition_count(), self.partitions().count());
         for topic in self.values() {

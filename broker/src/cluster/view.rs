@@ -1,6 +1,4 @@
-//! The cluster as a node shows it to the layers above: immutable values, replaced as a whole.
-//!
-//! Owns: the types. Never: where the values come from (`metadata` and `shared_view` put them together).
+//! Immutable views of the cluster, which `metadata` and `shared_view` build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,23 +9,24 @@ use super::{GroupId, NodeId, ReplicaId};
 /// The cluster as this node knows it; immutable, replaced as a whole.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
-    /// The cluster's id; empty before founding.
+    /// The cluster's id; empty before bootstrap.
     pub cluster_id: String,
     /// The cluster's feature level.
     pub feature_level: u32,
-    /// Grows with every change, leaders included.
+    /// Increases with every change, including leader changes.
     pub version: u64,
-    /// Index of the last command of the metadata group that it reflects. Unlike the version, this means the same on every node.
+    /// Index of the last applied metadata command. Unlike `version`, it is comparable across nodes.
     pub metadata_index: u64,
     /// Nodes by id.
     pub nodes: BTreeMap<NodeId, NodeView>,
-    /// Nodes that have left.
+    /// Nodes that were removed.
     pub removed_nodes: Vec<NodeId>,
     /// Topics by name.
     pub topics: BTreeMap<String, Arc<TopicView>>,
     /// Services and their instances.
     pub registry: Arc<Registry>,
-    /// Leader and epoch of each group, as far as known (own groups and what leaders told).
+    /// Last known leader and epoch of each Raft group, from local replicas and leaders'
+    /// announcements.
     pub leaders: BTreeMap<GroupId, (NodeId, u64)>,
 }
 
@@ -36,15 +35,15 @@ pub struct ClusterView {
 pub struct NodeView {
     /// Its id.
     pub id: NodeId,
-    /// Where other nodes reach it.
+    /// The address advertised to other nodes.
     pub internal_address: String,
-    /// Where clients reach it, by listener name.
+    /// The addresses advertised to clients, by listener name.
     pub listeners: BTreeMap<String, String>,
-    /// Its version.
+    /// Its software version.
     pub version: String,
-    /// The rack it stands in; empty if nobody says.
+    /// Its rack; empty if not set.
     pub rack: String,
-    /// It is to leave.
+    /// Whether it is being drained for removal.
     pub is_draining: bool,
 }
 
@@ -68,42 +67,42 @@ pub struct PartitionView {
     pub group: GroupId,
     /// Its replicas with their nodes; the first is the preferred leader.
     pub replicas: Vec<(ReplicaId, NodeId)>,
-    /// The replicas it is to have instead; empty while it is not being reassigned.
+    /// The target replicas of a reassignment in progress; otherwise empty.
     pub target: Vec<(ReplicaId, NodeId)>,
-    /// Replicas of targets that were given up: they may still be members.
+    /// Replicas of abandoned targets, which may still be Raft members.
     pub leaving: Vec<(ReplicaId, NodeId)>,
-    /// Replicas that were members and are not any more: their data may go.
+    /// Former members, whose data may be deleted.
     pub removed: Vec<ReplicaId>,
-    /// Replicas from this id on joined after the group was founded; 0 if it was never reassigned.
+    /// The lowest replica id added after the group was created; 0 if it was never reassigned.
     pub joined_from: ReplicaId,
-    /// Reassignments so far.
+    /// A counter that increases with each reassignment.
     pub reassignments: u64,
 }
 
 impl PartitionView {
-    /// The replica that a node is to hold: of two the newer, which comes in the other's place.
+    /// Returns the replica assigned to a node. Of several, the newest supersedes the others.
     pub fn assigned_to(&self, node: NodeId) -> Option<ReplicaId> {
         let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
         all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()
     }
 
-    /// The nodes it has, or is to have once its move is done; the preferred leader first.
+    /// Returns the partition's nodes once any reassignment has finished, preferred leader first.
     pub fn destined(&self) -> impl Iterator<Item = NodeId> + '_ {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
         placed.iter().map(|(_, node)| *node)
     }
 
-    /// Whether a replica was there when the group was founded.
+    /// Whether a replica was a member when the group was created.
     pub fn is_founding(&self, replica: ReplicaId) -> bool {
         self.joined_from == 0 || replica < self.joined_from
     }
 }
 
-/// Whether the node serves, and if not, why.
+/// The result of the readiness checks.
 #[derive(Clone, Debug, Default)]
 pub struct ReadyState {
-    /// Joined, caught up, serving.
+    /// Whether the node has joined, caught up and is serving.
     pub ready: bool,
-    /// One line for each check, for people: "ok metadata: ..." or "waiting for seed 10.0.0.2:7421: connection refused".
+    /// One human-readable line per check, such as "ok metadata: ..." or "waiting cluster: ...".
     pub checks: Vec<String>,
 }

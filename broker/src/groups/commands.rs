@@ -1,6 +1,5 @@
-//! What is asked of a coordinator, and what it says.
-//!
-//! Owns: the words, for every front door. Never: what follows from them; `shard` has that.
+//! The commands and responses of a coordinator, shared by all client protocols. `shard` executes
+//! them.
 
 use std::time::Duration;
 
@@ -11,16 +10,16 @@ use super::engine::{Gone, JoinSpec, Owned, Place};
 use super::offsets::{NewOffset, Progress};
 use crate::error::BrokerError;
 
-/// What is said to a member.
+/// A message from the coordinator to a member.
 #[derive(Debug)]
 pub(crate) enum ToMember {
-    /// Everything it owns.
+    /// The member's full assignment.
     Assignment { epoch: u64, partitions: Vec<Assigned> },
-    /// The outcome of a commit: what was fenced, or why nothing was stored.
+    /// The outcome of a commit: the fenced partitions, or why nothing was stored.
     Committed { request_id: u64, outcome: Result<Vec<Owned>, BrokerError> },
-    /// The answer to a heartbeat.
+    /// The response to a heartbeat.
     Heartbeat { sequence: u64 },
-    /// It is no member any more. Nothing follows.
+    /// The member was removed. This is the last message.
     Gone(Gone),
 }
 
@@ -44,11 +43,11 @@ pub(crate) struct MemberOffset {
     pub(crate) may_rewind: bool,
 }
 
-/// What a member does with a partition, in its own words.
+/// A member's self-reported activity on a partition, opaque to the coordinator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Activity(pub(crate) i32);
 
-/// What a member says of one partition.
+/// A member's status report for one partition.
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) place: Place,
@@ -64,7 +63,7 @@ pub(crate) struct Heartbeat {
     pub(crate) reports: Vec<Report>,
 }
 
-/// How a group stands.
+/// A group's rebalance status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Empty,
@@ -72,31 +71,31 @@ pub(crate) enum Standing {
     Stable,
 }
 
-/// A group in a list.
+/// A group's entry in a listing.
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) group: String,
     pub(crate) standing: Standing,
     pub(crate) members: usize,
-    /// What its members agreed on to share out, where they do that among themselves.
+    /// The classic protocol's state, if the group uses it.
     pub(crate) classic: Option<ClassicDescription>,
 }
 
-/// A group, described.
+/// The description of a group.
 #[derive(Debug)]
 pub(crate) struct Described {
     pub(crate) standing: Standing,
     pub(crate) epoch: u64,
     pub(crate) members: Vec<DescribedMember>,
     pub(crate) partitions: Vec<DescribedPartition>,
-    /// Its members as they speak to one another, where they share out among themselves.
+    /// The classic protocol's state, if the group uses it.
     pub(crate) classic: Option<ClassicDescription>,
 }
 
 /// A group's name and its partitions.
 pub(crate) type Observed = (String, Vec<DescribedPartition>);
 
-/// A member, described.
+/// The description of a member.
 #[derive(Debug)]
 pub(crate) struct DescribedMember {
     pub(crate) member_id: String,
@@ -109,11 +108,11 @@ pub(crate) struct DescribedMember {
     pub(crate) progress_due_in: Duration,
 }
 
-/// A partition of a group, described.
+/// The description of one of a group's partitions.
 #[derive(Debug)]
 pub(crate) struct DescribedPartition {
     pub(crate) place: Place,
-    /// Empty while nobody owns it.
+    /// Empty while it is unassigned.
     pub(crate) member_id: String,
     pub(crate) epoch: u64,
     pub(crate) is_moving: bool,
@@ -134,7 +133,7 @@ impl DescribedPartition {
     }
 }
 
-/// A member's stream, as its coordinator knows it.
+/// Identifies a member's stream to its coordinator.
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
     pub(crate) group: String,
@@ -142,10 +141,10 @@ pub(crate) struct Ticket {
     pub(super) session: u64,
 }
 
-/// Where the answer to a call goes. Dropped unanswered, the call did not take place, or nobody knows.
+/// The channel for a command's response. If it is dropped, the command's outcome is unknown.
 pub(super) type Answer<T> = oneshot::Sender<Result<T, BrokerError>>;
 
-/// What is asked of a coordinator.
+/// A request to a coordinator.
 #[derive(Debug)]
 pub(super) enum Command {
     Join {
@@ -162,7 +161,7 @@ pub(super) enum Command {
         request_id: u64,
         offsets: Vec<MemberOffset>,
     },
-    /// Retention has deleted what comes before these offsets.
+    /// Retention has deleted the records before these offsets.
     Pass(Ticket, Vec<(Owned, i64)>),
     Leave(Ticket),
     Disconnected(Ticket),
@@ -192,11 +191,12 @@ pub(super) enum Command {
     List {
         answer: Answer<Vec<Listed>>,
     },
-    /// How far each group has come, for whoever only looks on.
+    /// Reads every group's committed offsets, for monitoring.
     Observe {
         answer: Answer<Vec<Observed>>,
     },
-    /// Forgets progress; answers with where that is not allowed, because members read there.
+    /// Deletes committed offsets. Returns the partitions that were skipped because members
+    /// subscribe to their topics.
     Forget {
         group: String,
         places: Vec<Place>,
@@ -208,10 +208,10 @@ pub(super) enum Command {
     },
 }
 
-/// A member's id, and its static id if it names one.
+/// A member's id and optional static id.
 pub(crate) type MemberName = (String, Option<String>);
 
-/// What members ask that share out among themselves. What they are refused is an answer too.
+/// A request of the classic protocol. Protocol errors are returned as responses.
 #[derive(Debug)]
 pub(super) enum ClassicCall {
     Join {
@@ -221,7 +221,7 @@ pub(super) enum ClassicCall {
     Sync {
         member: MemberName,
         generation: i32,
-        /// Type and name, where the member says them.
+        /// Protocol type and name, if the member sent them.
         protocol: Option<(String, String)>,
         assignments: Vec<(String, bytes::Bytes)>,
         answer: Answer<Reply>,
@@ -235,7 +235,7 @@ pub(super) enum ClassicCall {
         members: Vec<MemberName>,
         answer: Answer<Vec<Result<(), Refusal>>>,
     },
-    /// Answers with what was not stored.
+    /// Returns the offsets that were not stored.
     Commit {
         member: MemberName,
         generation: i32,
@@ -244,11 +244,11 @@ pub(super) enum ClassicCall {
     },
 }
 
-/// Why progress in one partition was not stored, while the rest was.
+/// Why one offset of a commit was not stored, although the others were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotStored {
     NoSuchPartition,
     MetadataTooLarge,
-    /// The member does not own it any more.
+    /// The member no longer owns the partition.
     NotOwned,
 }

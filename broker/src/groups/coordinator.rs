@@ -1,7 +1,7 @@
-//! Finds a group's coordinator: on this node, or the hint where it is.
+//! Routes requests to a group's coordinator, or returns a hint to the node that runs it.
 //!
-//! Owns: the offsets topic's existence, the coordinators of its partitions that this node leads, and the calls to them. Never: what a
-//! call means; `shard` and below have that.
+//! Creates the offsets topic on demand, and starts a coordinator (`shard`) for each of its
+//! partitions that this node leads.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -31,18 +31,19 @@ use crate::maps::IntoMap;
 use crate::metrics::Metrics;
 use crate::sorting::sort_by_key;
 
-/// Things asked of a coordinator that wait; whoever asks more waits too.
+/// Capacity of a coordinator's command queue. Senders wait when it is full.
 const COMMANDS_MAX: usize = 1_024;
-/// Messages to one member that its stream has not taken yet; with more it is cut off.
+/// Capacity of a member's outbox. The member is disconnected when it overflows.
 const OUTBOX_MAX: usize = 256;
 
-/// Most that a member that shares out among its group may say to that, in bytes. Stream processors with large topologies say hundreds of KiB.
+/// Maximum size of a classic member's protocol metadata. Stream processors with large topologies
+/// send hundreds of KiB.
 const CLASSIC_METADATA_BYTES_MAX: usize = 2 << 20;
 
-/// Size of the offsets topic's segments, as a topic's configuration has it.
+/// `segment.bytes` of the offsets topic.
 const SEGMENT_BYTES: &str = "8388608";
 
-/// A coordinator that was started.
+/// A handle to a running coordinator.
 struct Running {
     leader_epoch: u64,
     commands: mpsc::Sender<Command>,
@@ -62,7 +63,7 @@ pub(crate) struct Groups {
     inner: Arc<Inner>,
 }
 
-/// A member's way to its coordinator.
+/// A member's connection to its coordinator.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberLine {
     ticket: Ticket,
@@ -83,18 +84,19 @@ impl Groups {
         Self { inner: Arc::new(Inner { surroundings, tasks, shards, sessions, polled }) }
     }
 
-    /// Which groups lack members that a limit keeps out, as this node has seen lately: a line for each.
+    /// Returns one line for each group that recently rejected a join on this node because of a
+    /// limit.
     pub(crate) fn problems(&self) -> Vec<String> {
         let Surroundings { refused, clock, .. } = &self.inner.surroundings;
         refused.problems(clock.monotonic())
     }
 
-    /// Members that say everything in one call after the other.
+    /// Returns the sessions of KIP-848 members.
     pub(super) fn polled(&self) -> &Polled {
         &self.inner.polled
     }
 
-    /// Those of these topics that exist.
+    /// Returns the subset of `topics` that exists.
     pub(super) fn existing(
         &self,
         topics: &BTreeSet<String>,
@@ -103,13 +105,13 @@ impl Groups {
         Ok(topics.iter().filter(|it| view.topics.contains_key(it)).cloned().collect())
     }
 
-    /// What is configured.
+    /// Returns the group configuration.
     pub(crate) fn options(&self) -> &GroupOptions {
         &self.inner.surroundings.options
     }
 
-    /// Takes a member in, or back: `returns` says that it was in the group before. What it is told arrives at the receiver, whose
-    /// end means that this is not its coordinator any more.
+    /// Joins a member to a group; `returns` is set if it was a member before. The receiver yields
+    /// the coordinator's messages, and closes when this node stops coordinating the group.
     pub(crate) async fn join(
         &self,
         group: &str,
@@ -145,7 +147,7 @@ impl Groups {
         Ok((line, inbox))
     }
 
-    /// Stores progress of a group without members.
+    /// Commits offsets for a group without members.
     pub(crate) async fn commit(
         &self,
         group: &str,
@@ -158,7 +160,8 @@ impl Groups {
         ask(&commands, |answer| Command::CommitUnowned { group, offsets, answer }).await
     }
 
-    /// Moves progress of a group without members, or only looks whether that would be allowed.
+    /// Resets the committed offsets of a group without members. `dry_run` only validates the
+    /// request.
     pub(crate) async fn reset(
         &self,
         group: &str,
@@ -172,28 +175,28 @@ impl Groups {
         ask(&commands, |answer| Command::Reset { group, offsets, dry_run, answer }).await
     }
 
-    /// A group's progress.
+    /// Returns a group's committed offsets.
     pub(crate) async fn fetch(&self, group: &str) -> Result<Vec<(Place, Progress)>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         ask(&commands, |answer| Command::Fetch { group, answer }).await
     }
 
-    /// A group with its members and partitions.
+    /// Describes a group with its members and partitions.
     pub(crate) async fn describe(&self, group: &str) -> Result<Described, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         ask(&commands, |answer| Command::Describe { group, answer }).await
     }
 
-    /// Forgets a group without members.
+    /// Deletes a group without members.
     pub(crate) async fn delete(&self, group: &str) -> Result<(), BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         ask(&commands, |answer| Command::Delete { group, answer }).await
     }
 
-    /// The groups that this node coordinates, by name.
+    /// Lists the groups that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<Listed>, BrokerError> {
         let mut listed = Vec::new();
         for commands in self.shards_here()? {
@@ -203,7 +206,8 @@ impl Groups {
         Ok(listed)
     }
 
-    /// How far the groups have come that this node coordinates. For figures only: a coordinator that has just been replaced answers too.
+    /// Returns the committed offsets of the groups that this node coordinates. For metrics only: a
+    /// deposed coordinator may still respond.
     pub(crate) async fn observe(&self) -> Result<Vec<Observed>, BrokerError> {
         let mut observed = Vec::new();
         for commands in self.shards_here()? {
@@ -212,7 +216,7 @@ impl Groups {
         Ok(observed)
     }
 
-    /// The ways to all coordinators that belong on this node.
+    /// Returns the command queues of all coordinators on this node.
     fn shards_here(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
         let view = self.inner.surroundings.node.shared_member_view()?;
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
@@ -222,7 +226,8 @@ impl Groups {
         all.filter(|found| !is_elsewhere(found)).collect()
     }
 
-    /// Forgets progress; answers with the partitions of topics that members read, where it stays.
+    /// Deletes committed offsets. Returns the partitions that were skipped because members
+    /// subscribe to their topics.
     pub(crate) async fn forget(
         &self,
         group: &str,
@@ -233,7 +238,7 @@ impl Groups {
         ask(&commands, |answer| Command::Forget { group, places, answer }).await
     }
 
-    /// The node that coordinates a group.
+    /// Returns the node that coordinates a group.
     pub(crate) async fn find(&self, group: &str) -> Result<NodeId, BrokerError> {
         check_name("group", group)?;
         match self.coordinator(group).await {
@@ -243,7 +248,7 @@ impl Groups {
         }
     }
 
-    /// Takes in a member of a group that shares out among itself; answered when a rebalance has ended.
+    /// Handles `JoinGroup` for a classic member. Returns when the join phase ends.
     pub(crate) async fn join_classic(
         &self,
         group: &str,
@@ -262,7 +267,8 @@ impl Groups {
         self.ask_classic(group, |answer| ClassicCall::Join { request, answer }).await
     }
 
-    /// What a member of such a group was given; its leader says so of everybody.
+    /// Handles `SyncGroup` for a classic member. The leader's request carries every member's
+    /// assignment.
     pub(crate) async fn sync_classic(
         &self,
         group: &str,
@@ -275,7 +281,7 @@ impl Groups {
         self.ask_classic(group, call).await
     }
 
-    /// A heartbeat of such a member.
+    /// Handles `Heartbeat` for a classic member.
     pub(crate) async fn heartbeat_classic(
         &self,
         group: &str,
@@ -286,7 +292,7 @@ impl Groups {
         self.ask_classic(group, call).await
     }
 
-    /// Such members go; one outcome for each.
+    /// Handles `LeaveGroup`, with one outcome per member.
     pub(crate) async fn leave_classic(
         &self,
         group: &str,
@@ -295,7 +301,8 @@ impl Groups {
         self.ask_classic(group, |answer| ClassicCall::Leave { members, answer }).await
     }
 
-    /// Stores progress as such a member says it, or somebody who is none while there are none; answers with what was not stored.
+    /// Commits offsets for a classic member, or for a non-member while the group is empty. Returns
+    /// the offsets that were not stored.
     pub(crate) async fn commit_classic(
         &self,
         group: &str,
@@ -319,12 +326,13 @@ impl Groups {
         ask(&commands, |answer| Command::Classic { group, call: call(answer) }).await
     }
 
-    /// The way to a group's coordinator. The offsets topic is created with the first question about any group.
+    /// Returns the command queue of a group's coordinator. The first request for any group creates
+    /// the offsets topic.
     async fn coordinator(&self, group: &str) -> Result<mpsc::Sender<Command>, BrokerError> {
         let node = &self.inner.surroundings.node;
         let view = node.shared_member_view()?;
         if !node.is_caught_up() {
-            // What it does not know yet might look deleted.
+            // Topics that this node has not seen yet would appear deleted.
             return Err(node.unknown_topic(OFFSETS_TOPIC));
         }
         let partitions = match view.topics.get(OFFSETS_TOPIC) {
@@ -335,19 +343,19 @@ impl Groups {
         self.shard(partition_for_key(group.as_bytes(), partitions))
     }
 
-    /// Creates the offsets topic; answers with the number of its partitions.
+    /// Creates the offsets topic, and returns its number of partitions.
     async fn create_topic(&self) -> Result<usize, BrokerError> {
         let Surroundings { node, options, .. } = &self.inner.surroundings;
         let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
         let replicas = options.offsets_replication_factor.min(nodes);
-        // Small segments: what is not compacted yet is all that a new coordinator reads beside one record for each key.
+        // Small segments bound the uncompacted tail that a new coordinator must read.
         let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into_map();
         let partitions = options.offsets_partitions;
         match node.create_topic(OFFSETS_TOPIC, partitions, replicas, config).await {
             Ok(topic) => Ok(topic.partitions.len()),
-            // Somebody else was faster.
+            // A concurrent request created it.
             Err(BrokerError::TopicExists { .. }) => {
                 let topic = node.shared_view().topics.get(OFFSETS_TOPIC).cloned();
                 topic.map(|topic| topic.partitions.len()).ok_or_else(|| BrokerError::NotReady {
@@ -358,7 +366,8 @@ impl Groups {
         }
     }
 
-    /// The way to the coordinator of one partition, started if it does not run in the current leader epoch.
+    /// Returns the command queue of one partition's coordinator, starting one if none runs in the
+    /// current leader epoch.
     fn shard(&self, partition: u32) -> Result<mpsc::Sender<Command>, BrokerError> {
         let Inner { surroundings, tasks, shards, .. } = &*self.inner;
         let (_, handle) = match surroundings.node.route(OFFSETS_TOPIC, "", partition) {
@@ -387,44 +396,45 @@ impl Groups {
 }
 
 impl MemberLine {
-    /// Passes a heartbeat on.
+    /// Sends a heartbeat.
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
         self.say(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
     }
 
-    /// Passes on what is not read any more.
+    /// Releases partitions that the member has stopped reading.
     pub(crate) async fn release(&self, partitions: Vec<Owned>) {
         self.say(Command::Release(self.ticket.clone(), partitions)).await;
     }
 
-    /// Passes progress on; the answer comes with what the member is told.
+    /// Commits offsets. The outcome arrives as a `ToMember::Committed` message.
     pub(crate) async fn commit(&self, request_id: u64, offsets: Vec<MemberOffset>) {
         let ticket = self.ticket.clone();
         self.say(Command::Commit { ticket, request_id, offsets }).await;
     }
 
-    /// Says that these partitions begin behind the group's progress by now.
+    /// Reports log start offsets that have overtaken the group's committed offsets.
     pub(crate) async fn pass(&self, starts: Vec<(Owned, i64)>) {
         self.say(Command::Pass(self.ticket.clone(), starts)).await;
     }
 
-    /// The member goes.
+    /// Leaves the group.
     pub(crate) async fn leave(&self) {
         self.say(Command::Leave(self.ticket.clone())).await;
     }
 
-    /// Its stream has ended.
+    /// Reports that the member's stream has closed.
     pub(crate) async fn disconnected(&self) {
         self.say(Command::Disconnected(self.ticket.clone())).await;
     }
 
     async fn say(&self, command: Command) {
-        // A coordinator that is none any more shows in the end of what the member is told.
+        // If the coordinator has stopped, the member sees its receiver close.
         let _ = self.commands.send(command).await;
     }
 }
 
-/// Asks a coordinator. One that ends before it answers is none.
+/// Sends a command and waits for the response. Fails with `NotCoordinator` if the coordinator stops
+/// first.
 async fn ask<T>(
     commands: &mpsc::Sender<Command>,
     command: impl FnOnce(Answer<T>) -> Command,
@@ -435,7 +445,7 @@ async fn ask<T>(
     answered.await.map_err(|_| none())?
 }
 
-/// Names of groups and static ids: short, and without control characters.
+/// Validates a group name or static id: short, and without control characters.
 fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
     let why = if name.is_empty() {
         "a name is needed".to_owned()
@@ -449,7 +459,7 @@ fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
     Err(BrokerError::InvalidArgument { field: field.to_owned(), why })
 }
 
-/// How many offsets one request may carry.
+/// Checks the number of offsets in one request.
 pub(crate) fn check_count(count: usize) -> Result<(), BrokerError> {
     if count <= COMMIT_OFFSETS_MAX {
         return Ok(());

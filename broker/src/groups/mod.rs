@@ -1,7 +1,7 @@
-//! Consumer groups: who reads which partition, and how far each group has come.
+//! Consumer groups: partition assignment and committed offsets, independent of the transport.
 //!
-//! Owns: the state machine of a group ([`engine`]), the records it is kept in ([`records`]), and the coordinators of the groups
-//! whose partition of the offsets topic this node leads ([`coordinator`], [`shard`]). Never: gRPC, or a socket.
+//! [`engine`] is a group's state machine, and [`records`] its stored form. [`coordinator`] and
+//! [`shard`] run the groups whose partition of the offsets topic this node leads.
 
 pub(crate) mod classic;
 mod commands;

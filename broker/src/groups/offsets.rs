@@ -1,7 +1,7 @@
-//! A group's progress: how far it has come in each partition.
+//! A group's committed offsets.
 //!
-//! Owns: the rule that progress only grows unless it is reset, and where a group begins in partitions that are younger than it. Never: who may
-//! commit; the group's engine knows that.
+//! An offset only increases unless it is reset. Partitions created after the group start at their
+//! first event. The engine decides which member may commit.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,28 @@ use litemap::LiteMap;
 use super::engine::{Place, Topic};
 use crate::maps::IntoMap;
 
-/// Progress in one partition.
+/// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     /// The next offset to read.
     pub(crate) offset: i64,
-    /// Of the topic it was made in: another topic of the same name is not it. Empty: that topic is gone, and a next one of its name will be
-    /// read from its beginning. That is no progress to others.
+    /// The id of the topic that the offset belongs to. Empty marks a deleted topic, whose successor
+    /// of the same name is read from the start; such a marker is not reported as a committed
+    /// offset.
     pub(crate) topic_id: String,
-    /// What the committer keeps with it.
+    /// Opaque metadata from the client.
     pub(crate) metadata: String,
-    /// When it was stored, in milliseconds since 1970.
+    /// When it was committed, in milliseconds since the Unix epoch.
     pub(crate) committed_at_ms: i64,
-    /// The leader epoch of what was read last, where the committer says it; clients of Kafka find out by it whether a log was truncated.
+    /// The leader epoch of the last record read, if the client sent it. Kafka clients use it to
+    /// detect truncation.
     pub(crate) leader_epoch: Option<i32>,
     /// The leader epoch of the partition's last recovery that the offset accounts for; 0 if none.
     pub(crate) recovery_epoch: u64,
 }
 
 impl Progress {
-    /// Before the first event.
+    /// Returns the position before the first event.
     fn none(topic_id: &str, now_ms: i64) -> Self {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
         Self {
@@ -47,11 +49,11 @@ impl Progress {
     }
 }
 
-/// Progress that somebody wants stored.
+/// An offset to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NewOffset {
     pub(crate) topic: String,
-    /// Of the topic it was made in; empty if that does not matter.
+    /// The expected topic id; empty matches any.
     pub(crate) topic_id: String,
     pub(crate) partition: u32,
     pub(crate) offset: i64,
@@ -59,14 +61,15 @@ pub(crate) struct NewOffset {
     pub(crate) leader_epoch: Option<i32>,
 }
 
-/// All progress of a group.
+/// All committed offsets of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
     by_place: BTreeMap<Place, Progress>,
 }
 
 impl Offsets {
-    /// Stores progress unless there is as much already. True if something changed.
+    /// Stores an offset unless it is lower than the current one, or identical to it. Returns
+    /// whether anything changed.
     pub(super) fn advance(&mut self, place: Place, progress: Progress) -> bool {
         let known = self.by_place.get(&place);
         let known = known.filter(|known| known.topic_id == progress.topic_id);
@@ -80,13 +83,13 @@ impl Offsets {
         true
     }
 
-    /// Stores progress, whatever there was.
+    /// Stores an offset unconditionally.
     pub(super) fn set(&mut self, place: Place, progress: Progress) {
         self.by_place.insert(place, progress);
     }
 
-    /// Takes in what has become of a topic: what was known of it, and what there is. Partitions that came into being since then begin at their
-    /// first event. Answers with what is stored anew, or forgotten.
+    /// Updates the offsets of a topic that changed from `known` to `now`. New partitions start at
+    /// their first event. Returns the offsets to store, with `None` for deleted ones.
     pub(super) fn follow(
         &mut self,
         name: &str,
@@ -101,7 +104,7 @@ impl Offsets {
         let known = known.filter(|known| known.id == id).map_or(0, |known| known.partitions);
         let young = match now {
             Some(now) => known..now.partitions,
-            // Remembered in one place, if there was anything.
+            // If the deleted topic had offsets, keep one marker in partition 0.
             None => 0..u32::from(!stale.is_empty()),
         };
         let mut changes = LiteMap::new_vec();
@@ -119,7 +122,7 @@ impl Offsets {
         changes.into_tuple_vec()
     }
 
-    /// Topics in which there is progress or was some, with their ids.
+    /// Returns the names and ids of the topics with offsets or deletion markers.
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self.by_place.iter().map(|(place, it)| ((&*place.0, &*it.topic_id), ()));
         all.into_lite_map().into_iter().map(|(topic, ())| topic)
@@ -137,7 +140,7 @@ impl Offsets {
         self.by_place.iter().filter(|(_, progress)| progress.is_somewhere())
     }
 
-    /// Everything that is stored of it.
+    /// Returns every partition with a stored record, including deletion markers.
     pub(super) fn places(&self) -> impl Iterator<Item = &Place> {
         self.by_place.keys()
     }
@@ -186,7 +189,7 @@ mod tests {
         offsets.set(place(0), progress(5, "a"));
         let (two, four) = (topic("a", 2), topic("a", 4));
         assert_eq!(offsets.follow("orders", Some(&two), Some(&two), 0), []);
-        // Nothing is known of the partition that was there from the start.
+        // Partition 1 existed from the start, so it gets no offset.
         let grown = offsets.follow("orders", Some(&two), Some(&four), 0);
         assert_eq!(grown, [(place(2), Some(begun("a"))), (place(3), Some(begun("a")))]);
         let gone = offsets.follow("orders", Some(&four), None, 0);
@@ -196,7 +199,7 @@ mod tests {
         let again = topic("b", 2);
         let made_again = offsets.follow("orders", None, Some(&again), 0);
         assert_eq!(made_again, [(place(0), Some(begun("b"))), (place(1), Some(begun("b")))]);
-        // As quickly as can be: nobody saw it gone.
+        // Recreated so quickly that the deletion was never observed.
         let next = topic("c", 1);
         let replaced = offsets.follow("orders", Some(&again), Some(&next), 0);
         assert_eq!(replaced, [(place(0), Some(begun("c"))), (place(1), None)]);

@@ -1,31 +1,32 @@
-//! What is configured about groups, and the fixed limits beside it.
+//! Configuration and fixed limits of consumer groups.
 
 use std::time::Duration;
 
-/// The internal topic that groups are kept in.
+/// The internal topic that stores groups and their committed offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Longest name of a group, and longest static id, in bytes.
+/// Maximum length of a group name or static id.
 pub(super) const NAME_BYTES_MAX: usize = 249;
-/// Longest id of a member, in bytes.
+/// Maximum length of a member id.
 pub(super) const MEMBER_ID_BYTES_MAX: usize = 64;
-/// Longest client id that is kept, in bytes; the rest is cut off.
+/// Length to which client ids are truncated.
 pub(super) const CLIENT_ID_BYTES_MAX: usize = 128;
-/// Most topics of one member.
+/// Maximum number of topics per member.
 pub(super) const MEMBER_TOPICS_MAX: usize = 32;
-/// Most that may be kept with the progress in one partition, in bytes.
+/// Maximum size of a committed offset's metadata.
 pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
-/// Most offsets in one commit.
+/// Maximum number of offsets per commit.
 pub(super) const COMMIT_OFFSETS_MAX: usize = 20_000;
-/// Largest stored group, in bytes: below what a record may measure.
+/// Maximum size of a stored group, below the record size limit.
 pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
-/// How long ago a majority must have stored something for a coordinator that it tells members anything: until then nobody else had taken
-/// over. By so much a new one waits longer for members, which an old one may have answered meanwhile.
+/// Maximum age of a coordinator's last committed write, which proves its leadership, when it
+/// responds to members. A new coordinator extends their deadlines by this much, since the old one
+/// may have responded for that long.
 pub(super) const PROOF_AGE_MAX: Duration = Duration::from_secs(2);
-/// Shortest and longest session timeout.
+/// Bounds of the session timeout.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
-/// Shortest and longest progress timeout, and the most that a member may put it off at once.
+/// Bounds of the progress timeout. The maximum also limits a single extension.
 const PROGRESS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 pub(super) const PROGRESS_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
@@ -34,29 +35,29 @@ pub(super) const PROGRESS_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 pub(crate) struct GroupOptions {
     /// Partitions of the offsets topic, when it is created.
     pub(crate) offsets_partitions: u32,
-    /// Replicas of each, never more than there are nodes.
+    /// Replication factor of the offsets topic, capped at the number of nodes.
     pub(crate) offsets_replication_factor: u32,
-    /// How long progress is kept after its group has become empty.
+    /// How long committed offsets are kept after their group becomes empty.
     pub(crate) offsets_retention: Duration,
-    /// The session timeout of members that do not say one.
+    /// The default session timeout.
     pub(crate) session_timeout: Duration,
-    /// The progress timeout of members that do not say one.
+    /// The default progress timeout.
     pub(crate) progress_timeout: Duration,
-    /// How long the first members of an empty group wait for others, where members share out among themselves.
+    /// How long an empty classic group delays its first rebalance for more members.
     pub(crate) gather: Duration,
-    /// Most groups of one coordinator (one partition of the offsets topic).
+    /// Maximum number of groups per coordinator (partition of the offsets topic).
     pub(crate) groups_max: usize,
-    /// Most members of one group.
+    /// Maximum number of members per group.
     pub(crate) members_max: usize,
 }
 
 impl GroupOptions {
-    /// The session timeout for a member that asks for this many milliseconds; 0 leaves it to the broker.
+    /// Clamps a requested session timeout; 0 selects the default.
     pub(crate) fn session_timeout(&self, asked_ms: u32) -> Duration {
         bounded(asked_ms, self.session_timeout, SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX)
     }
 
-    /// The same for its progress timeout.
+    /// Clamps a requested progress timeout; 0 selects the default.
     pub(crate) fn progress_timeout(&self, asked_ms: u32) -> Duration {
         bounded(asked_ms, self.progress_timeout, PROGRESS_TIMEOUT_MIN, PROGRESS_TIMEOUT_MAX)
     }

@@ -1,7 +1,8 @@
-//! Members that say everything in one call after the other, instead of on a stream: Kafka's newer group protocol (KIP-848).
+//! Adapts Kafka's consumer group protocol (KIP-848), whose members send heartbeat requests instead
+//! of holding a stream.
 //!
-//! To the group they are members like all others, and may be in one group with those. Owns: what each of them was told and has said. Never: who owns
-//! what, which the group decides, or a protocol's fields.
+//! The engine treats them as ordinary members, so they can share a group with streaming ones. This
+//! module tracks what each has sent and received. The engine assigns the partitions.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,49 +17,49 @@ use super::engine::{Gone, JoinSpec, Owned, Place};
 use super::offsets::NewOffset;
 use crate::error::BrokerError;
 
-/// Epochs that say what a member wants: to come, to go, or to come back soon under its static id.
+/// Special member epochs: join, leave, and leave temporarily as a static member.
 const COMES: i32 = 0;
 const GOES: i32 = -1;
 const PAUSES: i32 = -2;
-/// Longest wait for the group's word to who has just come, and for a commit.
+/// Timeout for a new member's first assignment, and for a commit.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Calls in the time after which a silent member counts as dead.
+/// Number of heartbeats per session timeout.
 const CALLS_PER_SESSION: u32 = 5;
-/// Longest time between two calls: so long a partition may take to change hands.
+/// Maximum heartbeat interval, which bounds how late a member learns of a new assignment.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// What a member says. What is `None` is as it was when it last said so.
+/// A member's heartbeat. A `None` field is unchanged since its previous one.
 #[derive(Debug)]
 pub(crate) struct Poll {
     pub(crate) group: String,
     pub(crate) member_id: String,
-    /// What it was told last, or one of the three epochs that mean something else.
+    /// The last member epoch that it received, or one of the three special epochs.
     pub(crate) epoch: i32,
     pub(crate) static_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) topics: Option<BTreeSet<String>>,
-    /// The partitions that it has, by the topic's id.
+    /// The partitions that it owns, by topic id.
     pub(crate) has: Option<BTreeSet<Place>>,
 }
 
-/// What a member is told.
+/// The response to a heartbeat.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) epoch: i32,
-    /// Until its next call.
+    /// The heartbeat interval.
     pub(crate) pause: Duration,
-    /// What it is to have, by the topic's id; `None` if that is as it was.
+    /// The member's assignment, by topic id; `None` if unchanged.
     pub(crate) has: Option<BTreeSet<Place>>,
 }
 
-/// Why a member is not answered as it hoped.
+/// Why a heartbeat or commit failed.
 #[derive(Debug)]
 pub(crate) enum Unpolled {
-    /// It is none here: it begins anew.
+    /// The member is unknown, and must rejoin.
     Unknown,
     /// Another process has its static id.
     Replaced,
-    /// It is in another epoch than the group thinks: it begins anew.
+    /// The member's epoch is stale, so it must rejoin.
     Fenced,
     Refused(BrokerError),
 }
@@ -69,43 +70,44 @@ impl From<BrokerError> for Unpolled {
     }
 }
 
-/// Group and id.
+/// A group name and member id.
 type Name = (String, String);
 
-/// The members of this kind whose groups this node coordinates.
+/// The sessions of the KIP-848 members that this node coordinates.
 #[derive(Debug, Default)]
 pub(super) struct Polled(Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Session>>>>);
 
-/// One of them.
+/// The state of one KIP-848 member.
 #[derive(Debug)]
 struct Session {
     group: String,
     spec: JoinSpec,
-    /// What it wants to read. Of this its group knows only what exists.
+    /// The full subscription. The engine sees only the topics that exist.
     topics: BTreeSet<String>,
-    /// None while none of its topics exist.
+    /// The connection to the coordinator; `None` until one of the topics exists.
     line: Option<(MemberLine, mpsc::Receiver<ToMember>)>,
     owned: Vec<Assigned>,
     group_epoch: u64,
-    /// The epoch that it was told last, and the one before: that answer may have been lost.
+    /// The last member epoch sent. The previous one stays valid, because the response may have been
+    /// lost.
     epoch: i32,
     epoch_before: i32,
     told: BTreeSet<Place>,
     commits: u64,
 }
 
-/// Where a partition is, by its topic's id.
+/// Returns a partition's topic id and number.
 fn place(assigned: &Assigned) -> Place {
     (assigned.topic_id.clone(), assigned.owned.partition)
 }
 
 impl Session {
-    /// Whether nobody speaks to it any more.
+    /// Whether the coordinator has closed the connection.
     fn is_over(&self) -> bool {
         self.line.as_ref().is_some_and(|(_, told)| told.is_closed())
     }
 
-    /// Joins, or joins again, where what it wants to read and what of that exists have changed.
+    /// Joins or rejoins if the set of existing subscribed topics has changed.
     async fn follow_topics(&mut self, groups: &Groups) -> Result<(), Unpolled> {
         let exist = groups.existing(&self.topics)?;
         if exist.is_empty() || (self.line.is_some() && exist == self.spec.topics) {
@@ -114,11 +116,11 @@ impl Session {
         self.spec.topics = exist;
         let returns = self.line.is_some();
         self.line = Some(groups.join(&self.group, self.spec.clone(), returns).await?);
-        // Who joins is told what it owns in any case.
+        // Every join is followed by an assignment.
         self.hear_until(|message| matches!(message, ToMember::Assignment { .. })).await.map(drop)
     }
 
-    /// Takes in what the group has said since the last call.
+    /// Processes the coordinator's pending messages.
     fn hear(&mut self) -> Result<(), Unpolled> {
         while let Some((_, told)) = &mut self.line {
             match told.try_recv() {
@@ -132,7 +134,7 @@ impl Session {
         Ok(())
     }
 
-    /// The same, until the group has said this.
+    /// Processes the coordinator's messages until one matches, and returns it.
     async fn hear_until(
         &mut self,
         is_it: impl Fn(&ToMember) -> bool,
@@ -165,7 +167,7 @@ impl Session {
         Ok(())
     }
 
-    /// Gives up what the member was asked for and has not any more, and what it has never heard of.
+    /// Releases revoked partitions that the member no longer owns or was never sent.
     async fn release(&mut self, has: Option<&BTreeSet<Place>>) {
         let Some((line, _)) = &self.line else { return };
         let is_given_up = |it: &Assigned| {
@@ -181,7 +183,8 @@ impl Session {
         }
     }
 
-    /// What the member is told. It is in the group's epoch when it has given up all that it was asked for.
+    /// Builds the response. The member advances to the group's epoch once it has released all
+    /// revoked partitions.
     fn answer(&mut self, is_anew: bool, mut is_visible: impl FnMut(&str) -> bool) -> Told {
         let epoch = i32::try_from(self.group_epoch).unwrap_or(i32::MAX).max(1);
         let is_settled = !self.owned.iter().any(|it| it.is_wanted_back);
@@ -196,7 +199,7 @@ impl Session {
         Told { epoch: self.epoch, pause, has: is_news.then_some(has) }
     }
 
-    /// Stores progress in what the member owns; answers with what it does not.
+    /// Commits the offsets of owned partitions, and returns the others.
     async fn commit(
         &mut self,
         offsets: Vec<NewOffset>,
@@ -241,7 +244,7 @@ impl Polled {
     fn put(&self, name: Name, session: Session) -> Arc<tokio::sync::Mutex<Session>> {
         let session = Arc::new(tokio::sync::Mutex::new(session));
         let mut all = self.0.lock();
-        // Those that went without a word.
+        // Drop the sessions of members that disappeared without leaving.
         all.retain(|_, it| it.try_lock().map_or(true, |it| !it.is_over()));
         all.insert(name, Arc::clone(&session));
         session
@@ -253,7 +256,8 @@ impl Polled {
 }
 
 impl Groups {
-    /// Takes a member's call, and returns its assignment in the topics that `is_visible` accepts.
+    /// Handles a heartbeat, and returns the member's assignment in the topics that `is_visible`
+    /// accepts.
     pub(crate) async fn poll(
         &self,
         said: Poll,
@@ -295,7 +299,7 @@ impl Groups {
                 client_id: said.client_id.clone(),
                 topics: BTreeSet::new(),
                 session_timeout: options.session_timeout(0),
-                // Who makes no progress leaves by itself: its client sees to that.
+                // A Kafka client that makes no progress leaves the group on its own.
                 progress_timeout: options.progress_timeout(0),
             },
             topics: BTreeSet::new(),
@@ -333,7 +337,7 @@ impl Groups {
         Ok(session.answer(is_anew, is_visible))
     }
 
-    /// Stores progress as such a member says it; `None` if it is none.
+    /// Commits offsets for a KIP-848 member. Returns `None` if there is no such member.
     pub(crate) async fn commit_polled(
         &self,
         group: &str,

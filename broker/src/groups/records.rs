@@ -1,6 +1,4 @@
-//! The records that groups are kept in: keys and values, to bytes and back.
-//!
-//! Owns: the encoding and its version. Never: where the records lie, or what follows from them.
+//! Encodes and decodes the versioned records of the offsets topic.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -20,26 +18,26 @@ use super::offsets::Progress;
 use super::options::GROUP_BYTES_MAX;
 use crate::maps::IntoMap;
 
-/// Format of keys and values.
+/// Format version of keys and values.
 const VERSION: u32 = 1;
-/// Most bytes that the ownership of one partition takes: its number and its epoch.
+/// Maximum encoded size of one owned partition: its number and epoch.
 const PLACE_BYTES_MAX: usize = 5 + 10;
-/// Most bytes that the ownership of partitions of one topic takes beside those.
+/// Maximum encoded overhead of one topic in a member's assignment.
 const OWNED_TOPIC_BYTES_MAX: usize = 24;
 
-/// A record to be written: its key, and its value unless what the key names is gone.
+/// A record to write: its key, and its value or `None` for a tombstone.
 pub(super) type Written = (Bytes, Option<Bytes>);
 
-/// A record that was read.
+/// A decoded record.
 #[derive(Debug)]
 pub(super) enum Read {
-    /// A group; without a value it was deleted.
+    /// A group; `None` if it was deleted.
     Group(String, Option<GroupValue>),
-    /// Progress in a partition.
+    /// A committed offset; `None` if it was deleted.
     Offset(String, Place, Option<Progress>),
-    /// How far the metadata had been seen.
+    /// The metadata index that a coordinator had applied.
     Seen(u64),
-    /// Nothing that this version knows.
+    /// A record that this version does not recognize.
     Other,
 }
 
@@ -47,29 +45,29 @@ fn key(subject: Subject) -> Bytes {
     GroupKey { version: VERSION, subject: Some(subject) }.encode_to_vec().into()
 }
 
-/// The record that begins a coordinator's time.
+/// Encodes the marker that a coordinator commits to prove its leadership.
 pub(super) fn beginning() -> Written {
     (key(Subject::Coordinator(CoordinatorKey {})), Some(Bytes::new()))
 }
 
-/// How far the metadata have been seen.
+/// Encodes the metadata index that the coordinator has applied.
 pub(super) fn seen(metadata_index: u64) -> Written {
     let value = SeenValue { metadata_index };
     (key(Subject::Seen(SeenKey {})), Some(value.encode_to_vec().into()))
 }
 
-/// A group as it is now.
+/// Encodes a group's current state.
 pub(super) fn group(name: &str, group: &Group, empty_for: Duration) -> Written {
     (key(Subject::Group(name.to_owned())), Some(value(group, empty_for).encode_to_vec().into()))
 }
 
-/// A group that is gone.
+/// Encodes a group's tombstone.
 pub(super) fn group_gone(name: &str) -> Written {
     (key(Subject::Group(name.to_owned())), None)
 }
 
-/// How many partitions the members of a group could own, whoever owns what, so that it can still be stored; `None` if these members
-/// alone are too many.
+/// Returns how many partitions fit in the group's record under any assignment; `None` if the
+/// members alone do not fit.
 pub(super) fn places_max(group: &Group) -> Option<usize> {
     let mut members = value(group, Duration::MAX);
     for member in &mut members.members {
@@ -80,7 +78,7 @@ pub(super) fn places_max(group: &Group) -> Option<usize> {
     Some(GROUP_BYTES_MAX.checked_sub(bytes)? / PLACE_BYTES_MAX)
 }
 
-/// Progress in a partition, or that there is none any more.
+/// Encodes a committed offset or its tombstone.
 pub(super) fn offset(group: &str, place: &Place, progress: Option<&Progress>) -> Written {
     let name = OffsetKey { group: group.to_owned(), topic: place.0.clone(), partition: place.1 };
     let value = progress.map(|progress| OffsetValue {
@@ -135,7 +133,7 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
     GroupValue { epoch: group.epoch, members: members.collect(), empty_for_ms, topics }
 }
 
-/// The group that a value describes; its members' time counts from `now`.
+/// Restores a group from its record. Its members' timeouts start at `now`.
 pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
     let topics = value.topics;
     let name = |number: u32| {
@@ -167,7 +165,7 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
     Group::restore(now, value.epoch, exist.into_lite_map(), members)
 }
 
-/// What a record says. One that cannot be read, or is of a later version, says nothing.
+/// Decodes a record. One that is undecodable or from a later version is `Other`.
 pub(super) fn read(record: &RecordView) -> Read {
     let Some(Ok(key)) = record.key.clone().map(GroupKey::decode) else { return Read::Other };
     if key.version != VERSION {
@@ -218,7 +216,7 @@ mod tests {
     use super::super::options::NAME_BYTES_MAX;
     use super::*;
 
-    /// A group with members and topics of long names, as large as it may be, where everybody owns something of everything.
+    /// Builds a group of maximum size, with long member and topic names.
     fn large() -> Group {
         let topics: BTreeSet<String> =
             (0..30).map(|n| format!("{n:0>width$}", width = NAME_BYTES_MAX)).collect();

@@ -1,21 +1,19 @@
-//! Groups that somebody was kept out of, because a limit is reached.
-//!
-//! Owns: who that was lately, for whoever looks whether the cluster is well. Never: the limits.
+//! Tracks groups that recently rejected a join because of a limit, for health checks.
 
 use std::time::Duration;
 
 use litemap::LiteMap;
 use parking_lot::Mutex;
 
-/// Who is refused comes again long before this is over.
+/// How long a rejection is reported. Rejected clients retry well within this time.
 const REMEMBERED: Duration = Duration::from_secs(60);
-/// So many groups are told of; of the rest nobody learns more than of these.
+/// Maximum number of groups reported.
 const GROUPS_MAX: usize = 10;
 
-/// See the module.
+/// The groups with recently rejected joins.
 #[derive(Debug, Default)]
 pub(super) struct RefusedGroups {
-    /// By name: when, and why.
+    /// Time and reason of the last rejection, by group.
     last: Mutex<LiteMap<String, (Duration, String)>>,
 }
 
@@ -28,7 +26,7 @@ impl RefusedGroups {
         }
     }
 
-    /// A line for each, for people.
+    /// Returns one human-readable line per group.
     pub(super) fn problems(&self, now: Duration) -> Vec<String> {
         let last = self.last.lock();
         let lately = last.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < REMEMBERED);

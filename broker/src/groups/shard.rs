@@ -1,8 +1,9 @@
-//! The coordinator of the groups of one partition of the offsets topic, for as long as this node leads it in one leader epoch.
+//! The coordinator for one partition of the offsets topic, during one leader epoch.
 //!
-//! Owns: one task. It reads the partition, takes what is asked in bursts, writes what follows as one batch, and says it when that
-//! is on the disks of a majority; the next burst gathers meanwhile. Never: survives a doubt. Whatever goes wrong with a write ends the task
-//! with everything it knows: the next coordinator, here or elsewhere, reads the log.
+//! A single task loads the partition and then loops. Each iteration processes a batch of commands,
+//! writes the resulting records, and responds once they are committed, while further commands queue
+//! up. Any write failure stops the task and discards its state. The next coordinator reloads the
+//! log.
 
 mod classic;
 mod truncation;
@@ -31,22 +32,23 @@ use crate::error::BrokerError;
 use crate::metrics::{GroupGauges, Metrics};
 use crate::replica::{PartitionHandle, Source};
 
-/// Things taken in one turn.
+/// Maximum number of commands per iteration.
 const BURST_MAX: usize = 256;
-/// Bytes of one batch, about.
+/// Approximate size of one record batch.
 const BATCH_BYTES: usize = 512 << 10;
-/// Bytes read at once while loading.
+/// Size of each read while loading.
 const LOAD_BYTES: u64 = 1 << 20;
-/// How often a coordinator looks whether it still leads, and whether topics have changed.
+/// Interval between checks for lost leadership and changed topics.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often one that waits for metadata looks whether they have come.
+/// Poll interval while waiting for the metadata to catch up.
 const METADATA_PAUSE: Duration = Duration::from_millis(20);
-/// How often it looks for groups whose progress has been kept long enough.
+/// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
-/// In how many steps of its retention it stores how long a group has been empty. With each coordinator up to so much is not counted.
+/// How many times per retention period an empty group's age is stored. Each change of coordinator
+/// loses at most one step.
 const AGE_STEPS: u32 = 16;
 
-/// What coordinators stand on.
+/// Dependencies shared by all coordinators.
 #[derive(Clone)]
 pub(super) struct Surroundings {
     pub(super) node: Node,
@@ -56,25 +58,26 @@ pub(super) struct Surroundings {
     pub(super) refused: Arc<RefusedGroups>,
 }
 
-/// An answer that waits for its turn's records to be committed.
+/// A response that is sent once the current iteration's records are committed.
 type Saying = Box<dyn FnOnce() + Send>;
 
-/// See the module.
+/// The coordinator of the groups in one partition of the offsets topic.
 pub(super) struct Shard {
     surroundings: Surroundings,
     handle: PartitionHandle,
-    /// The leader epoch in which the log was read. In another one it may say something else.
+    /// The leader epoch in which the log was loaded. The state is valid only in this epoch.
     leader_epoch: u64,
     groups: HashMap<String, GroupState>,
     outcome: Outcome,
     sayings: Vec<Saying>,
-    /// The cluster as it is taken to be in this turn: everything in a turn goes by the same topics.
+    /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
-    /// The latest metadata whose topics were taken in, and the latest of which the log says that they were.
+    /// The metadata index whose topics have been applied. `seen` is the latest such index in the
+    /// log.
     taken_in: u64,
     seen: u64,
     expires_at: Duration,
-    /// When what a majority has stored last was sent to it: at that time nobody else had taken over.
+    /// When the last committed write was started. No other coordinator had taken over by then.
     proven_at: Duration,
     gauges: GroupGauges,
 }
@@ -101,7 +104,7 @@ impl Shard {
         }
     }
 
-    /// Runs until the node does not lead the partition in this leader epoch any more.
+    /// Runs until this node stops leading the partition in this leader epoch.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         if let Err(error) = self.load().await {
             tracing::info!(%error, "a coordinator of consumer groups could not begin");
@@ -111,7 +114,8 @@ impl Shard {
         while self.leads() {
             let wait = self.until_due();
             let asked = commands.recv_many(&mut burst, BURST_MAX);
-            // Time has passed, or something was asked: both are a turn. Unless nobody can ask any more.
+            // A timeout or a command starts an iteration. Zero commands means that the channel is
+            // closed.
             if let Ok(0) = tokio::time::timeout(wait, asked).await {
                 return;
             }
@@ -142,11 +146,11 @@ impl Shard {
     fn until_due(&self) -> Duration {
         let due = self.groups.values().filter_map(GroupState::next_deadline).min();
         let wait = due.map_or(LOOK_INTERVAL, |due| due.saturating_sub(self.now()));
-        // A timer may fire a little early; a turn for nothing each millisecond is cheaper than a late one.
+        // A timer may fire early. An idle iteration after a millisecond is better than a late one.
         wait.clamp(Duration::from_millis(1), LOOK_INTERVAL)
     }
 
-    /// Reads everything that was committed before this leader epoch: a record of its own marks the end of that.
+    /// Loads everything committed before this leader epoch, up to a marker that it writes first.
     async fn load(&mut self) -> Result<(), BrokerError> {
         let end = self.write(vec![records::beginning()]).await?;
         let mut values = HashMap::new();
@@ -178,16 +182,16 @@ impl Shard {
                 }
             }
             from = stored.next_offset;
-            // Other tasks of the node want to run too.
+            // Let other tasks run.
             tokio::task::yield_now().await;
         }
         self.wait_for_metadata().await?;
-        // What was committed after our mark, was committed by us: nothing.
+        // Only this coordinator can have written after the marker, so the state is complete.
         self.groups.retain(|name, state| values.contains_key(name) || !state.offsets.is_empty());
         let now = self.now();
         for (name, value) in values {
             let empty_for = Duration::from_millis(value.empty_for_ms);
-            // The old coordinator may have answered members a little longer than the new one knows.
+            // The old coordinator may have renewed sessions for up to `PROOF_AGE_MAX` longer.
             let group = records::restore(now + PROOF_AGE_MAX, value);
             self.groups.entry(name).or_default().restored(now, group, empty_for);
         }
@@ -195,8 +199,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Waits until this node has seen as much of the metadata as earlier coordinators had: to it, a topic that they knew would look
-    /// deleted, and so would what groups own and have done in it.
+    /// Waits until this node's metadata is as recent as that of earlier coordinators. Otherwise
+    /// newer topics would appear deleted, along with their assignments and offsets.
     async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
         let node = &self.surroundings.node;
         while !node.is_caught_up() || node.shared_view().metadata_index < self.seen {
@@ -208,7 +212,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Writes records; answers with the offset behind them once they are committed.
+    /// Writes records, waits until they are committed, and returns the offset after the last one.
     async fn write(&mut self, records: Vec<Written>) -> Result<u64, BrokerError> {
         let invalid = |error: highwater_proto::batch::BatchError| BrokerError::InvalidBatch(error);
         let (began, timestamp_ms) = (self.now(), self.surroundings.clock.wall_ms());
@@ -236,14 +240,14 @@ impl Shard {
         Ok(end)
     }
 
-    /// Stores what this turn brought, then says it.
+    /// Commits this iteration's records, then sends its messages and responses.
     async fn flush(&mut self) -> Result<(), BrokerError> {
         let Outcome { mut records, messages, moved } = std::mem::take(&mut self.outcome);
         let sayings = std::mem::take(&mut self.sayings);
         let says_something = !messages.is_empty() || !sayings.is_empty();
         let proof_age = self.now().saturating_sub(self.proven_at);
         if records.is_empty() && says_something && proof_age > PROOF_AGE_MAX / 2 {
-            // Nothing is said on the word of this node alone: it may be slow to notice that another one leads.
+            // Prove leadership with a write before responding: this node may have been deposed.
             records.push(records::beginning());
         }
         if !records.is_empty() {
@@ -257,7 +261,7 @@ impl Shard {
             self.surroundings.metrics.group_rebalanced();
         }
         for Message { outbox, body, to } in messages {
-            // A stream that takes nothing any more has ended, or is ended by this: its member comes back with another.
+            // The stream is closed or full, so disconnect it. The member will reconnect.
             if outbox.try_send(body).is_err()
                 && let Some(state) = self.groups.get_mut(&to.group)
             {
@@ -270,14 +274,14 @@ impl Shard {
         Ok(())
     }
 
-    /// Shows how many groups and members there are.
+    /// Updates the gauges of groups and members.
     fn count(&mut self) {
         let members: usize = self.groups.values().map(GroupState::members).sum();
         self.gauges.set(self.groups.len(), members);
     }
 
-    /// What the cluster's topics bring. Before anything else in a turn: nobody is told of progress in a topic that is not there any
-    /// more.
+    /// Applies topic changes. Runs first in each iteration, so that no response includes offsets of
+    /// a deleted topic.
     fn take_in_topics(&mut self) {
         let seen = std::mem::replace(&mut self.view, self.surroundings.node.shared_view());
         let (now, now_ms) = (self.now(), self.surroundings.clock.wall_ms());
@@ -295,7 +299,7 @@ impl Shard {
         }
     }
 
-    /// What time brings.
+    /// Processes timeouts and expires groups.
     fn pass_time(&mut self) {
         let now = self.now();
         let retention = self.surroundings.options.offsets_retention;
@@ -321,9 +325,9 @@ impl Shard {
         self.answer_classic();
     }
 
-    /// Answers when this turn's records are committed.
+    /// Queues a response until this iteration's records are committed.
     fn answer<T: Send + 'static>(&mut self, answer: Answer<T>, value: Result<T, BrokerError>) {
-        // Nobody may be waiting any more.
+        // The caller may have stopped waiting.
         self.sayings.push(Box::new(move || _ = answer.send(value)));
     }
 
@@ -393,7 +397,8 @@ impl Shard {
                 let now = self.now();
                 let groups = self.groups.iter();
                 let observed = groups.map(|(name, it)| (name.clone(), it.describe(now).partitions));
-                // Said at once, without proof that nobody else has taken over: that would cost a write each time.
+                // Respond immediately, without proving leadership, which would cost a write each
+                // time.
                 let _ = answer.send(Ok(observed.collect()));
             }
             Command::Forget { group, places, answer } => {
@@ -404,7 +409,7 @@ impl Shard {
         }
     }
 
-    /// For whoever looks at the groups in the middle of a turn.
+    /// Applies pending effects, for commands that read the groups during an iteration.
     fn settle_all(&mut self) {
         let now = self.now();
         for (name, state) in &mut self.groups {
@@ -416,7 +421,7 @@ impl Shard {
         self.surroundings.refused.note(self.now(), group, error.to_string());
     }
 
-    /// The group of this name; made if there is room for one.
+    /// Returns a group, creating it if the limit allows.
     fn group(&mut self, name: &str) -> Result<&mut GroupState, BrokerError> {
         let groups_max = self.surroundings.options.groups_max;
         if !self.groups.contains_key(name) && self.groups.len() >= groups_max {
@@ -426,7 +431,8 @@ impl Shard {
                 limit,
             });
         }
-        // Each record of a group made it grow by one at the most: no earlier group of this name came so far.
+        // Each record raises a group's epoch by at most one, so no earlier group of this name
+        // reached this epoch.
         let epoch = self.handle.high_watermark() + self.outcome.records.len() as u64;
         let new = || GroupState::new(Group::new(epoch));
         Ok(self.groups.entry(name.to_owned()).or_insert_with(new))
@@ -457,7 +463,7 @@ impl Shard {
         if !members.contains_key(&spec.member_id) && members.len() >= members_max {
             return Err(group_full(members_max));
         }
-        // What it would grow to is tried on a copy: a group that cannot be stored must not come to be.
+        // Try the join on a copy, so that the group never grows too large to store.
         let mut grown = state.group.clone();
         grown.join(now, spec.clone());
         grown.set_topics(|name| topic_of(&view, name), usize::MAX);
@@ -473,7 +479,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Does something for a member whose stream this is. What follows is settled once at the end of the turn, however many come and go in it.
+    /// Runs `act` if `ticket` is the member's current stream. The effects of all joins and leaves
+    /// are applied together at the end of the iteration.
     fn with_member(&mut self, ticket: &Ticket, act: impl FnOnce(&mut GroupState, &str)) {
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if state.is_current(&ticket.member_id, ticket.session) {
@@ -514,7 +521,7 @@ impl Shard {
                 fenced.push(owned);
                 continue;
             };
-            // Of the topic that it was given, whatever has its name by now.
+            // Use the id of the assigned topic, even if the name has since been reused.
             let topic_id = topic.id.clone();
             let Owned { topic, partition, .. } = owned;
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
@@ -527,7 +534,8 @@ impl Shard {
         state.say(&ticket.member_id, body, &mut self.outcome);
     }
 
-    /// Goes on where partitions begin that retention has passed the group in, and says what it will never see.
+    /// Advances committed offsets that retention has overtaken to the log start, and reports the
+    /// skipped events.
     fn pass(&mut self, ticket: &Ticket, starts: Vec<(Owned, i64)>) {
         let now_ms = self.surroundings.clock.wall_ms();
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
@@ -552,7 +560,7 @@ impl Shard {
         }
     }
 
-    /// Whether progress may be stored by somebody who is no member: only where there are none.
+    /// Validates a commit from a non-member, which is allowed only while the group is empty.
     fn check_unowned(&self, group: &str, offsets: &[NewOffset]) -> Result<(), BrokerError> {
         let members = self.groups.get(group).map_or(0, GroupState::members);
         if members > 0 {

@@ -1,7 +1,8 @@
-//! Everything a coordinator knows of one group: the engine, the progress, and which members are connected.
+//! A coordinator's state for one group: the engine, the committed offsets and the connected
+//! members.
 //!
-//! Owns: the order of what changes and what is said about it. Never: waits; records and messages are handed out as data, and
-//! `shard` sends the messages only when the records are committed.
+//! Nothing here waits. Records and messages are returned as data, and `shard` sends the messages
+//! only after the records are committed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use super::records::{self, Written};
 use crate::cluster::SharedView;
 use crate::maps::IntoMap;
 
-/// The stream of a member, if it has one.
+/// A connected member's stream.
 #[derive(Debug)]
 struct Line {
     ticket: Ticket,
@@ -34,7 +35,7 @@ impl Line {
     }
 }
 
-/// Something to be said to a member once what it rests on is committed.
+/// A message to send to a member once the records that it depends on are committed.
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) to: Ticket,
@@ -42,27 +43,28 @@ pub(super) struct Message {
     pub(super) body: ToMember,
 }
 
-/// What a turn brought: to be stored, then said.
+/// The output of one iteration: records to commit, then messages to send.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) records: Vec<Written>,
     pub(super) messages: Vec<Message>,
-    /// Partitions got other owners.
+    /// Whether membership or ownership changed.
     pub(super) moved: bool,
 }
 
-/// See the module.
+/// One group's members, committed offsets and connections.
 #[derive(Debug, Default)]
 pub(super) struct GroupState {
     pub(super) group: Group,
-    /// Its members where they share out among themselves; then there are no others.
+    /// The classic members. A group never has both kinds of member.
     pub(super) classic: Classic<Answer<Reply>>,
     pub(super) offsets: Offsets,
-    /// Since when this coordinator has seen it without members.
+    /// When this coordinator first saw the group empty.
     empty_since: Option<Duration>,
-    /// How long others had before. Clocks of different nodes are never compared: one that goes wrong would erase everything.
+    /// How long it was empty under earlier coordinators. A duration, because comparing the clocks
+    /// of different nodes could expire every group.
     empty_before: Duration,
-    /// How long the log says.
+    /// The empty duration last written to the log.
     empty_stored: Duration,
     lines: HashMap<String, Line>,
     activity: HashMap<Place, Activity>,
@@ -73,14 +75,14 @@ impl GroupState {
         Self { group, ..Self::default() }
     }
 
-    /// A group as it was stored; `empty_for` says how long it had been without members.
+    /// Installs a stored group that had been empty for `empty_for`.
     pub(super) fn restored(&mut self, now: Duration, group: Group, empty_for: Duration) {
         self.empty_since = group.members.is_empty().then_some(now);
         self.group = group;
         (self.empty_before, self.empty_stored) = (empty_for, empty_for);
     }
 
-    /// How long nobody has been in it.
+    /// Returns how long the group has been empty.
     fn empty_for(&self, now: Duration) -> Duration {
         let since = self.empty_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         self.empty_before + since
@@ -125,7 +127,7 @@ impl GroupState {
         }
     }
 
-    /// Takes in which topics there are, as far as what follows can be stored.
+    /// Updates the group's topics from `view`, up to the size limit of its record.
     pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
         let before = self.group.left_out();
         let places_max = records::places_max(&self.group).unwrap_or(0);
@@ -140,8 +142,9 @@ impl GroupState {
         }
     }
 
-    /// Takes in how the topics have changed since `seen`. What is younger than the group is read from its first event on, wherever members
-    /// begin otherwise: what was published before they noticed would be lost to them.
+    /// Applies the topic changes since `seen`. Partitions newer than the group are read from their
+    /// first event, regardless of the members' start position. Otherwise events published before
+    /// the members noticed would be skipped.
     pub(super) fn follow_topics(
         &mut self,
         name: &str,
@@ -155,7 +158,7 @@ impl GroupState {
             .map(|topic| (topic.to_owned(), (true, self.group.topics().get(topic).cloned())))
             .into_lite_map();
         for (topic, id) in self.offsets.topics() {
-            // A coordinator that has just begun takes it that the one before it had seen all partitions.
+            // A new coordinator assumes that its predecessor had seen all partitions.
             let all = || Topic { id: id.to_owned(), partitions: u32::MAX };
             let was = || topic_of(seen, topic).filter(|it| it.id == id).unwrap_or_else(all);
             known.entry(topic.to_owned()).or_insert_with(|| (false, Some(was())));
@@ -174,19 +177,19 @@ impl GroupState {
         }
     }
 
-    /// Whether a stream is the one that its member has now.
+    /// Whether `session` is the member's current stream.
     pub(super) fn is_current(&self, member_id: &str, session: u64) -> bool {
         self.lines.get(member_id).is_some_and(|line| line.ticket.session == session)
     }
 
-    /// A stream ended; its member may come back with another.
+    /// Forgets a closed stream. The member may reconnect.
     pub(super) fn disconnected(&mut self, member_id: &str, session: u64) {
         if self.is_current(member_id, session) {
             self.lines.remove(member_id);
         }
     }
 
-    /// Says something to a member, if it is connected.
+    /// Queues a message for a member, if it is connected.
     pub(super) fn say(&self, member_id: &str, body: ToMember, outcome: &mut Outcome) {
         if let Some(line) = self.lines.get(member_id) {
             outcome.messages.push(line.message(body));
@@ -199,7 +202,7 @@ impl GroupState {
         }
     }
 
-    /// Turns what the engine did into records and messages.
+    /// Turns the engine's effects into records and messages.
     pub(super) fn settle(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
         let effects = self.group.take_effects();
         if effects.must_store {
@@ -231,12 +234,12 @@ impl GroupState {
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }
     }
 
-    /// How many members it has, of whatever kind.
+    /// Returns the number of members of either kind.
     pub(super) fn members(&self) -> usize {
         self.group.members.len() + self.classic.len()
     }
 
-    /// What time brings to members that share out among themselves, and what that says of how long the group has been empty.
+    /// Processes the classic protocol's timeouts, and updates how long the group has been empty.
     pub(super) fn pass_time_among_themselves(&mut self, now: Duration) {
         self.classic.tick(now);
         if !self.classic.is_empty() {
@@ -246,17 +249,17 @@ impl GroupState {
         }
     }
 
-    /// When time brings something next.
+    /// Returns the next time at which a timeout expires.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.group.next_deadline().into_iter().chain(self.classic.next_deadline()).min()
     }
 
-    /// Members that share out among themselves, if there are any.
+    /// Describes the classic members, if there are any.
     pub(super) fn describe_classic(&self) -> Option<ClassicDescription> {
         (!self.classic.is_empty()).then(|| self.classic.describe())
     }
 
-    /// Whether members read a topic, as far as that can be known.
+    /// Whether any member may subscribe to `topic`.
     pub(super) fn may_read(&self, topic: &str) -> bool {
         self.group.topics_read().contains(topic) || self.classic.may_read(topic)
     }
@@ -338,13 +341,13 @@ impl GroupState {
         }
     }
 
-    /// Forgets progress in a partition.
+    /// Deletes a partition's committed offset.
     pub(super) fn forget(&mut self, name: &str, place: &Place, outcome: &mut Outcome) {
         self.offsets.remove(place);
         outcome.records.push(records::offset(name, place, None));
     }
 
-    /// Stores progress unless there is as much already.
+    /// Commits an offset unless it is lower than the current one, or identical to it.
     pub(super) fn advance(
         &mut self,
         name: &str,
@@ -357,7 +360,7 @@ impl GroupState {
         }
     }
 
-    /// Stores progress, whatever there was.
+    /// Commits an offset unconditionally.
     pub(super) fn reset(
         &mut self,
         name: &str,
@@ -369,7 +372,7 @@ impl GroupState {
         self.offsets.set(place, progress);
     }
 
-    /// The records that undo everything that was stored of the group.
+    /// Writes tombstones for all of the group's records.
     pub(super) fn erase(&self, name: &str, outcome: &mut Outcome) {
         for place in self.offsets.places() {
             outcome.records.push(records::offset(name, place, None));
@@ -377,14 +380,14 @@ impl GroupState {
         outcome.records.push(records::group_gone(name));
     }
 
-    /// Whether nobody is in it any more and its progress has been kept long enough, or there is none.
+    /// Whether the group is empty, and its offsets have expired or there are none.
     pub(super) fn is_over(&self, now: Duration, retention: Duration) -> bool {
         let is_old = self.empty_for(now) >= retention;
         self.members() == 0 && self.classic.is_empty() && (is_old || self.offsets.is_empty())
     }
 }
 
-/// A topic as groups know it.
+/// Looks up a topic's id and partition count.
 pub(super) fn topic_of(view: &SharedView, name: &str) -> Option<Topic> {
     let topic = view.topics.get(name)?;
     let partitions = u32::try_from(topic.partitions.len()).ok()?;
@@ -410,7 +413,7 @@ mod tests {
             recovery_epoch: 0,
         };
         state.offsets.set(("orders".into(), 0), progress);
-        // Its clock began an hour ago, which says nothing of the group.
+        // The new coordinator's clock reading is unrelated to the group's age.
         state.restored(HOUR, Group::new(0), HOUR * 5);
         assert!(!state.is_over(HOUR * 5, HOUR * 10));
         state.age("g", HOUR + HOUR / 2, HOUR, &mut outcome);

@@ -1,4 +1,4 @@
-//! When leases end, by hand and under random renewals, pauses and changes of leader.
+//! Tests of lease expiry, with fixed cases and with random renewals, stalls and leader changes.
 
 use highwater_proto::v1;
 use proptest::prelude::*;
@@ -27,7 +27,7 @@ fn grant(registry: &mut Registry, id: u64, granted_index: u64) {
     registry.grant(&instance, granted_index).unwrap();
 }
 
-/// A leader that looks as often as it should.
+/// A leader that polls at the regular interval.
 struct Leader {
     leases: Leases,
     epoch: u64,
@@ -39,7 +39,7 @@ impl Leader {
         Self { leases: Leases::default(), epoch: 3, clock: Duration::from_secs(1_000) }
     }
 
-    /// Lets time pass; the ids of those that are over then.
+    /// Advances by `time`, or until a lease expires. Returns the expired ids.
     fn pass(&mut self, time: Duration, registry: &Registry) -> Vec<String> {
         let until = self.clock + time;
         loop {
@@ -64,7 +64,7 @@ fn a_lease_that_is_not_renewed_is_over_after_its_duration() {
     assert!(leader.renew(&registry, 2));
     assert!(leader.pass(LEASE / 2 - MS, &registry).is_empty());
     assert_eq!(leader.pass(MS, &registry), ["1"]);
-    // It is over until another one is granted, even before the command that says so.
+    // An expired lease cannot be renewed, even before its removal is committed.
     assert!(!leader.renew(&registry, 1));
     assert_eq!(leader.leases.over(3, leader.clock, &registry)[0].granted_index, 1);
 }
@@ -87,7 +87,7 @@ fn a_new_leader_gives_every_lease_its_whole_duration() {
     assert!(leader.pass(LEASE - MS, &registry).is_empty());
     assert!(leader.renew(&registry, 2));
     assert_eq!(leader.pass(MS, &registry), ["1"]);
-    // The one before it comes back: what it knew is not true any more.
+    // A re-elected leader discards its old deadlines.
     leader.epoch += 1;
     assert!(leader.renew(&registry, 1));
 }
@@ -128,12 +128,12 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Never before its duration has passed since the last renewal and since this leader leads; and no later than that, with one look
-    /// more, of the time in which the leader looked.
+    /// A lease never expires before its duration has passed since the last renewal or election. It
+    /// expires at most one poll later, not counting stalls.
     #[test]
     fn leases_end_neither_early_nor_late(steps in proptest::collection::vec(step(), 0..40)) {
         let (mut leader, registry) = (Leader::new(), registry(&[1, 2, 3]));
-        // By instance: since when it lasts, by the clock, and how much of that the leader looked.
+        // Per instance: when its lease last restarted, and the time since then without stalls.
         let mut since = [(leader.clock, Duration::ZERO); 3];
         leader.pass(Duration::ZERO, &registry);
         for step in steps {
@@ -150,7 +150,7 @@ proptest! {
                             false => prop_assert!(looked < LEASE + LOOK_PAUSE),
                         }
                     }
-                    // The instances announce themselves again; the test goes on from there.
+                    // Restart all leases, as if the instances had registered again.
                     if !over.is_empty() {
                         leader.epoch += 1;
                         since = [(leader.clock, Duration::ZERO); 3];

@@ -1,6 +1,6 @@
-//! What is to be done about the nodes of a cluster: decided from facts alone.
+//! The membership controller's decisions, as a pure function of the cluster state.
 //!
-//! Owns: the order (nobody leaves who holds something), and how much is on its way at once. Never: asks or does anything.
+//! A node is retired only once it holds no replica, and the number of concurrent moves is bounded.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,48 +11,48 @@ use crate::cluster::placement::{self, Loads};
 use crate::cluster::{GroupId, NodeId};
 use crate::replica::Step;
 
-/// Partitions that are on their way off leaving nodes at the same time, in the whole cluster: each has a replica more meanwhile.
+/// Cluster-wide limit on concurrent moves while draining. Each move temporarily adds a replica.
 const DRAINING_MAX: usize = 64;
 
-/// What the leader of the metadata group knows.
+/// The metadata leader's input to [`plan`].
 pub(super) struct Facts<'a> {
     pub(super) metadata: &'a Metadata,
-    /// What each node understands; 0 where it has said nothing to this leader yet.
+    /// Each node's supported feature level; 0 if it has not reported to this leader yet.
     pub(super) levels: HashMap<NodeId, u32>,
-    /// Where replicas may go.
+    /// The nodes on which replicas may be placed.
     pub(super) placeable: placement::Nodes,
     /// The nodes with a replica of the metadata group.
     pub(super) followers: BTreeSet<NodeId>,
-    /// The next step of that group towards the members that it is to have.
+    /// The metadata group's next step towards its target configuration.
     pub(super) next_step: Step,
 }
 
-/// One thing to do.
+/// A step for the controller to execute.
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// All nodes understand more than the cluster uses.
+    /// All nodes support a higher level than the cluster uses.
     RaiseFeatureLevel(RaiseFeatureLevel),
-    /// A partition leaves a node that is to go.
+    /// Moves a partition off a draining node.
     Move { group: GroupId, reassignments: u64, to: Vec<NodeId> },
-    /// The metadata group gets nearer to its members.
+    /// Takes the metadata group one step towards its target configuration.
     ChangeMembers(Step),
-    /// A node holds nothing any more and may go.
+    /// Removes a drained node from the cluster.
     Retire(NodeId),
 }
 
-/// The nodes that are to leave.
+/// Returns the draining nodes.
 pub(super) fn leaving_nodes(metadata: &Metadata) -> BTreeSet<NodeId> {
     metadata.nodes.values().filter(|node| node.is_draining).map(|node| node.id).collect()
 }
 
-/// What to do now. The next look decides anew, from what has come of it.
+/// Returns the actions to take now. Each pass plans from scratch.
 pub(super) fn plan(facts: Facts<'_>) -> Vec<Action> {
     let mut actions: Vec<Action> =
         raise(&facts).into_iter().map(Action::RaiseFeatureLevel).collect();
     let leaving = leaving_nodes(facts.metadata);
     actions.extend(drain(&facts, &leaving));
     if !actions.is_empty() {
-        // They take a while, and whom a group can do without is true only now.
+        // These actions take time, after which the quorum check behind `next_step` would be stale.
         return actions;
     }
     if facts.next_step != Step::Done {
@@ -64,7 +64,7 @@ pub(super) fn plan(facts: Facts<'_>) -> Vec<Action> {
     actions
 }
 
-/// Lets the cluster use what all its nodes understand. One that has said nothing yet is waited for.
+/// Raises the feature level to the lowest that any node supports, once all have reported.
 fn raise(facts: &Facts<'_>) -> Option<RaiseFeatureLevel> {
     let nodes = &facts.metadata.nodes;
     let level = |node: &NodeId| facts.levels.get(node).copied().unwrap_or(0);
@@ -73,7 +73,7 @@ fn raise(facts: &Facts<'_>) -> Option<RaiseFeatureLevel> {
     (to > facts.metadata.feature_level).then_some(RaiseFeatureLevel { to, node_ids })
 }
 
-/// Gives partitions of leaving nodes other nodes, a bounded number at a time.
+/// Moves partitions off draining nodes, a bounded number at a time.
 fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
     if leaving.is_empty() {
         return Vec::new();
@@ -85,7 +85,7 @@ fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
     let to_move = partitions.filter(|p| p.destined().any(|node| leaving.contains(&node)));
     let moved = to_move.take(room).filter_map(|partition| {
         let holders: Vec<NodeId> = partition.destined().collect();
-        // Where there are too few nodes it waits; GetHealth says so.
+        // With too few nodes the partition waits, and `GetHealth` reports it.
         let to = placement::without_strangers(&facts.placeable, &mut loads, &holders)?;
         let (group, reassignments) = (partition.group, partition.reassignments);
         Some(Action::Move { group, reassignments, to })
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::cluster::{PartitionView, TopicView};
 
-    /// Nodes 1 to `nodes`, of which `leaving` are to go, and a topic whose partitions lie on these.
+    /// Builds nodes 1 to `nodes`, with `leaving` draining, and one topic placed as in `placed`.
     fn metadata(nodes: u64, leaving: &[NodeId], placed: &[&[NodeId]]) -> Metadata {
         let node =
             |id| NodeImage { id, is_draining: leaving.contains(&id), ..NodeImage::default() };
@@ -123,7 +123,7 @@ mod tests {
         }
     }
 
-    /// As nodes are that understand level 2 and live.
+    /// Builds facts in which all nodes are alive and support level 2.
     fn facts(metadata: &Metadata) -> Facts<'_> {
         let staying: Vec<NodeId> = metadata.staying_nodes().map(|node| node.id).collect();
         Facts {

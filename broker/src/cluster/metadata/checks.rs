@@ -46,7 +46,8 @@ impl Metadata {
         })
     }
 
-    /// The refusal of more topics and partitions than `limits` allow. Its message is the limit.
+    /// Returns a rejection if the new topics or partitions would exceed `limits`. Its message is
+    /// the limit.
     pub(super) fn over_limit(
         &self,
         limits: Option<&TopicLimits>,

@@ -1,7 +1,7 @@
-//! The metadata state machine's part about nodes: who belongs to the cluster, who comes and who goes.
+//! The metadata commands that add, update and remove nodes.
 //!
-//! Owns: node ids, which are never used again, and who is to hold the metadata group. Never: where a node's replicas go when it
-//! leaves; that is decided before a command is proposed.
+//! Node ids are never reused. This module also derives the metadata group's target configuration.
+//! New homes for a draining node's replicas are chosen before a command is proposed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::cluster::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::{NodeId, ReplicaId};
 use crate::sorting::sort_by_key;
 
-/// The feature level from which on the addresses of nodes that leave are kept.
+/// The feature level from which the addresses of removed nodes are kept.
 const ADDRESSES_KEPT_FROM: u32 = 4;
 
-/// Most nodes of a cluster.
+/// Maximum number of nodes in a cluster.
 const NODES_MAX: usize = 1_000;
 
-/// Who is to hold the metadata group: replica ids with their nodes.
+/// The metadata group's target configuration: replica ids with their nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MetadataTarget {
     pub(crate) voters: BTreeMap<ReplicaId, NodeId>,
@@ -30,8 +30,9 @@ pub(crate) struct MetadataTarget {
 }
 
 impl Metadata {
-    /// Who is to hold the metadata group. The nodes that are longest in it vote, up to five; all others follow, one that leaves
-    /// for as long as it has replicas.
+    /// Returns the metadata group's target configuration. The five oldest replicas on nodes that
+    /// are not draining vote, and the rest are learners. A draining node stays a learner while it
+    /// holds partition replicas.
     pub(crate) fn metadata_target(&self) -> MetadataTarget {
         let mut target = MetadataTarget::default();
         let mut nodes: Vec<&NodeImage> =
@@ -47,17 +48,17 @@ impl Metadata {
         target
     }
 
-    /// Whether any partition has, or is to have, a replica on a node.
+    /// Whether any partition has a current or planned replica on a node.
     pub(crate) fn holds_anything(&self, node: NodeId) -> bool {
         self.topics.partitions().any(|partition| partition.assigned_to(node).is_some())
     }
 
-    /// Nodes that new replicas may go to.
+    /// Returns the nodes that are not draining.
     pub(crate) fn staying_nodes(&self) -> impl Iterator<Item = &NodeImage> {
         self.nodes.values().filter(|node| !node.is_draining)
     }
 
-    /// Never goes back: what was proposed under a level stays in the log.
+    /// The level never decreases, because commands that needed it stay in the log.
     pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
         if !self.nodes.keys().eq(&raise.node_ids) {
             return refused("STALE_NODES", "the cluster has other nodes by now; ask them first");
@@ -69,9 +70,9 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// Refuses a node whose software does not understand what may be in the log.
+    /// Rejects a node that does not support the cluster's feature level.
     fn check_level(&self, id: NodeId, version: &str, level: u32) -> Result<(), MetadataOutcome> {
-        // The first versions did not say it.
+        // The earliest versions report no level.
         let level = level.max(1);
         match level < self.feature_level {
             true => Err(refused(
@@ -104,7 +105,7 @@ impl Metadata {
         if let Err(refusal) = level {
             return refusal;
         }
-        // It came back with what it had: nothing has to be built anew.
+        // The node returned with its data, so it no longer needs to be replaced.
         node.awaits_directory = false;
         node.boot_counter = started.boot_counter;
         node.internal_address.clone_from(&started.internal_address);
@@ -114,8 +115,8 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// A node with an empty data directory becomes a member: under a new id, or under that of a node whose directory was lost and
-    /// that an operator has told to come back.
+    /// Adds a node with an empty data directory, under a new id or under that of a node that an
+    /// operator has allowed to rejoin after losing its directory.
     pub(super) fn join_node(&mut self, join: &JoinNode) -> MetadataOutcome {
         let Some(member) = &join.node else {
             return refused("INVALID_ARGUMENT", "a node that joins must say who it is");
@@ -125,7 +126,7 @@ impl Metadata {
             return refused("INVALID_ARGUMENT", message);
         }
         if self.nodes.values().any(|node| node.incarnation == member.incarnation) {
-            // Its first answer was lost.
+            // A retry.
             return MetadataOutcome::default();
         }
         let id = match member.node_id {
@@ -167,7 +168,7 @@ impl Metadata {
         known.copied().max().unwrap_or(0).saturating_add(1).max(self.node_id_floor)
     }
 
-    /// A node with a replica of the metadata group that has never been in service.
+    /// Builds a node record with a newly allocated metadata replica id.
     pub(super) fn new_node(&mut self, id: NodeId, member: &FoundingMember) -> NodeImage {
         let metadata_replica_id = self.next_replica_id;
         self.next_replica_id += 1;
@@ -185,7 +186,8 @@ impl Metadata {
         }
     }
 
-    /// The replica of the metadata group on a node cannot be repaired: another one takes its place, and nothing else on the node changes.
+    /// Assigns a new id to a node's unrepairable metadata replica. Its other replicas are
+    /// unaffected.
     pub(super) fn replace_metadata_replica(
         &mut self,
         lost: &ReplaceMetadataReplica,
@@ -201,7 +203,7 @@ impl Metadata {
             let message = format!("node {} is registered with another data directory", node.id);
             return refused("FOREIGN_NODE", &message);
         }
-        // Else its first answer was lost.
+        // Otherwise this is a retry.
         if node.metadata_replica_id == lost.replica_id {
             node.metadata_replica_id = new;
             self.next_replica_id += 1;
@@ -209,7 +211,7 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// Everything that a node held is gone: new replicas take the places of the old ones.
+    /// Replaces every partition replica of a node that lost its data directory.
     fn replace_replicas_of(&mut self, node: NodeId) {
         let partitions = self.topics.partitions();
         let affected: Vec<_> = partitions
@@ -249,7 +251,7 @@ impl Metadata {
 
     pub(super) fn drain_node(&mut self, id: NodeId) -> MetadataOutcome {
         if self.removed_nodes.contains(&id) {
-            // Told twice.
+            // A retry.
             return MetadataOutcome::default();
         }
         if self.staying_nodes().all(|node| node.id == id) {
@@ -276,7 +278,7 @@ impl Metadata {
             Some(node) if node.is_draining => {
                 let left = self.nodes.remove(&id);
                 self.removed_nodes.insert(id);
-                // Nodes of a lower level would forget it, and then images would differ.
+                // Nodes at a lower level would drop the address, and their snapshots would differ.
                 if self.feature_level >= ADDRESSES_KEPT_FROM {
                     self.removed_addresses.extend(left.map(|node| (id, node.internal_address)));
                 }
@@ -288,7 +290,7 @@ impl Metadata {
     }
 }
 
-/// What to tell a node that is too old for its cluster, and whoever asks for it.
+/// Formats the error for a node whose version is too old for its cluster.
 pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u32) -> String {
     format!(
         "node {id} runs version {version}, which understands feature level {level}, and the cluster is at {cluster}, which never goes \
@@ -296,10 +298,10 @@ pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u3
     )
 }
 
-/// Why a start is refused whose data directory has forgotten another one.
+/// Reason code for a start from a stale copy of a data directory, whose boot counter is behind.
 pub(crate) const OLD_COPY: &str = "OLD_COPY";
 
-/// What to tell a node that has left, and whoever asks for it.
+/// Formats the error for a node that was removed from the cluster.
 pub(crate) fn removed_message(id: NodeId) -> String {
     format!(
         "node {id} was removed from the cluster, and its id is never used again; to join as a new node start with an empty data \
@@ -307,7 +309,7 @@ pub(crate) fn removed_message(id: NodeId) -> String {
     )
 }
 
-/// What the metadata group answers to a node that is no member any more.
+/// Builds the rejection for a node that was removed from the cluster.
 pub(crate) fn was_removed(id: NodeId) -> MetadataOutcome {
     refused("NODE_REMOVED", &removed_message(id))
 }

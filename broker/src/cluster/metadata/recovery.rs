@@ -16,7 +16,7 @@ pub(crate) const RECOVERY_LEVEL: u32 = 6;
 
 /// More ids of one kind than the lost commands can have issued.
 const IDS_SKIPPED: u64 = 1 << 32;
-/// The same for node ids, which Kafka's protocol limits to 31 bits.
+/// More node ids than the lost commands can have issued. Kafka's protocol limits them to 31 bits.
 const NODE_IDS_SKIPPED: NodeId = 1_000;
 /// Ids by which the floor rises for each millisecond of wall-clock time.
 const IDS_PER_MS: u64 = 1 << 10;

@@ -12,7 +12,7 @@ use crate::shared_map::SharedMap;
 
 const OUTCOMES_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
 
-/// The reason for a command that is too old to tell whether it was applied.
+/// Reason code for a command so old that it is unknown whether it was applied.
 pub(crate) const REQUEST_EXPIRED: &str = "REQUEST_EXPIRED";
 
 /// Invariant: `outcomes` holds every applied request whose `after_index` is at least `floor`.

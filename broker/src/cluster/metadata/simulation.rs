@@ -1,8 +1,8 @@
-//! The metadata group in simulation: its real state machine, the commands that operators, nodes and publishers give it, and every accident.
+//! Simulates the metadata group: the real state machine under random commands and faults.
 //!
-//! Owns: who asks for what, and what must hold of the metadata beside that all replicas agree: ids are never used again, nothing that
-//! was deleted comes back, and a command that is sent again because its answer was lost does no more than it did. Never: the accidents,
-//! or who holds the group; `replica::simulation` has those.
+//! Besides agreement between replicas, it checks that ids are never reused, deleted topics never
+//! reappear, and retried commands are idempotent. `replica::simulation` injects the faults and
+//! membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +22,16 @@ use super::*;
 use crate::cluster::{FEATURE_LEVEL, METADATA_GROUP, command};
 use crate::replica::simulation::{Runs, Subject};
 
-/// Nodes that the cluster is founded with, and the most it grows to.
+/// Initial number of nodes. `NODES` is the maximum.
 const FOUNDERS: u64 = 5;
 const NODES: usize = 9;
-/// So few that users get in each other's way.
+/// Small, so that commands conflict.
 const TOPICS: u32 = 8;
 const INSTANCES: u32 = 6;
-/// Answers after which everybody has asked for something else.
+/// Number of responses after which no client still retries an earlier command.
 const ASKED_AGAIN_WITHIN: u64 = 200;
 
-/// What must not be rare, with how often it must happen in an hour of simulated time.
+/// Minimum number of occurrences of each event per simulated hour.
 const EXPECTED: &[(&str, u64)] = &[
     ("commands applied", 5_000),
     ("refused by the state machine", 500),
@@ -54,24 +54,25 @@ const EXPECTED: &[(&str, u64)] = &[
     ("feature levels raised", 60),
 ];
 
-/// Everybody who changes the metadata, and what they have been told.
+/// The simulated clients, and a model of the responses they received.
 struct Users {
-    /// Takes from an image what a machine forgets when it restores one: a planted bug.
+    /// Injected bug: removes data from a snapshot as it is restored.
     forget: fn(&mut MetadataImage),
-    /// Deleted topics are forgotten while somebody may still ask for them: another one.
+    /// Injected bug: expires tombstones while `CreateTopic` may still be retried.
     forgets_early: bool,
-    /// After the last committed command.
+    /// The state after the last committed command.
     state: Metadata,
-    /// Whose an id is, of all that were ever given to groups and replicas.
+    /// The owner of every group id ever issued. `replicas` does the same for replica ids.
     groups: BTreeMap<GroupId, String>,
     replicas: BTreeMap<ReplicaId, (GroupId, NodeId)>,
-    /// Leases of producer ids that somebody was told of: first id and end.
+    /// Acknowledged leases of producer ids: first id and end.
     producer_ids: BTreeMap<i64, i64>,
-    /// Commands that were answered.
+    /// Number of responses so far.
     answers: u64,
-    /// Which of them have created topics. Whoever had the answer may have lost it, and ask again before it goes on.
+    /// The response number of each topic's creation. The client may have lost that response, and
+    /// retry.
     created: BTreeMap<String, u64>,
-    /// All that were ever deleted.
+    /// Ids of all topics ever deleted.
     deleted: BTreeSet<String>,
 }
 
@@ -147,7 +148,7 @@ impl Users {
                 ..NodeStarted::default()
             })),
             70..73 if nodes.len() < NODES => {
-                // Under an id of its own, or in the place of one that lost its directory.
+                // With a new id, or replacing a node that lost its directory.
                 let awaited = nodes.iter().find(|node| node.awaits_directory);
                 let node = member(awaited.map_or(0, |node| node.id), random.random());
                 Some(Command::JoinNode(JoinNode { node: Some(node) }))
@@ -206,12 +207,12 @@ impl Users {
         })
     }
 
-    /// Whether a topic was created so lately that somebody may want it once more.
+    /// Whether a topic's creation is recent enough to be retried.
     fn may_ask_again(&self, id: &str) -> bool {
         self.created.get(id).is_none_or(|answer| answer + ASKED_AGAIN_WITHIN > self.answers)
     }
 
-    /// Deletes a topic, and then has it forgotten, while whoever created it may ask again.
+    /// Deletes a topic, then expires its tombstone, while its creation may still be retried.
     fn undo_new_topic(&self) -> Option<Command> {
         let is_new = |id: &str| self.may_ask_again(id);
         if let Some(id) = self.state.deleted_topic_ids.keys().find(|id| is_new(id)) {
@@ -244,7 +245,7 @@ impl Users {
         nodes
     }
 
-    /// Whoever leaves is relieved first, as the steward does it.
+    /// Reassigns a partition, preferring those on draining nodes as the membership controller does.
     fn reassign(&self, random: &mut SmallRng) -> Option<Command> {
         let leaves = |node: NodeId| self.state.nodes.get(&node).is_some_and(|n| n.is_draining);
         let all: Vec<&PartitionView> = self.state.topics.partitions().collect();
@@ -260,7 +261,7 @@ impl Users {
         }))
     }
 
-    /// No id is given twice, and nothing that is gone is there.
+    /// Checks that no id is issued twice, and that nothing deleted or removed reappears.
     fn check_ids(&mut self, state: &Metadata) {
         self.deleted.extend(state.deleted_topic_ids.keys().cloned());
         let mut replicas: Vec<(ReplicaId, (GroupId, NodeId))> = state
@@ -315,7 +316,7 @@ impl Subject for Users {
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
         let image = MetadataImage::decode(image.clone()).expect("an image");
         let state = Metadata::from_image(image);
-        // What is derived from an image decides as well what comes of the next command.
+        // State derived from a snapshot also affects the next command.
         self.state.apply(index, &command);
         let derived =
             |state: &Metadata| (state.topics.moving().collect::<Vec<_>>(), state.registry.len());
@@ -374,23 +375,25 @@ impl Subject for Users {
     }
 }
 
-/// A command whose answer was lost is sent again: that is no mistake, and changes nothing.
+/// Checks that retrying a command succeeds and changes nothing.
 fn check_again(state: &Metadata, index: u64, command: &MetadataCommand) {
     let mut again = state.clone();
     let outcome = again.apply(index, command);
     match &command.command {
-        // Ids that nobody heard of are lost; there are enough.
+        // A retry wastes a range of ids, which is harmless.
         Some(Command::LeaseProducerIds(_)) => again.next_producer_id = state.next_producer_id,
-        // Keeps a node that was to leave, and the second time lets it come back without its directory. An operator sees that.
+        // Not idempotent: it cancels a drain, and a retry allows the node to rejoin without its
+        // directory. The operator can see that.
         Some(Command::AdmitNode(_)) => return,
-        // May be told to look again, since nothing shows which replica was replaced by whom.
+        // May be rejected as stale, because the state does not show which command replaced a
+        // replica.
         Some(Command::ReassignPartition(reassign)) if !reassign.replace_node_ids.is_empty() => {}
         _ => assert_eq!(outcome.reason, "", "sent again it is refused: {command:?}"),
     }
     assert_eq!(again.to_image(), state.to_image(), "sent again it does more: {command:?}");
 }
 
-/// The real machine, but for what it forgets when it restores an image.
+/// The real state machine, with an injected bug in restoring snapshots.
 struct Forgetful {
     machine: MetadataMachine,
     forget: fn(&mut MetadataImage),
@@ -447,7 +450,7 @@ fn nothing_acknowledged_is_lost_by_the_metadata_group() {
 
 #[test]
 fn an_id_counter_that_is_not_in_the_image_is_found() {
-    // By those who are given ids that others have.
+    // Detected when a client receives ids that were already issued.
     let forgetful = Runs {
         subject: || Some(Box::new(Users::new(|image| image.next_producer_id = 1))),
         ..METADATA
@@ -457,7 +460,7 @@ fn an_id_counter_that_is_not_in_the_image_is_found() {
 
 #[test]
 fn deletions_that_are_forgotten_are_found() {
-    // Users see nothing of them; nodes would keep the data of deleted topics.
+    // Invisible to clients, but nodes would keep the data of deleted topics.
     let forgetful = Runs {
         subject: || Some(Box::new(Users::new(|image| image.deleted_topic_ids.clear()))),
         ..METADATA
@@ -467,7 +470,7 @@ fn deletions_that_are_forgotten_are_found() {
 
 #[test]
 fn deletions_that_are_forgotten_too_early_are_found() {
-    // By a topic that comes back, because whoever created it had no answer and asked again.
+    // Detected when a retried creation resurrects a deleted topic.
     let hasty = Runs {
         subject: || Some(Box::new(Users { forgets_early: true, ..Users::new(|_| {}) })),
         ..METADATA

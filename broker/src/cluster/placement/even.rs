@@ -1,6 +1,4 @@
-//! What would make the cluster even: replicas first, then leaders.
-//!
-//! Owns: the plan, the shortest that this way of looking finds. Never: moves anything.
+//! Plans a rebalance with a greedy search for few moves: racks and replicas first, then leaders.
 
 use std::collections::HashMap;
 
@@ -8,20 +6,19 @@ use super::{Loads, Nodes};
 use crate::cluster::NodeId;
 use crate::sorting::sort_by_key;
 
-/// A partition with the nodes it has and those it is to have, in order of preference.
+/// A partition's current and planned nodes, preferred leader first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Planned<K> {
-    /// Which partition.
     pub(crate) partition: K,
-    /// Its nodes now.
+    /// The current nodes.
     pub(crate) from: Vec<NodeId>,
-    /// Its nodes by this plan.
+    /// The planned nodes.
     pub(crate) to: Vec<NodeId>,
 }
 
-/// Nodes for partitions, so that no node holds two replicas more than another, or prefers to lead two partitions more, where racks
-/// allow. Answers the partitions that change. Nodes that are dead get and lose nothing: their replicas are repaired or the node is
-/// removed, which is for an operator to say.
+/// Plans moves until the nodes' counts of replicas, and of preferred leaders, differ by at most
+/// one, as far as racks allow. Returns the partitions that change. Dead nodes neither gain nor lose
+/// replicas: an operator decides whether to repair or remove them.
 pub(crate) fn even_out<K: Clone>(
     nodes: &Nodes,
     mut loads: Loads,
@@ -34,14 +31,16 @@ pub(crate) fn even_out<K: Clone>(
     let alive: Vec<NodeId> =
         nodes.racks.keys().copied().filter(|id| nodes.alive.contains(id)).collect();
     spread_racks(nodes, &mut loads, &alive, &mut planned);
-    // Every round takes a replica from a node that has at least two more than the one it goes to: the sum of squares shrinks.
+    // Terminates because each move is to a node with at least two fewer replicas, which lowers the
+    // sum of squares.
     while move_one(nodes, &mut loads, &alive, &mut planned) {}
     even_leaders(&mut loads, &alive, &mut planned);
     planned.retain(|one| one.from != one.to);
     planned
 }
 
-/// Moves replicas that share a rack while another rack has none. Every change takes one pair of rack mates away.
+/// Moves replicas that share a rack to a rack with fewer of them. Each move reduces the number of
+/// same-rack pairs.
 fn spread_racks<K>(nodes: &Nodes, loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K>]) {
     for one in planned {
         for at in 0..one.to.len() {
@@ -82,7 +81,7 @@ fn move_one<K>(
                     nodes.rack_mates(*empty, &others) <= nodes.rack_mates(*full, &others)
                 }
             };
-            // One that moves anyway is moved rather than another.
+            // Prefer a partition that is already being moved.
             let moves_anyway = |one: &Planned<K>| one.from != one.to && fits(one);
             let found = planned.iter().position(moves_anyway);
             let Some(one) = found.or_else(|| planned.iter().position(fits)) else { continue };
@@ -102,7 +101,8 @@ fn replace<K>(loads: &mut Loads, one: &mut Planned<K>, at: usize, heir: NodeId) 
     one.to[at] = heir;
 }
 
-/// Hands preferred leaderships from nodes with more to nodes with fewer, over several partitions where no single one does it.
+/// Shifts preferred leadership to less loaded nodes, through a chain of partitions if no single
+/// swap helps.
 fn even_leaders<K>(loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K>]) {
     while let Some(path) = path_to_fewer(loads, alive, planned) {
         for (at, heir) in path {
@@ -117,7 +117,7 @@ fn even_leaders<K>(loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K
     }
 }
 
-/// A chain of partitions whose leaderships, each handed on by one, take one from a node to another that has at least two fewer.
+/// Finds a chain of leader swaps that shifts one leadership to a node with at least two fewer.
 fn path_to_fewer<K>(
     loads: &Loads,
     alive: &[NodeId],

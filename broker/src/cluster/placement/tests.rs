@@ -1,4 +1,4 @@
-//! Placement: evenness, racks, dead nodes, and plans that end.
+//! Tests of placement: balance, racks, dead nodes and termination.
 
 use super::even::Planned;
 use super::*;

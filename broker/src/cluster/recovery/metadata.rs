@@ -65,7 +65,7 @@ impl Node {
         let metadata = self.metadata();
         let nodes = self.inner.addresses.nodes(&metadata);
         let highest_node_id = nodes.keys().copied().max().unwrap_or(0);
-        // If this replica is ever damaged, the node must know its id to ask for another.
+        // If this replica is ever corrupted, the node needs its id to request a replacement.
         let joined = JoinClusterResponse {
             cluster_id: self.inner.membership.cluster_id(),
             node_id: self.id(),
@@ -106,7 +106,7 @@ impl Node {
         replaced
     }
 
-    /// The metadata replica that the responding node believes this one should hold.
+    /// Returns the metadata replica that the responding node's metadata assigns to this node.
     fn assigned_replica(&self, response: GetFoundingStateResponse) -> Option<JoinClusterResponse> {
         let Identity { cluster_id, incarnation, .. } = self.inner.membership.identity();
         let mut nodes = response.nodes.iter();

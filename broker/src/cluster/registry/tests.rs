@@ -1,4 +1,4 @@
-//! What is announced, against a model, and its bounds.
+//! Tests of the registry against a model, and of its limits.
 
 use proptest::prelude::*;
 
@@ -27,12 +27,12 @@ fn what_is_announced_again_has_a_new_lease_and_is_the_same_instance() {
     let again = registry.service("pricing")["a"].clone();
     assert!(Arc::ptr_eq(&first.instance, &again.instance));
     assert_eq!((again.granted_index, registry.len()), (6, 1));
-    // The first lease has expired, which says nothing of the second.
+    // Expiry of the first lease does not affect the second.
     registry.end(&ended("pricing", "a", 5));
     assert_eq!(registry.len(), 1);
     registry.end(&ended("pricing", "a", 6));
     assert!(registry.is_empty());
-    // Told twice.
+    // A retry.
     registry.end(&ended("pricing", "a", 6));
     assert!(registry.service("pricing").is_empty());
 }
@@ -45,7 +45,7 @@ fn there_is_room_for_so_many_and_their_places_are_used_again() {
     }
     let one_more = instance("s", "one-more", "");
     assert!(registry.grant(&one_more, 99_999).unwrap_err().contains("10000 instances"));
-    // Those that are there can still change.
+    // Existing instances can still be updated.
     registry.grant(&instance("s", "7", "elsewhere"), 99_999).unwrap();
     registry.end(&ended("s", "8", 0));
     registry.grant(&one_more, 100_000).unwrap();
@@ -65,7 +65,7 @@ fn there_is_room_for_so_many_bytes() {
     assert_eq!(registry.len(), fits);
     let image: usize = registry.to_image().iter().map(Message::encoded_len).sum();
     assert!(image > BYTES_MAX / 2 && image < BYTES_MAX + fits * 16, "{image}");
-    // The same in less space may go where it is.
+    // A replacement frees the space of the old instance.
     registry.grant(&instance("s", "0", ""), 2).unwrap();
     registry.grant(&large(0), 3).unwrap();
 }
@@ -108,7 +108,7 @@ enum Step {
         id: u8,
         address: u8,
     },
-    /// Ends the lease that the instance has, or the one before.
+    /// Expires the instance's current lease, or an older one.
     Expire {
         service: u8,
         id: u8,

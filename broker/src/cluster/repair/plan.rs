@@ -1,7 +1,5 @@
-//! What is to be done about replicas that cannot be used: decided from facts alone.
-//!
-//! Owns: which replicas get a repair, whom it asks, and when it is given up, after which the replica is replaced. Never: asks or does
-//! anything.
+//! Repair decisions, as pure functions: which replicas to repair, from which nodes, and when to
+//! give up and replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,56 +10,56 @@ use crate::cluster::out_of_service::OutOfService;
 use crate::cluster::{GroupId, NodeId};
 use crate::replica::ReplicaError;
 
-/// What a node knows of its replicas.
+/// The state of the local replicas, as input to [`plan`].
 pub(super) struct Facts<'a> {
-    /// Those that are closed and cannot be used.
+    /// Replicas that are closed and unusable.
     pub(super) out: &'a LiteMap<GroupId, OutOfService>,
-    /// Those with damaged data, closed or not yet.
+    /// Corrupt replicas, whether closed yet or not.
     pub(super) damaged: &'a [GroupId],
-    /// Those that are being repaired, or cannot be and wait for a replacement.
+    /// Replicas that are under repair or waiting for a replacement.
     pub(super) taken: &'a BTreeSet<GroupId>,
 }
 
-/// One thing to do.
+/// A step for the repair loop to execute.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The replica is in service again, or gone: damage that is found from now on gets a repair of its own.
+    /// The replica is back in service or removed, so new corruption needs a new repair.
     Release(GroupId),
-    /// A repair begins.
+    /// Starts a repair.
     Repair(GroupId),
-    /// A full disk kept the replica from opening, and there may be room by now.
+    /// Retries opening a replica that failed because the disk was full.
     Reopen(GroupId),
 }
 
-/// Why a repair came to nothing.
+/// Why a repair failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum Stuck {
-    /// It may work later.
+    /// A retry may succeed.
     ForNow(String),
-    /// It will not.
+    /// No retry can succeed.
     ForGood(String),
 }
 
-/// Why a node did not help to fill a gap.
+/// Why a node could not supply the missing entries.
 pub(super) enum Miss {
-    /// The error of the call, which names the node's address.
+    /// The request failed. The error includes the node's address.
     NoAnswer(String),
-    /// Its log begins behind the gap's start.
+    /// Its log starts after the start of the gap.
     Dropped { first_index: u64 },
-    /// It has not got that far.
+    /// Its log does not reach the gap yet.
     Behind,
-    /// What it sent does not fit what is left here.
+    /// Its entries do not match the local log.
     Rejected(String),
 }
 
-/// What to do now. The next look decides anew, from what has come of it.
+/// Returns the actions to take now. Each pass plans from scratch.
 pub(super) fn plan(facts: &Facts<'_>) -> Vec<Action> {
     let is_out = |group: &GroupId| facts.out.contains_key(group);
     let released = facts.taken.iter().copied().filter(|group| !is_out(group));
     let mut actions: Vec<Action> = released.map(Action::Release).collect();
     let mut seen = BTreeSet::new();
     for group in facts.damaged {
-        // One that is being closed just now is listed twice.
+        // A replica that is being closed is listed twice.
         if seen.insert(*group) && !(facts.taken.contains(group) && is_out(group)) {
             actions.push(Action::Repair(*group));
         }
@@ -71,7 +69,7 @@ pub(super) fn plan(facts: &Facts<'_>) -> Vec<Action> {
     actions
 }
 
-/// The other nodes among a group's `holders`, as far as their `addresses` are known.
+/// Returns the other `holders` whose addresses are known.
 pub(super) fn whom_to_ask(
     own: NodeId,
     holders: &[NodeId],
@@ -83,7 +81,8 @@ pub(super) fn whom_to_ask(
     Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
 }
 
-/// Nobody who was asked has filled the gap. Only entries that all have dropped will never come.
+/// Classifies a round in which no node filled the gap. It is permanent only if all of them have
+/// dropped the entries.
 pub(super) fn after_misses(misses: &[(NodeId, Miss)]) -> Stuck {
     let in_words = |(node, miss): &(NodeId, Miss)| match miss {
         Miss::NoAnswer(error) => error.clone(),
@@ -99,7 +98,7 @@ pub(super) fn after_misses(misses: &[(NodeId, Miss)]) -> Stuck {
     }
 }
 
-/// Looking through the log for what is damaged has failed.
+/// Classifies a failure to scan the log for corruption.
 pub(super) fn after_failed_start(error: &ReplicaError) -> Stuck {
     match error {
         ReplicaError::Storage(error @ StorageError::Corrupt { .. }) => {
@@ -109,12 +108,14 @@ pub(super) fn after_failed_start(error: &ReplicaError) -> Stuck {
     }
 }
 
-/// The log is whole, and yet the replica does not open. `Ok` leaves it out of service without a replacement.
+/// Classifies a failure to open a repaired replica. `Ok` leaves it out of service without a
+/// replacement.
 pub(super) fn after_failed_reopening(error: &ReplicaError) -> Result<(), Stuck> {
     match error {
-        // Nothing is damaged any more, and a new replica would meet the same: a disk that fails, a file of a newer release.
+        // Not corruption, so a new replica would fail too: a failing disk, or a file from a newer
+        // release.
         ReplicaError::Storage(error) if !error.is_corrupt() => Ok(()),
-        // Beside the log there are small files, and those cannot be mended from entries.
+        // The small files next to the log cannot be rebuilt from entries.
         error => Err(Stuck::ForGood(error.to_string())),
     }
 }

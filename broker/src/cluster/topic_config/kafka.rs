@@ -1,31 +1,31 @@
-//! Topic settings that only Kafka has, so that a topic's configuration can be copied from there.
+//! Kafka-only topic settings, accepted so that a topic's configuration can be copied from Kafka.
 //!
-//! Owns: which of them are kept without an effect, since they say what is so here anyway or how Kafka does something, and why the others are
-//! refused. Never: settings that this broker has.
+//! A value is stored without effect if it matches this broker's behavior or only tunes Kafka's
+//! internals. Other values are rejected with a reason.
 
 use highwater_proto::typed::excerpt;
 
 use super::ValueKind::{self, Boolean, Double, Int, List, Long};
 
-/// A setting of Kafka's.
+/// A Kafka-only setting.
 #[derive(Debug)]
 pub(super) struct KafkaKey {
     name: &'static str,
     kind: ValueKind,
-    /// `None`: Kafka has it no more.
+    /// `None` if Kafka has removed the setting.
     default_value: Option<&'static str>,
     said: Said,
 }
 
 #[derive(Debug)]
 enum Said {
-    /// How Kafka does something that is done in another way here: any value will do.
+    /// Any value is accepted, because the setting tunes Kafka's internals.
     Anything,
-    /// These values say what is so here. With another one, something would be missing.
+    /// Only these values match this broker's behavior. Others are rejected with the given reason.
     Only(&'static [&'static str], &'static str),
 }
 
-/// Longest value that is kept: lists of replicas are long.
+/// Maximum length of a value. Replica lists can be long.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
 const DESCRIPTION: &str = "A setting of Kafka's, kept for its clients and without an effect here.";
@@ -38,7 +38,7 @@ const KEYS: &[KafkaKey] = &[
     anything("compression.lz4.level", Int, "9"),
     anything("compression.zstd.level", Int, "3"),
     anything("file.delete.delay.ms", Long, "60000"),
-    // More is synced here than these ask for: each record before it is acknowledged.
+    // Any value is satisfied: every record is fsynced before it is acknowledged.
     anything("flush.messages", Long, NEVER),
     anything("flush.ms", Long, NEVER),
     anything("follower.replication.throttled.replicas", List, ""),
@@ -91,19 +91,19 @@ const fn past(key: KafkaKey) -> KafkaKey {
     KafkaKey { default_value: None, ..key }
 }
 
-/// The setting of Kafka's with this name.
+/// Looks up a Kafka-only setting.
 pub(super) fn find(name: &str) -> Option<&'static KafkaKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// Names, defaults and kinds, with what these settings are here.
+/// Returns each setting's name, default, type and description.
 pub(super) fn all()
 -> impl Iterator<Item = (&'static str, Option<&'static str>, ValueKind, &'static str)> {
     KEYS.iter().map(|key| (key.name, key.default_value, key.kind, DESCRIPTION))
 }
 
 impl KafkaKey {
-    /// The value as a topic keeps it. The error says what is so instead.
+    /// Converts a value to its stored form. The error explains this broker's behavior.
     pub(super) fn read(&self, value: String) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("'{}' has more than {VALUE_BYTES_MAX} bytes", excerpt(&value)));

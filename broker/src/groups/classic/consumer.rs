@@ -1,7 +1,8 @@
-//! What consumers say to one another within the classic protocol: which topics they want, and which partitions they get.
+//! Kafka's embedded consumer protocol: the subscriptions and assignments that classic members
+//! exchange.
 //!
 //! The broker decodes these to describe groups and to hide topics, and encodes them for members of
-//! other protocols. It never assigns by them. Bytes that cannot be decoded name no topics.
+//! other protocols. It never uses them to assign partitions. Undecodable bytes yield no topics.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
@@ -11,18 +12,18 @@ use super::super::engine::Place;
 /// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// The topics that a subscription names.
+/// Returns a subscription's topics; empty if it cannot be decoded.
 pub(crate) fn topics_wanted(subscription: &Bytes) -> Vec<String> {
     topics_named(subscription).unwrap_or_default()
 }
 
-/// The same; `None` if it cannot be read.
+/// Returns a subscription's topics; `None` if it cannot be decoded.
 pub(super) fn topics_named(subscription: &Bytes) -> Option<Vec<String>> {
     let mut rest = subscription.clone();
     read_version(&mut rest).and_then(|()| list(&mut rest, text))
 }
 
-/// The topics that a subscription names, and those of the partitions that it reports as owned.
+/// Returns a subscription's topics, and those of the partitions that it reports as owned.
 pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
     let mut rest = subscription.clone();
     let mut topics = read_version(&mut rest).and_then(|()| list(&mut rest, text));
@@ -50,7 +51,7 @@ pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> b
     assignment(places_given(encoded).iter().filter(|(topic, _)| keep(topic)))
 }
 
-/// The partitions that an assignment gives.
+/// Decodes the partitions of an assignment.
 pub(crate) fn places_given(assignment: &Bytes) -> Vec<Place> {
     let mut rest = assignment.clone();
     let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
@@ -60,7 +61,7 @@ pub(crate) fn places_given(assignment: &Bytes) -> Vec<Place> {
     topics.into_iter().flatten().flat_map(places).collect()
 }
 
-/// A subscription to these topics.
+/// Encodes a subscription.
 pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
@@ -70,7 +71,7 @@ pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>
     out.freeze()
 }
 
-/// An assignment of these partitions.
+/// Encodes an assignment.
 pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a Place>) -> Bytes {
     let mut by_topic: LiteMap<&str, Vec<u32>> = LiteMap::new();
     for (topic, partition) in places {
@@ -88,7 +89,7 @@ pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a Place>) -> Bytes {
     out.freeze()
 }
 
-/// Later versions add to the end.
+/// Accepts any version, because later ones only append fields.
 fn read_version(rest: &mut Bytes) -> Option<()> {
     (rest.try_get_i16().ok()? >= 0).then_some(())
 }
@@ -109,7 +110,7 @@ fn text(rest: &mut Bytes) -> Option<String> {
     String::from_utf8(bytes.into()).ok()
 }
 
-/// Grows as items are found, not as counted.
+/// Decodes an array without preallocating, because its length is untrusted.
 fn list<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
     let count = rest.try_get_i32().ok()?;
     let mut items = Vec::new();
@@ -120,7 +121,7 @@ fn list<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<V
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    // Names of topics are far shorter.
+    // Topic names are far shorter.
     out.put_i16(i16::try_from(text.len()).unwrap_or(i16::MAX));
     out.put_slice(text.as_bytes());
 }

@@ -1,9 +1,9 @@
-//! Groups whose members share partitions out among themselves, as Kafka's classic protocol has it: one of them, the leader, is told what all
-//! others want and says who gets what. What they say to one another is not looked at.
+//! The state machine of Kafka's classic group protocol, in which the group leader, a client,
+//! assigns partitions. Subscriptions and assignments are passed through.
 //!
-//! Owns: the rules. Time comes in as an argument, and answers go out as data, each with the caller's own mark `W` for who waits for it. Never:
-//! clocks, randomness, I/O. Nothing of it is stored: to a coordinator that does not know them members come back by themselves, and until they
-//! have, nobody may commit. That costs a rebalance, never an event.
+//! It uses no clock, randomness or I/O: time is an argument, and each response is returned with the
+//! caller's waiter token `W`. Nothing is persisted. Members rejoin a new coordinator, and cannot
+//! commit until they have, which costs a rebalance but loses no event.
 
 pub(crate) mod consumer;
 #[cfg(test)]
@@ -15,31 +15,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use litemap::LiteMap;
 
-/// How a member asks to be taken in.
+/// A `JoinGroup` request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JoinRequest {
-    /// As it was given before; empty for a newcomer.
+    /// The id assigned earlier; empty for a new member.
     pub(crate) member_id: String,
-    /// What it is called if it is called anything when it is new, by the door: never used twice.
+    /// A unique id from the protocol layer, assigned if the member is new.
     pub(crate) new_id: String,
-    /// Its static id, if it has one: who comes with it again is the same member.
+    /// The static membership id (KIP-345), which identifies a member across restarts.
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
-    /// How long it counts as alive without a heartbeat.
+    /// How long the member stays alive without a heartbeat.
     pub(crate) session_timeout: Duration,
-    /// How long others wait for it in a rebalance.
+    /// How long a rebalance waits for the member.
     pub(crate) rebalance_timeout: Duration,
     pub(crate) protocol_type: String,
-    /// Ways to share out that it knows, best first, each with what it says to them.
+    /// Supported assignment protocols in order of preference, each with its metadata.
     pub(crate) protocols: Vec<(String, Bytes)>,
-    /// A newcomer is to be given an id first, and to come again with it: else one whose answer was lost stays as a ghost.
+    /// Whether a new member must first obtain an id and rejoin with it (KIP-394), so that a lost
+    /// response leaves no ghost member.
     pub(crate) needs_id_first: bool,
-    /// It can be told that it leads without having to share out again.
+    /// Whether the client can be made leader without computing a new assignment (KIP-814).
     pub(crate) may_skip_assignment: bool,
 }
 
-/// What a member is told when a rebalance has ended.
+/// A successful `JoinGroup` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Joined {
     pub(crate) generation: i32,
@@ -47,12 +48,12 @@ pub(crate) struct Joined {
     pub(crate) protocol: String,
     pub(crate) leader_id: String,
     pub(crate) member_id: String,
-    /// For the leader: every member with its static id and what it said to the protocol.
+    /// For the leader only: each member's id, static id and protocol metadata.
     pub(crate) members: Vec<(String, Option<String>, Bytes)>,
     pub(crate) skips_assignment: bool,
 }
 
-/// What a member was given.
+/// A successful `SyncGroup` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Synced {
     pub(crate) protocol_type: String,
@@ -60,7 +61,7 @@ pub(crate) struct Synced {
     pub(crate) assignment: Bytes,
 }
 
-/// An answer that somebody waits for.
+/// A response to a pending `JoinGroup` or `SyncGroup` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     Joined(Joined),
@@ -68,60 +69,59 @@ pub(crate) enum Reply {
     Refused(Refusal),
 }
 
-/// Why something was not done, in the protocol's words.
+/// An error of the classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Come again with this id.
+    /// `MEMBER_ID_REQUIRED`: rejoin with this id.
     NeedsId(String),
     UnknownMember,
     IllegalGeneration,
     RebalanceInProgress,
     InconsistentProtocol,
-    /// Another process has come with its static id.
+    /// Another process has taken over the static id.
     FencedInstance,
     GroupFull,
 }
 
-/// Who says something: its id, and its static id if it names one.
+/// The sender of a request: its member id and optional static id.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Speaker<'a> {
     pub(crate) member_id: &'a str,
     pub(crate) instance_id: Option<&'a str>,
 }
 
-/// Where a group stands.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     #[default]
     Empty,
-    /// Members come together.
+    /// Waiting for members to join.
     Preparing,
-    /// The leader shares out.
+    /// Waiting for the leader's assignment.
     Completing,
     Stable,
 }
 
-/// A member.
 #[derive(Debug)]
 pub(super) struct Member<W> {
     request: JoinRequest,
     assignment: Bytes,
     session_ends: Duration,
-    /// Whether it has asked for its part of this generation.
+    /// Whether it has sent `SyncGroup` in this generation.
     has_synced: bool,
     joining: Option<W>,
     syncing: Option<W>,
 }
 
 impl<W> Member<W> {
-    /// What it says to a protocol.
+    /// Returns the member's metadata for a protocol.
     fn metadata(&self, protocol: &str) -> Bytes {
         let found = self.request.protocols.iter().find(|(name, _)| name == protocol);
         found.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 }
 
-/// See the module.
+/// A classic group. `W` identifies a pending request.
 #[derive(Debug)]
 pub(crate) struct Classic<W> {
     phase: Phase,
@@ -130,11 +130,11 @@ pub(crate) struct Classic<W> {
     protocol: String,
     leader_id: String,
     members: LiteMap<String, Member<W>>,
-    /// Ids that were given out and not come back with yet, and until when they may.
+    /// Ids issued to members that have not rejoined with them yet, and their deadlines.
     awaited: HashMap<String, Duration>,
-    /// When the phase ends for those who have not done their part.
+    /// The deadline of the current phase.
     phase_ends: Duration,
-    /// Until when the first rebalance may be put off for more members.
+    /// The latest time to which the initial rebalance may be delayed for more members.
     gathers_until: Option<Duration>,
     replies: Vec<(W, Reply)>,
 }
@@ -156,7 +156,7 @@ impl<W> Default for Classic<W> {
     }
 }
 
-/// What a group is described with.
+/// The description of a classic group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClassicDescription {
     pub(crate) phase: Phase,
@@ -165,7 +165,7 @@ pub(crate) struct ClassicDescription {
     pub(crate) members: Vec<ClassicMember>,
 }
 
-/// A member, described.
+/// The description of a classic member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClassicMember {
     pub(crate) member_id: String,
@@ -177,12 +177,12 @@ pub(crate) struct ClassicMember {
 }
 
 impl<W> Classic<W> {
-    /// Whether nobody is in it, or about to be.
+    /// Whether the group has no members, not even pending ones.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.awaited.is_empty()
     }
 
-    /// Whether a member reads this topic, or may: what it wants cannot always be read.
+    /// Whether a member subscribes to `topic`, or has a subscription that cannot be decoded.
     pub(crate) fn may_read(&self, topic: &str) -> bool {
         self.members.values().any(|member| {
             let named = consumer::topics_named(&member.metadata(&self.protocol));
@@ -198,7 +198,7 @@ impl<W> Classic<W> {
         self.members.len()
     }
 
-    /// What is to be answered since the last call.
+    /// Takes the responses produced since the last call.
     pub(crate) fn take_replies(&mut self) -> Vec<(W, Reply)> {
         std::mem::take(&mut self.replies)
     }
@@ -220,8 +220,8 @@ impl<W> Classic<W> {
         }
     }
 
-    /// Somebody wants in, or back in. `gather` is how long the first members of an empty group are waited for. False if there is no room for
-    /// one more.
+    /// Handles `JoinGroup`. `gather` is the initial rebalance delay of an empty group. Returns
+    /// false if the group is full.
     pub(crate) fn join(
         &mut self,
         now: Duration,
@@ -251,7 +251,7 @@ impl<W> Classic<W> {
     ) -> Result<Admission, Refusal> {
         let is_complete = !request.protocol_type.is_empty() && !request.protocols.is_empty();
         let known = request.instance_id.as_ref().and_then(|it| self.holder_of(it));
-        // Whoever takes a member's place need not agree with it.
+        // A replacement need not share a protocol with the member that it replaces.
         let leaves_out = known.as_deref().unwrap_or(&request.member_id);
         if !is_complete || !self.has_common_protocol(request, leaves_out) {
             return Err(Refusal::InconsistentProtocol);
@@ -281,13 +281,13 @@ impl<W> Classic<W> {
         Ok(Admission::Comes(request.new_id.clone()))
     }
 
-    /// The member with this static id.
+    /// Returns the id of the member with this static id.
     fn holder_of(&self, instance_id: &str) -> Option<String> {
         let holds = |member: &Member<W>| member.request.instance_id.as_deref() == Some(instance_id);
         self.members.iter().find(|(_, member)| holds(member)).map(|(id, _)| id.clone())
     }
 
-    /// Whether all members but one, and this one, know a way to share out that all of them know.
+    /// Whether `request` shares a protocol with all members other than `leaves_out`.
     fn has_common_protocol(&self, request: &JoinRequest, leaves_out: &str) -> bool {
         let others = || self.members.iter().filter(|(id, _)| *id != leaves_out);
         let knows = |member: &Member<W>, name: &str| {
@@ -324,7 +324,7 @@ impl<W> Classic<W> {
             self.phase_ends = now + gather;
             self.gathers_until = Some(now + patience.max(gather));
         } else if let Some(latest) = self.gathers_until {
-            // Services that start together are to cause one rebalance, not one each.
+            // Services that start together should cause only one rebalance.
             self.phase_ends = (now + gather).min(latest);
         } else {
             self.rebalance(now);
@@ -332,7 +332,7 @@ impl<W> Classic<W> {
         self.complete(now);
     }
 
-    /// A process comes with the static id of a member: it is that member, under another id.
+    /// Replaces a static member with its new process, under a new member id.
     fn replace(&mut self, now: Duration, old: &str, request: JoinRequest, waiting: W) {
         let Some(mut member) = self.members.remove(old) else { return };
         for waiting in member.joining.take().into_iter().chain(member.syncing.take()) {
@@ -343,7 +343,8 @@ impl<W> Classic<W> {
         let may_skip = request.may_skip_assignment;
         member.session_ends = now + request.session_timeout;
         member.request = request;
-        // What it says beside its topics, as which partitions it had, is always another thing after a restart.
+        // Compare only topics: other metadata, such as owned partitions, always changes after a
+        // restart.
         let topics = |metadata: &Bytes| match self.protocol_type == consumer::CONSUMER {
             true => consumer::topics_named(metadata).map(|it| it.into_iter().collect()),
             false => None::<BTreeSet<String>>,
@@ -363,7 +364,8 @@ impl<W> Classic<W> {
             self.rebalance(now);
             return self.complete(now);
         }
-        // It gets what it had, and nobody else notices. A client that cannot be told that it leads without sharing out is not told so.
+        // It keeps its assignment, without a rebalance. A leader that cannot skip assignment is
+        // given the old leader id, so that it acts as a follower.
         let mut joined = self.joined(&id);
         joined.skips_assignment = did_lead && may_skip;
         if did_lead && !may_skip {
@@ -380,7 +382,7 @@ impl<W> Classic<W> {
         let leads_stable = self.phase == Phase::Stable && self.leader_id == id;
         member.request = request;
         if is_same && !leads_stable && matches!(self.phase, Phase::Completing | Phase::Stable) {
-            // Its answer was lost.
+            // A retry after a lost response.
             let joined = self.joined(id);
             return self.replies.push((waiting, Reply::Joined(joined)));
         }
@@ -391,7 +393,7 @@ impl<W> Classic<W> {
         self.complete(now);
     }
 
-    /// Calls all members together again, unless that is under way.
+    /// Starts a rebalance, unless one is already being prepared.
     fn rebalance(&mut self, now: Duration) {
         if self.phase == Phase::Preparing {
             return;
@@ -407,7 +409,7 @@ impl<W> Classic<W> {
         self.gathers_until = None;
     }
 
-    /// Ends the gathering if there is nobody left to wait for.
+    /// Ends the join phase if every member has joined.
     fn complete(&mut self, now: Duration) {
         let all_are_here = self.members.values().all(|member| member.joining.is_some());
         if self.phase == Phase::Preparing
@@ -420,7 +422,7 @@ impl<W> Classic<W> {
     }
 
     fn begin_generation(&mut self, now: Duration) {
-        // What is called a generation grows with every one, also one without members: nobody comes back into an old one.
+        // Increment even for an empty generation, so that no member can return to an old one.
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.gathers_until = None;
         let here = |member: &Member<W>| member.joining.is_some();
@@ -430,7 +432,7 @@ impl<W> Classic<W> {
             self.leader_id = next.map(|(id, _)| id.clone()).unwrap_or_default();
         }
         if self.leader_id.is_empty() {
-            // Only members with static ids are left, and none of them is here.
+            // Only static members are left, and none has rejoined.
             self.phase = if self.members.is_empty() { Phase::Empty } else { Phase::Preparing };
             let patience =
                 self.members.values().map(|member| member.request.rebalance_timeout).max();
@@ -455,7 +457,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// The way to share out that all know and most like best.
+    /// Selects the protocol with the most votes among those that all members support.
     fn voted(&self) -> String {
         let knows = |member: &Member<W>, name: &str| {
             member.request.protocols.iter().any(|(known, _)| known == name)
@@ -488,7 +490,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// Whether this member is one, in this generation. `None`: it does not say in which.
+    /// Checks the sender's membership and, if given, its generation.
     fn check(&self, speaker: Speaker<'_>, generation: Option<i32>) -> Result<(), Refusal> {
         if let Some(instance) = speaker.instance_id {
             match self.holder_of(instance) {
@@ -506,7 +508,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// A member asks what it was given. The leader says so of everybody.
+    /// Handles `SyncGroup`. The leader's request carries every member's assignment.
     pub(crate) fn sync(
         &mut self,
         now: Duration,
@@ -562,7 +564,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// A heartbeat. That a rebalance goes on is said at each, until the member has joined again.
+    /// Handles `Heartbeat`. Fails with `RebalanceInProgress` throughout the join phase.
     pub(crate) fn heartbeat(
         &mut self,
         now: Duration,
@@ -579,7 +581,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// A member goes. One with a static id may be sent away by that alone.
+    /// Handles `LeaveGroup`. A static member can be removed by its static id alone.
     pub(crate) fn leave(&mut self, now: Duration, speaker: Speaker<'_>) -> Result<(), Refusal> {
         if self.awaited.remove(speaker.member_id).is_some() {
             self.complete(now);
@@ -610,7 +612,7 @@ impl<W> Classic<W> {
         self.complete(now);
     }
 
-    /// Whether progress may be stored by whoever says this.
+    /// Checks whether the sender may commit offsets.
     pub(crate) fn may_commit(
         &mut self,
         now: Duration,
@@ -618,7 +620,7 @@ impl<W> Classic<W> {
         generation: i32,
     ) -> Result<(), Refusal> {
         if generation < 0 && speaker.member_id.is_empty() {
-            // A tool, or a consumer that chose its partitions by itself.
+            // An admin tool, or a consumer with manually assigned partitions.
             return if self.members.is_empty() { Ok(()) } else { Err(Refusal::UnknownMember) };
         }
         self.check(speaker, Some(generation))?;
@@ -631,11 +633,11 @@ impl<W> Classic<W> {
         }
     }
 
-    /// What time brings: members that were silent for too long, and the end of waits.
+    /// Expires sessions, pending member ids and the current phase.
     pub(crate) fn tick(&mut self, now: Duration) {
         let awaited = self.awaited.len();
         self.awaited.retain(|_, until| now < *until);
-        // Who waits for an answer of ours is alive.
+        // A member with a pending request counts as alive.
         let is_silent = |member: &Member<W>| {
             now >= member.session_ends && member.joining.is_none() && member.syncing.is_none()
         };
@@ -652,7 +654,7 @@ impl<W> Classic<W> {
         match self.phase {
             Phase::Preparing => self.begin_generation(now),
             Phase::Completing => {
-                // The leader shares nothing out, or somebody does not ask: without them.
+                // Remove the members that did not sync in time, including the leader.
                 let late = self.members.iter().filter(|(_, member)| !member.has_synced);
                 for id in late.map(|(id, _)| id.clone()).collect::<Vec<String>>() {
                     self.remove(now, &id);
@@ -662,7 +664,7 @@ impl<W> Classic<W> {
         }
     }
 
-    /// When time brings something next.
+    /// Returns the next time at which `tick` has work.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         let sessions = self
             .members
@@ -675,12 +677,12 @@ impl<W> Classic<W> {
     }
 }
 
-/// What somebody is who may join.
+/// How an accepted join request relates to the group.
 enum Admission {
-    /// A newcomer, with its id.
+    /// A new member, with its id.
     Comes(String),
-    /// A member that joins again.
+    /// An existing member that rejoins.
     Returns(String),
-    /// A process in the place of the member with this id.
+    /// A new process that replaces the static member with this id.
     Replaces(String),
 }

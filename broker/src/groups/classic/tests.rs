@@ -1,4 +1,4 @@
-//! The classic protocol's rules, told without clock or network.
+//! Tests of the classic protocol's state machine, without a clock or network.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 const GATHER: Duration = Duration::from_secs(3);
 
-/// A group whose callers are known by numbers.
+/// A group whose pending requests are identified by numbers.
 #[derive(Default)]
 struct Told {
     group: Classic<u32>,
@@ -109,7 +109,7 @@ fn who_is_not_back_in_time_is_left_out() {
     let mut told = Told::two();
     told.join(5, Told::request("a", ""));
     for _ in 0..11 {
-        // 'b' lives, and does not come.
+        // 'b' sends heartbeats, but does not rejoin.
         told.pass(SECOND * 5);
         assert_eq!(told.heartbeat("b", 1), Err(Refusal::RebalanceInProgress));
     }
@@ -179,7 +179,7 @@ fn a_static_member_that_restarts_causes_a_rebalance_only_if_it_wants_other_topic
     assert_eq!(told.joined(1).generation, 1);
     told.group.sync(told.now, speaker, 1, None, Vec::new(), 2);
     told.gather();
-    // After its restart it has none, and says so.
+    // After its restart it reports no owned partitions.
     let again = JoinRequest { new_id: "again".into(), ..saying("orders", b"") };
     told.join(3, again);
     assert_eq!(told.joined(3).generation, 1);

@@ -1,11 +1,10 @@
-//! Who is to own what: balanced, with the fewest moves.
+//! Computes a group's target assignment: balanced, with the fewest moves.
 //!
-//! Owns: the computation. Never: state; whether a partition can be given yet is the group's business.
-//!
-//! What nobody owns goes to whoever has least. Then, as long as somebody has at least two more than another who could take one of
-//! his, one partition moves from him who has most to him who has least. Where all members read the same topics, this ends with
-//! counts that differ by one at the most, after the fewest moves that lead there: each move takes from somebody with too much or
-//! gives to somebody with too little, and to both if there are both.
+//! Each unowned partition goes to the least loaded subscriber. Then, while a member has at least
+//! two more partitions than another that could take one, a partition moves from the most to the
+//! least loaded. If all members subscribe to the same topics, the final counts differ by at most
+//! one. The number of moves is then minimal, because each move reduces a surplus or a deficit, and
+//! both if both exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,8 @@ use litemap::LiteMap;
 use super::Place;
 use crate::maps::IntoMap;
 
-/// Who is to own each place that anybody reads. `owned` says who owns it now: a member that reads its topic.
+/// Returns the target owner of each subscribed partition. `owned` returns the current owner, which
+/// must subscribe to its topic.
 pub(super) fn target<'a>(
     places: &BTreeSet<Place>,
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
@@ -32,7 +32,7 @@ pub(super) fn target<'a>(
     let reads = |id: &str, place: &Place| members.get(id).is_some_and(|it| it.contains(&place.0));
     for place in free {
         let least = held.iter_mut().filter(|(id, _)| reads(id, place));
-        // The first of those that have equally few, so that the outcome does not depend on chance.
+        // Ties go to the first member, so the result is deterministic.
         if let Some((_, has)) = least.min_by_key(|(_, has)| has.len()) {
             has.insert(place);
         }
@@ -50,7 +50,8 @@ pub(super) fn target<'a>(
         .into_map()
 }
 
-/// The move that helps most: from him who has most to him who has least, among those between whom something can move.
+/// Finds the move from the most to the least loaded member, among pairs between which a partition
+/// can move.
 fn next_move<'a, 'p>(
     held: &LiteMap<&'a str, BTreeSet<&'p Place>>,
     reads: &impl Fn(&str, &Place) -> bool,
@@ -62,7 +63,8 @@ fn next_move<'a, 'p>(
             if has_less.len() + 2 > has.len() {
                 break;
             }
-            // The last one, so that a member keeps a run of low numbers: easier to read, nothing more.
+            // Move the last one, so that members keep contiguous ranges. This is only for
+            // readability.
             if let Some(place) = has.iter().rev().find(|place| reads(to, place)) {
                 return Some((from, place, to));
             }

@@ -1,11 +1,11 @@
-//! The state machine of one group: who is a member, who owns what, and who is to.
+//! The state machine of one consumer group: its members and partition ownership.
 //!
-//! Owns: the rules. Time comes in as an argument; what to store and whom to tell comes out as data ([`Effects`]). Never: clocks,
-//! randomness, I/O, protocols: whatever front door members come through, this is what decides.
+//! It serves every client protocol and uses no clock, randomness or I/O. Time is an argument, and
+//! what to store and send is returned as [`Effects`].
 //!
-//! How partitions move: [`assign`] says who is to own what. A partition that nobody owns is given at once. One that has another
-//! owner is asked back, and given on when that owner has released it or is no member any more. A member's other partitions are
-//! not touched by any of this, so what does not move does not pause.
+//! Rebalancing is incremental. [`assign`] computes the target. An unowned partition is assigned
+//! immediately. An owned one is revoked, and reassigned once its owner has released it or left the
+//! group. Partitions that do not move are not paused.
 
 mod assign;
 #[cfg(test)]
@@ -20,36 +20,35 @@ use litemap::LiteMap;
 
 use crate::maps::IntoMap;
 
-/// A partition of a topic.
+/// A topic name and partition number.
 pub(crate) type Place = (String, u32);
 
 /// A topic that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Topic {
-    /// Its id: a topic that was deleted and created again has another.
+    /// The topic's id, which changes if it is deleted and recreated.
     pub(crate) id: String,
-    /// How many partitions it has.
     pub(crate) partitions: u32,
 }
 
-/// How a member introduces itself. Times are within bounds already.
+/// A member's join parameters. The timeouts are already clamped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JoinSpec {
-    /// Its id, drawn by itself.
+    /// The id that the member generated.
     pub(crate) member_id: String,
-    /// Its static id; empty if it has none.
+    /// The static id; empty if there is none.
     pub(crate) static_id: String,
-    /// What its client calls itself.
     pub(crate) client_id: String,
-    /// The topics it reads.
+    /// The subscribed topics.
     pub(crate) topics: BTreeSet<String>,
-    /// How long it counts as alive without a heartbeat.
+    /// How long the member stays alive without a heartbeat.
     pub(crate) session_timeout: Duration,
     /// How long it may hold partitions without progress.
     pub(crate) progress_timeout: Duration,
 }
 
-/// A partition at the epoch it was given at: what a member names when it speaks of a partition.
+/// A partition with the epoch at which it was assigned. Members include the epoch in every request
+/// about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) topic: String,
@@ -57,93 +56,95 @@ pub(crate) struct Owned {
     pub(crate) epoch: u64,
 }
 
-/// A member.
+/// A member and its deadlines.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) spec: JoinSpec,
-    /// When it counts as dead, unless a heartbeat comes before.
+    /// When the session expires without another heartbeat.
     pub(crate) session_ends: Duration,
-    /// When it must have shown progress.
+    /// The deadline for reporting progress.
     pub(crate) progress_due: Duration,
 }
 
-/// Who owns a partition.
+/// A partition's current owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ownership {
     pub(crate) member_id: String,
-    /// The group's epoch when it was given.
+    /// The group's epoch when the partition was assigned.
     pub(crate) epoch: u64,
-    /// Somebody else is to have it.
+    /// Whether the partition is being revoked for another member.
     pub(crate) is_wanted_back: bool,
 }
 
-/// Why a member is none any more.
+/// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gone {
     /// It left.
     Left,
-    /// Its heartbeats have stopped.
+    /// Its session expired.
     Silent,
-    /// It showed no progress.
+    /// Its progress timeout expired.
     Stuck,
-    /// Another process came with its static id.
+    /// Another process joined with its static id.
     Replaced,
 }
 
-/// What followed from what was said to a group.
+/// The accumulated effects of changes to a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Effects {
-    /// Members or ownership changed: the group must be stored before anybody is told.
+    /// Members or ownership changed, so the group must be stored before any member is notified.
     pub(crate) must_store: bool,
     /// Members whose partitions changed.
     pub(crate) tell: BTreeSet<String>,
-    /// Members that are none any more.
+    /// Members that were removed.
     pub(crate) gone: Vec<(String, Gone)>,
 }
 
-/// See the module.
+/// A consumer group whose partitions the coordinator assigns.
 ///
-/// Invariant: a partition has at most one owner, who is a member that reads its topic. A partition's epoch grows with every owner,
-/// also with one that had it before. What is owned is a partition of the topic with the id that the group knows.
+/// Invariants: a partition has at most one owner, which is a member subscribed to its topic. A
+/// partition's epoch increases with every assignment, even to a previous owner. Owned partitions
+/// belong to the topic id that the group has recorded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
-    /// Grows whenever a partition gets another owner.
+    /// Increases whenever a partition gets a new owner.
     pub(crate) epoch: u64,
     pub(crate) members: LiteMap<String, Member>,
     pub(crate) owners: BTreeMap<Place, Ownership>,
-    /// Topics that members read and that exist, by name.
+    /// The subscribed topics that exist, by name.
     topics: LiteMap<String, Topic>,
-    /// Whether it was said which exist. Until then a group that was restored keeps what it has.
+    /// Whether `set_topics` has been called. Until then a restored group keeps its assignment.
     knows_topics: bool,
-    /// Partitions of those that there was no room for.
+    /// Number of subscribed partitions excluded by the size limit.
     left_out: usize,
     effects: Effects,
-    /// The epoch has grown since effects were taken.
+    /// Whether the epoch has increased since effects were last taken.
     has_new_epoch: bool,
-    /// Partitions are to be shared out anew.
+    /// Whether the assignment must be recomputed.
     is_unbalanced: bool,
 }
 
 impl Group {
-    /// A group that is new. `epoch` is one that no earlier group of this name came to.
+    /// Creates an empty group. `epoch` must be one that no earlier group of this name has reached.
     pub(crate) fn new(epoch: u64) -> Self {
         Self { epoch, ..Self::default() }
     }
 
-    /// What followed since the last call. However much was said to the group, its partitions are shared out once and its epoch grows by one.
+    /// Takes the effects since the last call. Any number of changes causes one rebalance, and
+    /// raises the epoch by at most one.
     pub(crate) fn take_effects(&mut self) -> Effects {
         self.balance();
         self.has_new_epoch = false;
         std::mem::take(&mut self.effects)
     }
 
-    /// The epoch for partitions that get an owner now.
+    /// Returns the epoch for partitions assigned now.
     fn new_epoch(&mut self) -> u64 {
         self.epoch += u64::from(!std::mem::replace(&mut self.has_new_epoch, true));
         self.epoch
     }
 
-    /// A member comes, or comes back. It is told what it owns in any case.
+    /// Adds a new or returning member. It is always sent its assignment.
     pub(crate) fn join(&mut self, now: Duration, spec: JoinSpec) {
         let id = spec.member_id.clone();
         if !spec.static_id.is_empty() {
@@ -157,13 +158,13 @@ impl Group {
         let known = self.members.get(&id).is_some_and(|known| known.spec == member.spec);
         self.effects.must_store |= !known;
         self.members.insert(id.clone(), member);
-        // It may have gone a moment ago.
+        // It may have been removed since effects were last taken.
         self.effects.gone.retain(|(gone, _)| *gone != id);
         self.effects.tell.insert(id);
         self.is_unbalanced = true;
     }
 
-    /// Whether a member that comes back was replaced while it was away: another one has its static id.
+    /// Whether another member has taken a returning member's static id.
     pub(crate) fn was_replaced(&self, spec: &JoinSpec) -> bool {
         let mut members = self.members.values();
         !spec.static_id.is_empty()
@@ -171,8 +172,8 @@ impl Group {
             && members.any(|member| member.spec.static_id == spec.static_id)
     }
 
-    /// Whoever had this static id is gone; what it owned goes to the newcomer, at new epochs, so that nothing the old process says
-    /// counts any more.
+    /// Removes the previous holder of this static id. Its partitions pass to the new member at a
+    /// new epoch, which fences the old process.
     fn replace_static(&mut self, spec: &JoinSpec) {
         let same = |member: &&Member| {
             member.spec.static_id == spec.static_id && member.spec.member_id != spec.member_id
@@ -191,7 +192,7 @@ impl Group {
         }
     }
 
-    /// A member has sent something. False if it is none.
+    /// Renews a member's deadlines after a request. Returns false if it is not a member.
     pub(crate) fn heard(
         &mut self,
         now: Duration,
@@ -208,7 +209,8 @@ impl Group {
         true
     }
 
-    /// A member does not read these any more. What it does not own at that epoch is passed over: it may be an old message.
+    /// Releases a member's partitions. Ignores those that it does not own at the given epoch, since
+    /// the message may be stale.
     pub(crate) fn release(&mut self, member_id: &str, partitions: &[Owned]) {
         let before = self.owners.len();
         for owned in partitions {
@@ -235,13 +237,13 @@ impl Group {
         }
     }
 
-    /// Whether a member owns a partition at this epoch. Only then what it says of it counts.
+    /// Whether a member owns a partition at this epoch. Otherwise its requests about it are fenced.
     pub(crate) fn owns(&self, member_id: &str, owned: &Owned) -> bool {
         let owner = self.owners.get(&(owned.topic.clone(), owned.partition));
         owner.is_some_and(|owner| owner.member_id == member_id && owner.epoch == owned.epoch)
     }
 
-    /// A member goes.
+    /// Removes a member at its own request.
     pub(crate) fn leave(&mut self, member_id: &str) {
         self.remove(member_id, Gone::Left);
         self.is_unbalanced = true;
@@ -257,7 +259,8 @@ impl Group {
         self.effects.gone.push((member_id.to_owned(), why));
     }
 
-    /// Removes members whose time has run out. A member that owns nothing need not show progress.
+    /// Removes members whose deadlines have passed. A member that owns nothing need not report
+    /// progress.
     pub(crate) fn tick(&mut self, now: Duration) {
         let mut over = Vec::new();
         for (id, member) in &self.members {
@@ -280,7 +283,7 @@ impl Group {
         self.owners.values().any(|owner| owner.member_id == member_id)
     }
 
-    /// When [`Group::tick`] has something to do, unless more is heard.
+    /// Returns the next time at which [`Group::tick`] has work.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         let due = self.members.iter().map(|(id, member)| match self.owns_any(id) {
             true => member.session_ends.min(member.progress_due),
@@ -289,8 +292,9 @@ impl Group {
         due.min()
     }
 
-    /// Takes in which topics there are; what is not in it does not exist. Of partitions that are new only so many are taken in that
-    /// there are `places_max` in all: a group must not outgrow what can be stored of it.
+    /// Updates the subscribed topics from `topic_of`, which returns `None` for a missing one. New
+    /// partitions are added only up to a total of `places_max`, so that the group still fits in its
+    /// record.
     pub(crate) fn set_topics(
         &mut self,
         topic_of: impl Fn(&str) -> Option<Topic>,
@@ -335,23 +339,23 @@ impl Group {
         self.is_unbalanced = true;
     }
 
-    /// Topics that members read and that exist, by name.
+    /// Returns the subscribed topics that exist, by name.
     pub(crate) fn topics(&self) -> &LiteMap<String, Topic> {
         &self.topics
     }
 
-    /// Partitions that nobody is given because there was no room for them.
+    /// Returns the number of partitions left unassigned because of the size limit.
     pub(crate) fn left_out(&self) -> usize {
         self.left_out
     }
 
-    /// The topics that members read.
+    /// Returns the subscribed topics.
     pub(crate) fn topics_read(&self) -> BTreeSet<&str> {
         let topics = self.members.values().flat_map(|member| &member.spec.topics);
         topics.map(String::as_str).collect()
     }
 
-    /// Every partition that members are to read.
+    /// Returns every partition to assign.
     pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
         let of = |(name, topic): (&String, &Topic)| {
             let name = name.clone();
@@ -360,7 +364,8 @@ impl Group {
         self.topics.iter().flat_map(of)
     }
 
-    /// Brings ownership nearer to what it is to be: gives what nobody owns, asks back what is to move.
+    /// Moves ownership towards the target: assigns unowned partitions, and revokes those that must
+    /// move.
     pub(crate) fn balance(&mut self) {
         if !std::mem::take(&mut self.is_unbalanced) || !self.knows_topics {
             return;
@@ -404,17 +409,17 @@ impl Group {
         self.effects.tell.retain(|id| self.members.contains_key(id));
     }
 
-    /// Whether every partition is with the member that is to have it.
+    /// Whether no partition is being revoked.
     pub(crate) fn is_stable(&self) -> bool {
         !self.owners.values().any(|owner| owner.is_wanted_back)
     }
 
-    /// What a member owns.
+    /// Returns a member's partitions.
     pub(crate) fn owned_by(&self, member_id: &str) -> impl Iterator<Item = (&Place, &Ownership)> {
         self.owners.iter().filter(move |(_, owner)| owner.member_id == member_id)
     }
 
-    /// A group as it was stored. Its members have their whole session's time to come back from `now` on.
+    /// Restores a stored group. Its members get a full session timeout from `now` to reconnect.
     pub(crate) fn restore(
         now: Duration,
         epoch: u64,

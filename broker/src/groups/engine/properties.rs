@@ -1,7 +1,8 @@
-//! Properties of the engine under random histories: members that come, go, crash, freeze and answer late, topics that grow.
+//! Property tests of the engine: members join, leave, crash, freeze and respond late, and topics
+//! grow.
 //!
-//! The members here behave as the client does: they read what they were told they own, drop what they are told they lost, release
-//! what is wanted back when they get to it, and stop reading when no answer came for a session's time.
+//! The simulated members behave like the client. They follow their assignment, eventually release
+//! revoked partitions, and stop reading after a session timeout without a response.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,17 +14,17 @@ use super::{Group, JoinSpec, Owned, Place, Topic};
 const SESSION: Duration = Duration::from_secs(10);
 const TOPIC: &str = "orders";
 
-/// A member as it is on its own side.
+/// A member's client-side state.
 #[derive(Default)]
 struct Side {
-    /// What it reads, with epochs.
+    /// The partitions that it reads, with epochs.
     reads: BTreeMap<Place, u64>,
     wanted_back: BTreeSet<Place>,
-    /// What it has released, with epochs: what it is told of those was said before.
+    /// Released partitions, with epochs. An assignment that still lists them is stale.
     released: BTreeMap<Place, u64>,
-    /// What it was told and has not taken in yet.
+    /// Assignments that it has not processed yet.
     inbox: VecDeque<Vec<(Owned, bool)>>,
-    /// When it stops by itself.
+    /// When it stops reading without another response.
     lease_ends: Duration,
     is_frozen: bool,
 }
@@ -35,7 +36,7 @@ struct World {
     partitions: u32,
     /// How often the topic was deleted and created again.
     incarnation: u32,
-    /// The group's epochs before it was created again.
+    /// The group's epoch at each recreation of the topic.
     created_at: Vec<u64>,
 }
 
@@ -52,11 +53,11 @@ impl World {
         }
     }
 
-    /// Tells members what followed.
+    /// Delivers the group's effects to the members.
     fn settle(&mut self) {
         let effects = self.group.take_effects();
         for (id, _) in effects.gone {
-            // It may not hear of it: its lease must do.
+            // The member may never be notified, so safety must rest on its lease.
             if let Some(side) = self.sides.get_mut(&id) {
                 side.inbox.clear();
             }
@@ -93,7 +94,7 @@ impl World {
         };
         let side = self.sides.entry(id.to_owned()).or_default();
         side.is_frozen = false;
-        // Whatever an earlier stream said is lost with it.
+        // Messages on an earlier stream are lost.
         side.inbox.clear();
         if side.lease_ends <= self.now {
             side.reads.clear();
@@ -114,7 +115,7 @@ impl World {
         }
     }
 
-    /// A member takes in the next thing it was told.
+    /// Makes a member process its next assignment.
     fn listen(&mut self, id: &str) {
         let Some(side) = self.sides.get_mut(id) else { return };
         if side.is_frozen || side.lease_ends <= self.now {
@@ -138,8 +139,8 @@ impl World {
         }
     }
 
-    /// A member releases one partition that is wanted back, and reads it no more. `is_heard` is false if the coordinator dies before
-    /// that is stored.
+    /// Makes a member release one revoked partition. If `is_heard` is false, the coordinator dies
+    /// before storing the release.
     fn release(&mut self, id: &str, is_heard: bool) {
         let Some(side) = self.sides.get_mut(id) else { return };
         if side.is_frozen || side.lease_ends <= self.now {
@@ -156,7 +157,7 @@ impl World {
         self.settle();
     }
 
-    /// Another coordinator goes on from what is stored, and who is alive opens a stream to it.
+    /// Restores the group on a new coordinator, and reconnects the live members.
     fn fail_over(&mut self) {
         let group = &self.group;
         let members = group.members.values().map(|member| {
@@ -184,7 +185,7 @@ impl World {
         self.settle();
     }
 
-    /// At no time do two members read the same partition of the same topic.
+    /// Checks that no two members read the same partition of the same topic.
     fn check(&self) {
         let mut readers: BTreeMap<(&Place, usize), &str> = BTreeMap::new();
         for (id, side) in &self.sides {
@@ -202,11 +203,11 @@ impl World {
         }
     }
 
-    /// Lets everybody alive do what there is to do, until nothing changes.
+    /// Runs all live members until nothing changes.
     fn calm_down(&mut self) {
         let ids: Vec<String> = self.sides.keys().cloned().collect();
         self.quiet(&ids);
-        // Long enough for those to be gone who do nothing any more.
+        // Long enough for the sessions of frozen members to expire.
         for _ in 0..3 {
             self.pass(SESSION / 2);
             for id in &ids {
@@ -240,7 +241,7 @@ impl World {
                     self.settle();
                 }
             }
-            // It crashes: it does nothing any more, and may come back as the same.
+            // It crashes, and may return later with the same id.
             2 => self.sides.entry(id).or_default().is_frozen = true,
             3 => self.heartbeat(&id),
             4 | 5 => self.listen(&id),

@@ -1,4 +1,4 @@
-//! Scenarios of the engine, by name.
+//! Scenario tests of the engine.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn set_partitions(group: &mut Group, partitions: u32) {
     group.set_topics(|_| topic("1", partitions), usize::MAX);
 }
 
-/// A group of these members with four partitions; what followed is taken already.
+/// Builds a stable group with four partitions and no pending effects.
 fn group(members: &[&str]) -> Group {
     let mut group = Group::new(0);
     for id in members {
@@ -196,7 +196,7 @@ fn a_topic_that_was_made_again_is_given_out_anew() {
     assert!(effects.must_store && effects.tell.contains("a"));
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
     assert!(group.owned_by("a").all(|(_, owner)| owner.epoch > before), "another topic");
-    // Also if it happened while nobody looked.
+    // Also if it was recreated while no coordinator was running.
     let members = [(spec("a", ""), vec![Owned { topic: "orders".into(), partition: 0, epoch: 9 }])];
     let known = topic("2", 4).map(|topic| ("orders".to_owned(), topic));
     let mut group = Group::restore(Duration::ZERO, 9, known.into_iter().collect(), members);

@@ -1,6 +1,5 @@
-//! What a coordinator does for members that share out among themselves.
-//!
-//! Owns: between their calls and their group. Never: the rules; [`classic`](super::super::classic) has them.
+//! Connects requests of Kafka's classic protocol to a group's [`classic`](super::super::classic)
+//! state machine.
 
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ impl Shard {
                     self.note_refused(&group, &error);
                     self.answer(answer, Err(error));
                 }
-                // Its members are given their partitions here.
+                // The group already has members whose partitions the coordinator assigns.
                 Ok(state) if !state.group.members.is_empty() => {
                     self.answer(answer, Ok(Reply::Refused(Refusal::InconsistentProtocol)));
                 }
@@ -68,7 +67,7 @@ impl Shard {
         }
     }
 
-    /// Stores progress as it is said, also backwards: a service that seeks and commits means it.
+    /// Commits offsets even if they are lower, because a consumer may seek backwards.
     fn commit_classic(
         &mut self,
         group: &str,
@@ -114,7 +113,8 @@ impl Shard {
         Ok(Ok(not_stored))
     }
 
-    /// Forgets progress, except in topics that members read; answers with what those are.
+    /// Deletes committed offsets. Returns the partitions that were skipped because members
+    /// subscribe to their topics.
     pub(super) fn forget(
         &mut self,
         group: &str,
@@ -131,7 +131,7 @@ impl Shard {
         Ok(kept)
     }
 
-    /// Passes the answers on that members of all groups wait for.
+    /// Queues the pending classic responses of all groups.
     pub(super) fn answer_classic(&mut self) {
         let replies = self.groups.values_mut().flat_map(|state| state.classic.take_replies());
         for (waiting, reply) in replies.collect::<Vec<_>>() {

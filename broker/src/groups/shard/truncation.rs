@@ -37,10 +37,10 @@ impl Shard {
     }
 }
 
-/// What to store for a commit that arrives now.
+/// Returns the offset to store for a commit that arrives now.
 ///
-/// A Kafka client names the epoch of the last record that it read. If a recovery has truncated
-/// that record since, the commit is late, and counts only up to the truncation.
+/// A Kafka client sends the epoch of the last record that it read. If a recovery has since
+/// truncated that record, the commit is capped at the truncation point.
 pub(super) fn committed(view: &SharedView, new: NewOffset, now_ms: i64) -> (Place, Progress) {
     let NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch } = new;
     let raft_group = raft_group(view, &topic, partition);

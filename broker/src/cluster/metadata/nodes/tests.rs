@@ -1,4 +1,4 @@
-//! Nodes that join, lose their directory, leave: what the state machine makes of it.
+//! State machine tests for nodes that join, lose their data directory, or leave.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +94,7 @@ fn a_lost_directory_comes_back_as_new_replicas_in_the_old_places() {
     let node = &machine.state.nodes[&3];
     assert!(node.metadata_replica_id > old_metadata_replica && !node.awaits_directory);
     assert!(!machine.state.metadata_target().voters.contains_key(&old_metadata_replica));
-    // The old directory is one of a stranger now, and the door is shut again.
+    // The old directory is now rejected, and the permission to rejoin is used up.
     assert_eq!(apply(&mut machine, 9, started(3, "incarnation-3")).reason, "FOREIGN_NODE");
     assert_eq!(join(&mut machine, 3, "a third").reason, "FOREIGN_NODE");
 }
@@ -205,7 +205,7 @@ fn a_level_is_raised_once_all_nodes_were_asked_and_older_software_is_refused_fro
             ..Default::default()
         })
     };
-    // The first versions say nothing, which means 1.
+    // The earliest versions report 0, which means 1.
     for (index, level) in [(9, 0), (10, 1)] {
         assert_eq!(apply(&mut machine, index, started(level)).reason, "OLD_VERSION");
     }
@@ -236,12 +236,12 @@ fn a_lost_replica_of_the_metadata_group_is_replaced_once_and_only_for_its_own_no
     assert_eq!(apply(&mut machine, 6, replace("other", 2, lost)).reason, "FOREIGN_NODE");
     assert_eq!(replica_of(&machine), lost);
     for _ in 0..2 {
-        // The second time because the first answer was lost.
+        // The second command is a retry.
         assert_eq!(apply(&mut machine, 6, replace("incarnation-2", 2, lost)).reason, "");
         assert_eq!(replica_of(&machine), before);
     }
     assert_eq!(machine.state.next_replica_id, before + 1);
-    // It is the youngest now: of seven nodes another one votes in its place.
+    // It is now the newest of seven replicas, so another one takes its vote.
     assert_eq!(voters(&machine.state), [1, 3, 4, 5, 6]);
     assert_eq!(learners(&machine.state), [2, 7].into());
     drain(&mut machine, 2);

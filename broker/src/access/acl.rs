@@ -17,8 +17,8 @@ use crate::shared_map::SharedMap;
 /// The principal of rules that apply to every user.
 const ALL_USERS: &str = "User:*";
 
-/// ACL rules by principal. Copies share their rules, so a change costs the same beside any number
-/// of other principals.
+/// ACL rules by principal. Clones share their rules, so the cost of a change does not depend on the
+/// number of other principals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rights {
     /// No list is empty.

@@ -1,9 +1,9 @@
-//! Limits the rate of password guesses without locking anybody out.
+//! Limits the rate of password guesses without locking users out.
 //!
 //! Every password check takes a token from up to three buckets, and returns it unless the password
-//! was wrong. When a bucket is empty, checks wait their turn instead of failing, so a correct
-//! password still gets in. It has to wait like a wrong one: if it did not, a guesser could take a
-//! slow response for a rejection and move on.
+//! was wrong. When a bucket is empty, checks queue instead of failing, so a correct password is
+//! still accepted. It has to wait like a wrong one: otherwise an attacker could treat a slow
+//! response as a rejection and move on.
 //!
 //! The bucket of a user applies only to addresses from which that user has failed before. Guessing
 //! from elsewhere therefore never delays a login.

@@ -1,6 +1,4 @@
-//! Who calls, and what it may do.
-//!
-//! Owns: the words for both, for every door alike. Never: a protocol, a clock, or where users are kept.
+//! Principals, credentials and permissions, independent of any protocol.
 
 mod acl;
 pub(crate) mod attempts;
@@ -17,53 +15,53 @@ pub(crate) use store::{Access, MISSING_CREDENTIAL, Revoked, authorization, filte
 
 const USER_PREFIX: &str = "User:";
 
-/// Who calls: one flat name, however it was shown.
+/// The caller of a request. A user has the same name whichever way it authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Principal {
-    /// With its type, as ACL rules name it: `User:ada`.
+    /// The name with its type, as in ACL rules: `User:ada`.
     qualified_name: Arc<str>,
     proof: Proof,
-    /// The address that it calls from.
+    /// The client's IP address.
     host: Arc<str>,
-    /// What it calls, or through which door.
+    /// The method or protocol in use, for the audit log.
     call: &'static str,
 }
 
-/// How somebody has shown who it is. A stream ends when its proof does.
+/// How a principal authenticated. Its streams are closed when the credential becomes invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// Not at all.
+    /// No credentials.
     Nothing,
-    /// By a certificate, which was checked when the connection began.
+    /// A client certificate, verified during the TLS handshake.
     Certificate,
-    /// By a password. What is kept of it: another one ends what rests on this.
+    /// A password, identified by its SCRAM stored key so that a password change is detected.
     Password(bytes::Bytes),
-    /// By the API key of this id.
+    /// The API key with this ID.
     Key(Arc<str>),
-    /// By a token of the identity provider, which ends then, in milliseconds since 1970.
+    /// A token from the identity provider, with its expiry in milliseconds since the Unix epoch.
     Token(i64),
-    /// By reading the data directory, where the administrators' socket is.
+    /// The admin socket, which requires access to the data directory.
     Socket,
 }
 
 impl Principal {
-    /// Nobody in particular: a caller that shows nothing.
+    /// Returns the principal of a caller without credentials.
     pub(crate) fn anonymous() -> Self {
         Self::proved("anonymous", Proof::Nothing)
     }
 
-    /// A user who has shown that.
+    /// Returns the principal of an authenticated user.
     pub(crate) fn proved(name: &str, proof: Proof) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
         Self { qualified_name, proof, host: "".into(), call: "" }
     }
 
-    /// The same, calling from there.
+    /// Sets the client's address.
     pub(crate) fn from(self, host: &Arc<str>) -> Self {
         Self { host: Arc::clone(host), ..self }
     }
 
-    /// The same, in this call.
+    /// Sets the method or protocol that the audit log reports.
     pub(crate) fn calling(self, call: &'static str) -> Self {
         Self { call, ..self }
     }
@@ -80,12 +78,12 @@ impl Principal {
         &self.host
     }
 
-    /// The name alone.
+    /// The name without the `User:` prefix.
     pub(crate) fn name(&self) -> &str {
         &self.qualified_name[USER_PREFIX.len()..]
     }
 
-    /// The name as ACL rules have it.
+    /// The name with the `User:` prefix, as in ACL rules.
     pub(crate) fn qualified_name(&self) -> &str {
         &self.qualified_name
     }
@@ -97,10 +95,10 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Longest name of a user. That of a Kubernetes service account has up to 339 bytes.
+/// Maximum length of a user name. A Kubernetes service account name has up to 339 bytes.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Why a text cannot be the name of a user.
+/// Why a user name is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidUserName {
     #[error("a name has 1 to {NAME_BYTES_MAX} bytes, without spaces, quotes, '*', ',' and '='")]
@@ -132,20 +130,20 @@ pub(crate) fn check_password_user_name(name: &str) -> Result<(), InvalidUserName
     if name.contains(':') { Err(InvalidUserName::ColonWithPassword) } else { Ok(()) }
 }
 
-/// What somebody wants to do with something.
+/// A permission on a [`Resource`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Right {
-    /// Look at it, but not at payloads.
+    /// Read its metadata, but not payloads.
     See,
     /// Write events.
     Publish,
-    /// Read events, and store how far one has come.
+    /// Read events and commit offsets.
     Consume,
     /// Create, change and delete it.
     Admin,
 }
 
-/// What it wants to do that with.
+/// What a permission applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Resource<'a> {
     /// A topic.

@@ -10,7 +10,7 @@ pub(crate) use super::acl::Rights;
 use super::{Resource, Right};
 use crate::sorting::sort_by_key;
 
-/// What somebody does, in Kafka's numbers.
+/// An ACL operation, by its Kafka code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Operation(pub(crate) u32);
 
@@ -27,7 +27,7 @@ impl Operation {
     pub(crate) const ALTER_CONFIGS: Self = Self(11);
     pub(crate) const IDEMPOTENT_WRITE: Self = Self(12);
 
-    /// As Kafka's tools write it.
+    /// The name that Kafka's tools use.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::READ => "READ",
@@ -44,7 +44,7 @@ impl Operation {
         }
     }
 
-    /// Whether who may do this may do that too.
+    /// Whether a rule that allows this operation also allows `other`.
     pub(crate) fn implies(self, other: Self) -> bool {
         let shows = matches!(self, Self::READ | Self::WRITE | Self::DELETE | Self::ALTER);
         self == other
@@ -54,15 +54,15 @@ impl Operation {
     }
 }
 
-/// Kinds of resources, in Kafka's numbers.
+/// Resource types, by their Kafka codes.
 pub(crate) const TOPIC: u32 = 2;
 pub(crate) const GROUP: u32 = 3;
 pub(crate) const CLUSTER: u32 = 4;
 pub(crate) const TRANSACTIONAL_ID: u32 = 5;
 
-/// The cluster's name in tuples.
+/// The resource name of the cluster in ACL rules.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
-/// Every principal, name or address.
+/// The wildcard for a principal, name or address.
 pub(crate) const ANY: &str = "*";
 
 impl Resource<'_> {
@@ -122,7 +122,7 @@ impl fmt::Display for Resource<'_> {
 }
 
 impl Right {
-    /// The word for it.
+    /// The name that the command line uses.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::See => "see",
@@ -132,7 +132,7 @@ impl Right {
         }
     }
 
-    /// What is asked for when somebody wants to do this.
+    /// The operation that a check for this permission requires.
     pub(crate) fn needs(self) -> Operation {
         match self {
             Self::See => Operation::DESCRIBE,
@@ -142,7 +142,8 @@ impl Right {
         }
     }
 
-    /// What is kept when somebody is given this. Where the word means nothing for the kind: nothing.
+    /// The operations that granting this permission allows. Empty if it does not apply to the
+    /// resource type.
     fn operations(self, kind: u32) -> &'static [Operation] {
         match (self, kind) {
             (Self::See, TOPIC) => &[Operation::DESCRIBE, Operation::DESCRIBE_CONFIGS],
@@ -159,7 +160,7 @@ impl Right {
     }
 }
 
-/// The tuples that a right in words is kept as; none if the word means nothing there.
+/// Returns the ACL rules that a permission is stored as. Empty if the permission is invalid.
 pub(crate) fn tuples(user: &str, right: &v1::Right) -> Vec<RightImage> {
     let Some((word, kind)) = read(right) else { return Vec::new() };
     let tuple = |kind: u32, name: &str, operation: Operation| {
@@ -178,13 +179,13 @@ pub(crate) fn tuples(user: &str, right: &v1::Right) -> Vec<RightImage> {
     let mut all: Vec<RightImage> =
         word.operations(kind).iter().map(|operation| tuple(kind, name, *operation)).collect();
     if kind == CLUSTER && word == Right::Admin {
-        // In Kafka the cluster does not hold its topics: each kind is said for itself.
+        // In Kafka, rules on the cluster do not cover other resource types, so each needs its own.
         all.extend([TOPIC, GROUP, TRANSACTIONAL_ID].map(|kind| tuple(kind, ANY, Operation::ALL)));
     }
     all
 }
 
-/// A right as people say it, and as the command line takes it.
+/// Formats a permission in the syntax of the command line, such as `consume topic orders`.
 pub(crate) fn spoken(right: &v1::Right) -> String {
     let Some((word, kind)) = read(right) else { return "a right of a later version".to_owned() };
     let kind = match kind {
@@ -195,7 +196,7 @@ pub(crate) fn spoken(right: &v1::Right) -> String {
     format!("{} {kind} {}", word.word(), right.name).trim_end().to_owned()
 }
 
-/// What a right in words is about.
+/// Returns the permission and resource type, or `None` if the combination is invalid.
 pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
     let word = match right.word() {
         v1::RightWord::See => Right::See,
@@ -213,13 +214,14 @@ pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
     (!word.operations(kind).is_empty()).then_some((word, kind))
 }
 
-/// Tuples in words; what those cannot say is told as it is, never hidden or rounded.
+/// Converts ACL rules to permissions. Rules that no permission expresses exactly are returned as
+/// text.
 pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     let mut left: Vec<&RightImage> = tuples.iter().collect();
     let mut words = Vec::new();
     let mut places: Vec<(u32, &str, bool)> =
         tuples.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
-    // The cluster's own right holds the others that came with it.
+    // The cluster comes first, because `admin cluster` absorbs the wildcard rules granted with it.
     sort_by_key(&mut places, |place| (place.0 != CLUSTER, *place));
     places.dedup();
     for (kind, name, is_prefix) in &places {
@@ -254,7 +256,7 @@ pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     (words, left.into_iter().map(plain).collect())
 }
 
-/// A tuple as it is.
+/// Formats an ACL rule in Kafka's terms.
 pub(crate) fn plain(right: &RightImage) -> String {
     let operation = match right.operation {
         2 => "ALL",

@@ -1,7 +1,7 @@
-//! Passwords and API keys: what is kept of them, and the proof that somebody knows one.
+//! Hashing and verification of passwords (SCRAM, RFC 5802 and 7677) and API keys.
 //!
-//! Owns: SCRAM (RFC 5802, 7677) and the form of API keys. Nothing here is home-made but the order of the calls; comparisons take the same time
-//! whatever differs. Never: keeps a secret itself, or writes one anywhere.
+//! The cryptographic primitives come from `ring`, and comparisons run in constant time. Secrets are
+//! never stored or logged.
 
 use std::num::NonZeroU32;
 
@@ -12,11 +12,11 @@ use ring::rand::{SecureRandom, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq;
 
-/// As many as Kafka's own tools take at the most.
+/// The highest iteration count that Kafka's tools accept.
 const ITERATIONS: u32 = 16_384;
 const SALT_BYTES: usize = 16;
 const SECRET_BYTES: usize = 32;
-/// What an API key begins with, so that people and scanners know one when they see it.
+/// The prefix that makes API keys recognizable to people and secret scanners.
 const KEY_PREFIX: &str = "hwk_";
 
 /// The hash of a SCRAM mechanism.
@@ -29,12 +29,12 @@ pub(crate) enum Hash {
 impl Hash {
     const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// The hash of that many bits, as it is kept.
+    /// Returns the hash with this output size, which identifies it in stored credentials.
     pub(crate) fn of_bits(bits: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.bits() == bits)
     }
 
-    /// What is kept of a password that has been stretched.
+    /// Derives the stored credential from a salted password.
     pub(crate) fn keep(self, salted: &[u8], salt: &[u8], iterations: u32) -> ScramImage {
         let client_key = self.mac(salted, b"Client Key");
         ScramImage {
@@ -81,14 +81,14 @@ impl Hash {
     }
 }
 
-/// The system's random source. Without it no secret can be made, and nothing safe can go on.
+/// Returns bytes from the system's random source. Panics if it fails: there is no safe fallback.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("the system's random source answers");
     bytes
 }
 
-/// What is kept of a password: once for each hash that clients of Kafka may ask for.
+/// Hashes a password for storage, once for each SCRAM mechanism.
 pub(crate) fn keep(password: &str) -> Vec<ScramImage> {
     let keep = |hash: Hash| {
         let salt: [u8; SALT_BYTES] = random();
@@ -101,12 +101,12 @@ fn kept(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
     user.scram.iter().find(|it| it.bits == hash.bits())
 }
 
-/// Whether this is the user's password. Takes as long as stretching it does.
+/// Verifies a user's password. This runs PBKDF2, so it is slow.
 pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
     // Kafka's tools set each hash on its own, and the one set last is the current password.
     let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
     let Some((hash, kept)) = known else {
-        // Takes as long as for a user with a password.
+        // Hash anyway, so that this takes as long as for a user with a password.
         std::hint::black_box(Hash::Sha512.stretch(password, &[0; SALT_BYTES], ITERATIONS));
         return false;
     };
@@ -116,7 +116,7 @@ pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
     stored_key.as_ref().ct_eq(&kept.stored_key).into()
 }
 
-/// A new API key: the key itself, and what is kept of it.
+/// Generates an API key, and returns it with the record to store.
 pub(crate) fn new_key(now_ms: i64, expires_at_ms: i64) -> (String, KeyImage) {
     let id: String = random::<6>().iter().map(|byte| format!("{byte:02x}")).collect();
     let secret = BASE64_URL_SAFE_NO_PAD.encode(random::<SECRET_BYTES>());
@@ -125,28 +125,28 @@ pub(crate) fn new_key(now_ms: i64, expires_at_ms: i64) -> (String, KeyImage) {
     (key, KeyImage { id, secret_hash, created_at_ms: now_ms, expires_at_ms })
 }
 
-/// The id and the secret of an API key.
+/// Splits an API key into its ID and its secret.
 pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix(KEY_PREFIX)?.split_once('_')
 }
 
-/// Whether this is the secret of the key, and the key has not ended.
+/// Whether `secret` matches the key and the key has not expired.
 pub(crate) fn is_secret(key: &KeyImage, secret: &str, now_ms: i64) -> bool {
     let hash = Hash::Sha256.digest(secret.as_bytes());
     let is_it: bool = hash.as_ref().ct_eq(&key.secret_hash).into();
     is_it && lasts(key, now_ms)
 }
 
-/// Whether the key has not ended.
+/// Whether the key has not expired.
 pub(crate) fn lasts(key: &KeyImage, now_ms: i64) -> bool {
     key.expires_at_ms == 0 || now_ms < key.expires_at_ms
 }
 
-/// A conversation by which a client proves that it knows a password, without saying it.
+/// The server's state in a SCRAM exchange.
 #[derive(Debug)]
 pub(crate) struct Scram {
     hash: Hash,
-    /// As the client wrote it.
+    /// The user name that the client sent.
     pub(crate) user: String,
     first: String,
     server_first: String,
@@ -154,7 +154,7 @@ pub(crate) struct Scram {
     kept: Option<ScramImage>,
 }
 
-/// Why a conversation came to nothing. Never says which part was wrong.
+/// A failed SCRAM exchange. It deliberately omits the cause.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NotProven;
 
@@ -182,8 +182,8 @@ fn unescape_name(name: &str) -> String {
 }
 
 impl Scram {
-    /// The client's first message; answers with the server's. A user that there is not gets one too, and is refused in the end: who asks must not
-    /// learn whom there is.
+    /// Handles the client's first message, and returns the server's challenge. An unknown user also
+    /// gets a challenge and fails only in [`Self::finish`], which prevents user enumeration.
     pub(crate) fn begin<'a>(
         hash: Hash,
         message: &str,
@@ -219,12 +219,12 @@ impl Scram {
         self.kept.as_ref() == kept(user, self.hash)
     }
 
-    /// The client's last message; answers with the proof that the server knows the password too.
+    /// Verifies the client's final message, and returns the server's signature.
     pub(crate) fn finish(&self, message: &str) -> Result<String, NotProven> {
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(NotProven)?;
         let nonce =
             without_proof.split(',').find_map(|it| it.strip_prefix("r=")).ok_or(NotProven)?;
-        // librdkafka of before 2.7 says its own part twice.
+        // librdkafka before 2.7 sends its own part of the nonce twice.
         let own = self.first.split(',').find_map(|it| it.strip_prefix("r=")).unwrap_or_default();
         if nonce != self.nonce && nonce.strip_prefix(own) != Some(&self.nonce) {
             return Err(NotProven);
@@ -258,7 +258,7 @@ mod tests {
         UserImage { name: "user".into(), scram: keep(password), keys: Vec::new() }
     }
 
-    /// What a client says last, by the standard.
+    /// Computes the client's final message as in RFC 5802.
     fn proof(hash: Hash, password: &str, first: &str, server: &str, nonce: &str) -> String {
         let part = |name: &str| server.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
         let salt = BASE64_STANDARD.decode(part("s=")).unwrap();

@@ -26,11 +26,11 @@ pub(crate) struct Access {
     quotas: SharedMap<String, Quota>,
 }
 
-/// Whose quota counts for users that have none of their own.
+/// The user name of the default quota.
 const ALL_OTHERS: &str = "*";
 
 impl Access {
-    /// Whether rights count.
+    /// Whether authorization is off, observed or enforced.
     pub(crate) fn state(&self) -> AuthState {
         self.state.unwrap_or(AuthState::Open)
     }
@@ -65,16 +65,16 @@ impl Access {
         self.quotas.iter().map(|(_, quota)| quota)
     }
 
-    /// The same users and rights under another state.
+    /// Returns the empty state of a newly bootstrapped cluster.
     pub(crate) fn founded(is_on: bool) -> Self {
         Self { state: is_on.then_some(AuthState::On), ..Self::default() }
     }
 
-    /// Applies a change; the error names a user that is there already.
+    /// Applies a change. The error is the name of a new user that already exists.
     pub(crate) fn change(&mut self, change: &ChangeAccess) -> Result<(), String> {
         let taken = change.new_users.iter().find(|name| self.users.get(name).is_some());
         if let Some(taken) = taken {
-            // Sent again, because its first answer was lost, it finds what it made.
+            // A retry after a lost response finds the users that it created, and succeeds.
             let is_same = |user: &UserImage| self.users.get(&user.name) == Some(user);
             return if change.users.iter().all(is_same) { Ok(()) } else { Err(taken.clone()) };
         }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::{InvalidUserName, check_user_name};
 
-/// By how much the clocks of provider and broker may differ.
+/// The tolerated clock skew between provider and broker.
 const SKEW_MS: i64 = 60_000;
 /// Longest token. The header limits of gRPC and HTTP leave room for it.
 const TOKEN_BYTES_MAX: usize = 32 << 10;
@@ -94,7 +94,7 @@ pub(crate) struct KeySet(Vec<Key>);
 #[derive(Debug, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
-    /// The one algorithm that it is for, if it says so.
+    /// The only algorithm that the key may be used with, if it specifies one.
     algorithm: Option<String>,
     public: Public,
 }
@@ -107,7 +107,7 @@ enum Public {
     Ed25519(Vec<u8>),
 }
 
-/// A key as the provider writes it (RFC 7517).
+/// A JSON Web Key (RFC 7517).
 #[derive(Deserialize)]
 struct Written {
     kty: String,
@@ -158,7 +158,7 @@ fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Valu
 }
 
 impl Written {
-    /// The key, unless it is for something else.
+    /// Returns the key, unless it is malformed, unsupported or not meant for signatures.
     fn usable(self) -> Option<Key> {
         if self.purpose.is_some_and(|purpose| purpose != "sig") {
             return None;
@@ -170,7 +170,7 @@ impl Written {
         };
         let public = match (self.kty.as_str(), self.crv.as_deref()) {
             ("RSA", _) => {
-                // Some write a zero before it, as for a signed number.
+                // Some providers add a leading zero, as for a signed integer.
                 let n = bytes(&self.n)?.into_iter().skip_while(|byte| *byte == 0).collect();
                 Public::Rsa { n, e: bytes(&self.e)? }
             }
@@ -205,7 +205,7 @@ impl Key {
 }
 
 impl KeySet {
-    /// The keys of a JWKS document; at least one that signatures can be checked with.
+    /// Parses a JWKS document. Fails unless it has at least one supported signing key.
     pub(crate) fn read(document: &[u8]) -> Result<Self, &'static str> {
         #[derive(Deserialize)]
         struct Document {

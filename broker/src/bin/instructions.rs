@@ -1,8 +1,8 @@
-//! The hot paths as cases whose instructions `scripts/instructions` counts under callgrind: building and validating a batch,
-//! appending to the log, fetching, and a proposal until it is applied.
+//! Hot-path benchmarks whose instructions `scripts/instructions` counts under callgrind: building
+//! and validating a batch, appending to the log, fetching, and a proposal until it is applied.
 //!
-//! Owns: the cases and what one operation of each is. Never: measures time, or counts by itself; what is counted is what
-//! happens inside of [`measured`]. The figures stand in docs/performance/instructions.tsv.
+//! Only the work inside [`measured`] is counted. The results are in
+//! docs/performance/instructions.tsv.
 
 #[path = "instructions/publishing.rs"]
 mod publishing;
@@ -19,16 +19,17 @@ use highwater_proto::batch::{
 use highwater_storage::{Disk, EntryMeta, Log, LogOptions, LogStart, RealDisk};
 use publishing::{Protocol, publish};
 
-// As in the broker.
+// The same allocator as the broker's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Operations that go before the counted ones, so that buffers are grown and files are there.
+/// Warm-up operations, which grow buffers and create files before counting starts.
 const WARM: u32 = 20;
 
 type Run = fn(&Path) -> Outcome<u32>;
 
-/// Name, what one operation is, what runs it and says how many operations were counted.
+/// Each case's name, a description of one operation, and a function that runs the case and returns
+/// the number of operations counted.
 const CASES: &[(&str, &str, Run)] = &[
     ("build-100b", "build a batch of 10,000 records of 100 B", build),
     ("validate-1k", "validate a batch of 1,000 records of 1 KiB", |_| validated(1024, 1_000)),
@@ -41,7 +42,7 @@ const CASES: &[(&str, &str, Run)] = &[
     ("propose-3", "the same with three replicas, the work of all", |dir| propose(dir, 3)),
 ];
 
-/// Cases that are compared with each other instead of with the record.
+/// Cases that are compared with each other instead of with recorded results.
 const AUTHORIZATION_CASES: &[(&str, Run)] = &[
     ("grpc-open", |dir| publish(dir, Protocol::Grpc, false)),
     ("grpc-auth", |dir| publish(dir, Protocol::Grpc, true)),
@@ -70,7 +71,7 @@ fn main() -> Outcome<()> {
     }
 }
 
-/// What is counted: callgrind knows this function by its name.
+/// Runs the counted operations. Callgrind finds this function by its name.
 #[inline(never)]
 fn measured(times: u32, operation: &mut dyn FnMut() -> Outcome<()>) -> Outcome<()> {
     for _ in 0..times {
@@ -87,7 +88,7 @@ fn count(times: u32, mut operation: impl FnMut() -> Outcome<()>) -> Outcome<u32>
     Ok(times)
 }
 
-/// Bytes without a pattern, the same in every run.
+/// Returns deterministic pseudo-random bytes.
 fn noise(bytes: usize) -> Vec<u8> {
     let mut word = 1_u64;
     let words = std::iter::repeat_with(|| {
@@ -157,7 +158,7 @@ fn fetch(dir: &Path, kib: usize, batches: u32, bytes_max: u64) -> Outcome<u32> {
     let mut from = 0;
     count(100, || {
         let (bytes, next) = black_box(group.read(from, bytes_max)?);
-        // From the start again when nothing is left.
+        // Wrap around at the end of the log.
         from = if bytes == 0 { 0 } else { next };
         Ok(())
     })

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
+/// A least-recently-used cache with a size limit in bytes.
+///
 /// Invariant: `by_use` has one key for each entry, and `bytes` is the sum of the entries' sizes.
 #[derive(Debug)]
 pub(super) struct LruCache<K, V> {
@@ -33,7 +35,8 @@ impl<K: Copy + Eq + Hash, V: Clone> LruCache<K, V> {
         Some(entry.value.clone())
     }
 
-    /// Adds a value that owns `bytes` bytes, and evicts entries until the cache is within its limit.
+    /// Adds a value that owns `bytes` bytes, and evicts entries until the cache is within its
+    /// limit.
     pub(super) fn insert(&mut self, key: K, value: V, bytes: usize) {
         self.remove(&key);
         let bytes = bytes + size_of::<(K, Entry<V>)>() + size_of::<(u64, K)>();

@@ -111,7 +111,7 @@ impl Reservation {
         self.permits.is_empty()
     }
 
-    /// The same bytes, which keep the reservation until the last reference to them is dropped.
+    /// Wraps `bytes` so that they hold the reservation until their last reference is dropped.
     pub(crate) fn attach(self: Arc<Self>, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Reserved { bytes, _reservation: self })
     }

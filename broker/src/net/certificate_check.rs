@@ -1,21 +1,22 @@
-//! Whether clients would believe the certificate that they are shown.
+//! Predicts whether clients will accept the broker's certificate, and suggests fixes.
 //!
-//! Owns: looking at it as the client's own verifier does, and words that say what to change. Never: refuses anything: clients of another
-//! kind may believe what ours do not.
+//! The checks are those of the Rust client's verifier. They produce only warnings, because other
+//! clients may be more lenient.
 
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls;
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
-/// A host that clients are told to connect to, with the key that says so.
+/// A host that is advertised to clients, with the configuration key that sets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ToldHost {
     pub(super) host: String,
     pub(super) key: String,
 }
 
-/// What clients would hold against this chain. Each is the rest of a sentence that begins with the certificate's file.
+/// Returns the reasons for which clients would reject this chain. Each completes a sentence that
+/// starts with the certificate's path.
 pub(super) fn objections(
     chain: &[CertificateDer<'_>],
     hosts: &[ToldHost],
@@ -26,7 +27,7 @@ pub(super) fn objections(
         Ok(parsed) => parsed,
         Err(error) => return vec![in_itself(&error)],
     };
-    // Which authorities clients trust is theirs to know. All that can be said here is whether the chain holds together.
+    // The clients' trusted CAs are unknown here, so only the chain's consistency is checked.
     let anchors: Vec<_> =
         chain.iter().filter_map(|link| anchor_from_trusted_cert(link).ok()).collect();
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
@@ -34,7 +35,7 @@ pub(super) fn objections(
     let judged =
         parsed.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None);
     let mut found = match judged {
-        // Authorities of one name are not told apart before a signature is looked at.
+        // A missing CA shows up as a bad signature if a certificate in the chain has the same name.
         Ok(_) | Err(Error::UnknownIssuer | Error::InvalidSignatureForPublicKey) => Vec::new(),
         Err(error) => vec![in_itself(&error)],
     };
@@ -56,7 +57,7 @@ pub(super) fn objections(
     found
 }
 
-/// What is wrong whatever the host is called.
+/// Describes a problem that does not depend on the host name.
 fn in_itself(error: &Error) -> String {
     match error {
         Error::CaUsedAsEndEntity => "is an authority's own certificate (CA:TRUE), as 'openssl req -x509' makes it, and clients do not believe a server that shows one: add -addext basicConstraints=critical,CA:FALSE, or sign another certificate with it".to_owned(),

@@ -1,21 +1,20 @@
-//! When a certificate ends, read from its DER.
-//!
-//! Owns: the few fields that stand before that date. Never: whether a certificate is any good; rustls decides that.
+//! Reads a certificate's expiry date from its DER encoding. Validation is left to rustls.
 
 const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-/// `[0]`, which holds the version; the first version of certificates has no such field.
+/// The tag `[0]` of the version field, which X.509 v1 certificates lack.
 const VERSION: u8 = 0xa0;
 
-/// The `notAfter` of a certificate (RFC 5280, 4.1), in seconds since 1970. `None` for what is no certificate.
+/// Returns a certificate's `notAfter` (RFC 5280, 4.1) in Unix seconds, or `None` if it is
+/// malformed.
 pub(super) fn certificate_end(certificate: &[u8]) -> Option<i64> {
     let (mut outer, _) = expect(certificate, SEQUENCE)?;
     let mut fields = take(&mut outer, SEQUENCE)?;
     if fields.first() == Some(&VERSION) {
         take(&mut fields, VERSION)?;
     }
-    // Serial number, algorithm of the signature, issuer.
+    // Skip the serial number, signature algorithm and issuer.
     for _ in 0..3 {
         element(fields).map(|(_, _, rest)| fields = rest)?;
     }
@@ -25,13 +24,13 @@ pub(super) fn certificate_end(certificate: &[u8]) -> Option<i64> {
     seconds(kind, date)
 }
 
-/// The first element of `der`: its tag, what it holds, and what follows it.
+/// Splits off the first element of `der`, and returns its tag, its content and the remaining bytes.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = der.split_first()?;
     let (&first, rest) = rest.split_first()?;
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
-        // The length stands in the next bytes. Certificates need no more than three.
+        // Long form: the next bytes hold the length. Certificates need at most three.
         0x81..=0x83 => {
             let (bytes, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
             (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
@@ -46,14 +45,14 @@ fn expect(der: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
     element(der).filter(|(tag, _, _)| *tag == wanted).map(|(_, held, rest)| (held, rest))
 }
 
-/// What the next element holds, which must have this tag; `der` goes on behind it.
+/// Returns the content of the next element, which must have this tag, and advances `der` past it.
 fn take<'a>(der: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
     let (held, rest) = expect(der, wanted)?;
     *der = rest;
     Some(held)
 }
 
-/// `YYMMDDHHMMSSZ` until 2049, `YYYYMMDDHHMMSSZ` from then on; certificates know no other forms.
+/// Parses the two date formats of certificates: `YYMMDDHHMMSSZ` until 2049, then `YYYYMMDDHHMMSSZ`.
 fn seconds(kind: u8, date: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(date).ok()?.strip_suffix('Z')?;
     let (year, text) = match kind {
@@ -76,7 +75,8 @@ fn seconds(kind: u8, date: &[u8]) -> Option<i64> {
     Some(((days * 24 + part(4)?) * 60 + part(6)?) * 60 + part(8)?)
 }
 
-/// Days from 1970-01-01 to a day of the Gregorian calendar. Years are counted from March, so that a leap day is a year's last.
+/// Returns the days from 1970-01-01 to a Gregorian date. Years are counted from March, which puts
+/// the leap day last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let months_since_march = (month + 9) % 12;
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_end_is_read_in_both_forms_of_a_date() {
-        // Each of `date -u -d YYYY-MM-DD +%s`.
+        // Expected values are from `date -u -d YYYY-MM-DD +%s`.
         let ends = [
             ((1999, 12, 31), 946_598_400),
             ((2024, 2, 29), 1_709_164_800),
@@ -115,7 +115,7 @@ mod tests {
         let whole = certificate(2030, 1, 1);
         assert_eq!(certificate_end(b""), None);
         assert_eq!(certificate_end(b"-----BEGIN CERTIFICATE-----"), None);
-        // Cut anywhere before the date, and with any byte of what stands before it changed, it must not panic.
+        // No truncation or corrupted byte may cause a panic.
         for length in 0..whole.len() {
             assert_eq!(certificate_end(&whole[..length]), None);
         }

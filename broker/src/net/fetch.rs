@@ -20,7 +20,7 @@ use super::proxy::Proxy;
 use super::tls::{Unusable, trusting};
 use super::url::redacted;
 
-/// Longest time for a response.
+/// Timeout of a request.
 const TIME_MAX: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 256 << 10;
 /// Web application firewalls reject requests without one.

@@ -1,7 +1,7 @@
-//! Permits for produce bytes that wait for their acknowledgement.
+//! Limits the produce bytes that await acknowledgement, per connection and per node.
 //!
-//! Owns: the two bounds, one a connection and one a node. Waiting for a permit means that the connection is not read, so
-//! the publisher feels it through HTTP/2 flow control. Never refuses: only the size of a batch does that.
+//! A connection that waits for a permit is not read, so flow control pushes back on the producer.
+//! These limits never reject a batch.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::metrics::{GaugeGuard, Metrics};
 
-/// A number of bytes that can be taken in parts.
+/// A semaphore that counts bytes.
 #[derive(Debug)]
 pub(crate) struct ByteBudget {
     semaphore: Arc<Semaphore>,
@@ -17,7 +17,7 @@ pub(crate) struct ByteBudget {
 }
 
 impl ByteBudget {
-    /// At most 4 GiB can be told apart; more is taken as that.
+    /// Creates a budget, capped at 4 GiB.
     pub(crate) fn new(bytes_max: u64) -> Self {
         let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
         let permits = usize::try_from(bytes_max).unwrap_or(Semaphore::MAX_PERMITS);
@@ -28,11 +28,11 @@ impl ByteBudget {
         u32::try_from(self.semaphore.available_permits()).is_ok_and(|left| left >= self.bytes_max)
     }
 
-    /// Waits for its turn; first come, first served, so that large batches are not passed by small ones for ever.
+    /// Waits for `bytes` in FIFO order, so that small batches cannot starve large ones.
     pub(crate) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        // More than there is at all would wait for ever.
+        // A request above the whole budget would wait forever.
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max);
-        // It fails only when the semaphore is closed, which nobody does.
+        // This fails only if the semaphore is closed, which never happens.
         Arc::clone(&self.semaphore).acquire_many_owned(bytes).await.ok()
     }
 
@@ -42,7 +42,7 @@ impl ByteBudget {
     }
 }
 
-/// The bounds that hold for one connection.
+/// The in-flight limits that apply to one connection.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     connection: ByteBudget,
@@ -50,7 +50,7 @@ pub(crate) struct InFlight {
     metrics: Arc<Metrics>,
 }
 
-/// Bytes in flight until this is dropped.
+/// Counts bytes as in flight until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlightPermit {
     _connection: Option<OwnedSemaphorePermit>,
@@ -59,7 +59,7 @@ pub(crate) struct InFlightPermit {
 }
 
 impl InFlight {
-    /// For a new connection.
+    /// Creates the limits of a new connection.
     pub(crate) fn new(
         connection_bytes_max: u64,
         node: Arc<ByteBudget>,
@@ -68,19 +68,19 @@ impl InFlight {
         Self { connection: ByteBudget::new(connection_bytes_max), node, metrics }
     }
 
-    /// Most bytes of this connection.
+    /// The connection's limit.
     pub(crate) fn connection_bytes_max(&self) -> u32 {
         self.connection.bytes_max
     }
 
-    /// Whether nothing of this connection waits for its answer.
+    /// Whether no batch of this connection awaits acknowledgement.
     pub(crate) fn is_idle(&self) -> bool {
         self.connection.is_untouched()
     }
 
-    /// Waits until both bounds have room.
+    /// Waits until both limits have room.
     pub(crate) async fn acquire(&self, bytes: usize) -> InFlightPermit {
-        // The connection's first: who waits for its own answers holds nothing of the node's.
+        // Connection first, so that a connection at its own limit holds none of the node's budget.
         let connection = self.connection.acquire(bytes).await;
         let node = self.node.acquire(bytes).await;
         let gauge = self.metrics.produce_in_flight(bytes as u64);

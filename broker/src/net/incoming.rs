@@ -1,6 +1,4 @@
-//! Accepting connections: TCP_NODELAY, TLS, the bound on how many, and what every connection carries along.
-//!
-//! Owns: the sockets until they close. Never: what is said on them.
+//! Accepts connections: TCP_NODELAY, TLS handshakes, the connection limit and per-connection state.
 
 use std::io;
 use std::pin::Pin;
@@ -25,30 +23,31 @@ use crate::access::password_cache::Fingerprint;
 use crate::cluster::NodeId;
 use crate::metrics::{GaugeGuard, Metrics};
 
-/// Pause after a failed accept (no file descriptors left, for example), so that it does not spin.
+/// Backoff after a failed accept, for example when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// TLS handshakes of one listener that go on at the same time; further connections wait to be accepted.
+/// Concurrent TLS handshakes per listener. Further connections wait in the accept queue.
 const HANDSHAKES_MAX: usize = 1_024;
 
-/// Longest TLS handshake.
+/// Timeout of a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// How long a connection may take to say what every client says first.
+/// How long a client has to send its protocol's first bytes.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 
-/// How connections of a door begin.
+/// The protocol-specific settings for the start of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opening {
-    /// What is spoken above TLS, for clients that ask (ALPN).
+    /// The ALPN protocol ID.
     pub(crate) protocol: &'static [u8],
-    /// Bytes that every client sends before anything else: one that does not is let go.
+    /// The bytes that a client must send within [`GREETING_MAX`], or be disconnected.
     pub(crate) greeting_bytes: usize,
-    /// What a client is told in plain text that cannot be served, so that its error says why.
+    /// Builds the message that a rejected plaintext client receives, so that it can report the
+    /// cause.
     pub(crate) farewell: fn() -> Vec<u8>,
 }
 
-/// What connections of one node share.
+/// The limits that all connections of a node share.
 #[derive(Debug)]
 pub(crate) struct ConnectionLimits {
     /// One permit for each connection that may be open.
@@ -57,30 +56,30 @@ pub(crate) struct ConnectionLimits {
     pub(crate) connection_bytes_max: u64,
     /// Produce bytes in flight on the node.
     pub(crate) node_bytes: Arc<ByteBudget>,
-    /// Where connections are counted.
+    /// The node's metrics.
     pub(crate) metrics: Arc<Metrics>,
-    /// Says that there are too many.
+    /// Throttles the log line about the connection limit.
     pub(crate) full: Seldom,
-    /// Says who does not get in.
+    /// Throttles the log line about failed handshakes.
     pub(crate) refused: Seldom,
 }
 
-/// What a request finds out about its connection, in its extensions.
+/// The state of a client connection, available in each request's extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// The bounds on its produce bytes.
+    /// The limits on its produce bytes.
     pub(crate) in_flight: Arc<InFlight>,
-    /// Its place among those of its user.
+    /// Its slot in the user's connection quota.
     pub(crate) seat: Arc<Seat>,
-    /// The address at its other end, for people.
+    /// The peer's IP address, as text.
     pub(crate) host: Arc<str>,
-    /// The user that the certificate at the other end names.
+    /// The user named in the client certificate.
     pub(crate) user: Option<Arc<str>>,
-    /// It came through the socket in the data directory, which only administrators can open.
+    /// Whether it came through the admin socket in the data directory.
     pub(crate) is_socket: bool,
-    /// Nobody on the way can read what is said: it is encrypted, or does not leave the machine.
+    /// Whether it is safe from eavesdropping: encrypted, or local to the machine.
     pub(crate) is_private: bool,
-    /// The password that its last request with one has proven.
+    /// The password that was last verified on this connection.
     pub(crate) password: Arc<Mutex<Option<Fingerprint>>>,
 }
 
@@ -92,10 +91,11 @@ impl Connection {
     }
 }
 
-/// Connections as they come in, each with what its requests find out about it. Boxed: all that serves them is compiled once for each type.
+/// A stream of accepted connections with their state. Boxed, because the code that serves them is
+/// compiled once per stream type.
 pub(crate) type Accepted<I> = BoxStream<'static, (I, Socket)>;
 
-/// An accepted connection; what counts it is dropped with it.
+/// An accepted connection. Dropping it releases its share of the connection limit.
 #[derive(Debug)]
 pub(crate) struct Socket {
     wire: PlainOrTls,
@@ -104,7 +104,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Waits for the first bytes of a connection in plain text, and says whether these are among them. They stay there to be read.
+    /// Peeks at the first bytes of a plaintext connection, and returns whether they equal `start`.
     pub(crate) async fn begins_with<const N: usize>(&self, start: &[u8; N]) -> bool {
         let PlainOrTls::Plain(stream) = &self.wire else { return false };
         let mut first = [0; N];
@@ -112,7 +112,8 @@ impl Socket {
     }
 }
 
-/// What a connection still has to say, and until when: a silent one must not keep its place for ever.
+/// The bytes that a new connection must still send, and the deadline. It keeps a silent client from
+/// holding a connection forever.
 #[derive(Debug)]
 struct Greeting {
     bytes_left: usize,
@@ -129,15 +130,15 @@ impl Greeting {
 /// Counts a connection for as long as it is open.
 type Counted = (OwnedSemaphorePermit, GaugeGuard);
 
-/// What a call between nodes finds out about its connection, in its extensions.
+/// The peer of a connection between nodes, available in each request's extensions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
-    /// The node that the certificate at the other end names; `None` in plain text.
+    /// The node named in the peer's certificate; `None` without TLS.
     pub(crate) node: Option<NodeId>,
 }
 
-/// Clients as they come in. Never ends and never fails: what fails is logged and the next one is waited for. A connection that
-/// takes its time over the TLS handshake does not keep others waiting.
+/// Accepts client connections. The stream never ends, and logs and skips failures. A slow TLS
+/// handshake does not delay other connections.
 pub(crate) fn from_clients(
     listener: TcpListener,
     limits: Arc<ConnectionLimits>,
@@ -172,8 +173,8 @@ pub(crate) fn from_clients(
     admitted.buffer_unordered(HANDSHAKES_MAX).filter_map(std::future::ready).boxed()
 }
 
-/// Administrators as they come in through the socket in the data directory. The file's mode lets nobody in but the broker's user and root, and the
-/// kernel says who it is.
+/// Accepts connections on the admin socket. The file mode and a check of the peer's UID admit only
+/// root and the broker's user.
 pub(crate) fn from_administrators(
     listener: UnixListener,
     limits: Arc<ConnectionLimits>,
@@ -210,7 +211,7 @@ pub(crate) fn from_administrators(
     accepted.boxed()
 }
 
-/// Other nodes as they come in, in the same way.
+/// Accepts connections from other nodes. Like [`from_clients`], it skips failures.
 pub(crate) fn from_nodes(
     listener: TcpListener,
     metrics: Arc<Metrics>,
@@ -239,7 +240,7 @@ pub(crate) fn from_nodes(
     begun.buffer_unordered(HANDSHAKES_MAX).filter_map(std::future::ready).boxed()
 }
 
-/// Who asks for health and metrics, in plain text and without a bound.
+/// Accepts connections for probes and metrics, without TLS or a connection limit.
 pub(crate) fn from_probes(listener: TcpListener) -> Accepted<()> {
     let open = |stream| Socket { wire: PlainOrTls::Plain(stream), greeting: None, _counted: None };
     accepted(listener).map(move |stream| ((), open(stream))).boxed()
@@ -259,13 +260,13 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
     })
 }
 
-/// The connection ready for use. The error is for people.
+/// Sets TCP_NODELAY and performs the TLS handshake, if any. The error is human-readable.
 async fn shake_hands(
     stream: TcpStream,
     acceptor: Option<TlsAcceptor>,
 ) -> Result<PlainOrTls, String> {
     if let Err(error) = stream.set_nodelay(true) {
-        // The connection may be gone already; reading from it will say so.
+        // The connection may be closed already; the first read will report that.
         tracing::debug!(%error, "TCP_NODELAY could not be set");
     }
     let Some(acceptor) = acceptor else { return Ok(PlainOrTls::Plain(stream)) };
@@ -277,7 +278,7 @@ async fn shake_hands(
     }
 }
 
-/// Counts a connection in, or closes it when there are too many.
+/// Counts a connection against the limit, or closes it if the limit is reached.
 fn admit(
     stream: TcpStream,
     limits: &ConnectionLimits,
@@ -293,7 +294,7 @@ fn admit(
             );
         });
         if is_plain && let Ok(mut stream) = stream.into_std() {
-            // A courtesy: the few bytes fit into the socket, or are not sent.
+            // Best effort: the write does not block.
             let _ = io::Write::write(&mut stream, &(opening.farewell)());
         }
         return None;

@@ -1,6 +1,4 @@
-//! Accepting connections, for every door: sockets, TLS, the bounds on how many there are, and who is at the other end.
-//!
-//! Owns: everything about a connection that does not depend on what is spoken on it. Never: requests.
+//! Protocol-independent networking: sockets, TLS, connection limits and peer identity.
 
 mod certificate_check;
 mod certificate_end;
@@ -34,7 +32,7 @@ pub(crate) use wire::PlainOrTls;
 
 use tokio::sync::watch;
 
-/// Completes when a switch is turned on. One whose owner is gone counts as on: there is nothing left to wait for.
+/// Completes when `switch` becomes true or its sender is dropped.
 pub(crate) async fn turned_on(switch: &mut watch::Receiver<bool>) {
     let _ = switch.wait_for(|is_on| *is_on).await;
 }

@@ -1,7 +1,4 @@
-//! Connections to addresses that are written as names.
-//!
-//! Owns: what a name means, also while nobody who knows answers, and that one dead address of several costs little. Never: what is said on
-//! a connection.
+//! DNS resolution for outgoing connections that tolerates resolver outages and dead addresses.
 
 use std::collections::HashMap;
 use std::io;
@@ -18,14 +15,14 @@ use hyper_util::client::legacy::connect::dns::Name;
 use parking_lot::Mutex;
 use tower::Service;
 
-/// Longest wait for what a name means: a resolver that finds its first server dead asks the second after 5 s.
+/// Timeout of a lookup. If its first server is down, a resolver tries the second after 5 s.
 const LOOKUP_MAX: Duration = Duration::from_secs(10);
-/// The same where the name is known from before.
+/// Timeout of a lookup for which a cached result exists.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
 
 type Found = io::Result<Vec<SocketAddr>>;
 
-/// Asks the machine's resolver, and remembers the last good answer of each name for when there is none.
+/// Uses the system's resolver, and falls back to a name's last successful result if a lookup fails.
 #[derive(Clone)]
 pub(crate) struct Names {
     look_up: fn(Name) -> BoxFuture<'static, Found>,
@@ -47,8 +44,8 @@ impl Names {
         Self { look_up, known: Arc::default() }
     }
 
-    /// Opens connections to what these names mean. If there are several addresses, each gets its share of `time_max`, and those of the other
-    /// family are tried beside them.
+    /// Returns a connector that uses this resolver. `time_max` is divided among a name's addresses,
+    /// and IPv4 and IPv6 are tried in parallel.
     pub(crate) fn connector(self, time_max: Duration) -> HttpConnector<Self> {
         let mut connector = HttpConnector::new_with_resolver(self);
         connector.set_nodelay(true);
@@ -101,7 +98,7 @@ mod tests {
 
     const TWICE: &str = "two-addresses";
 
-    /// `two-addresses` has two, the first of which is 127.0.0.2; nobody knows any other name.
+    /// A resolver that knows only `two-addresses`, as 127.0.0.2 and 127.0.0.3.
     fn names() -> Names {
         Names::by(|name| {
             let found = match name.as_str() {
@@ -112,7 +109,7 @@ mod tests {
         })
     }
 
-    /// Listens and lets nobody in: its queue is full, so that further callers get no answer at all.
+    /// Returns a listener with a full accept queue, so that further connection attempts hang.
     async fn silent(address: SocketAddr) -> (TcpListener, Vec<TcpStream>) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(address).unwrap();
@@ -147,7 +144,7 @@ mod tests {
         assert!(names.clone().find(name("gone")).await.is_err());
         names.known.lock().insert("gone".into(), known.clone());
         assert_eq!(names.clone().find(name("gone")).await.unwrap(), known);
-        // Whoever answers is believed.
+        // A successful lookup replaces the cached result.
         names.known.lock().insert(TWICE.into(), known.clone());
         assert_eq!(names.clone().find(name(TWICE)).await.unwrap().len(), 2);
         assert_eq!(names.known.lock()[TWICE].len(), 2);

@@ -1,11 +1,11 @@
-//! How many connections each user has.
+//! Counts each user's connections for the connection quota.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The place of a connection among those of its user: free again when the connection has ended.
+/// A connection's slot in its user's quota. Dropping it frees the slot.
 #[derive(Debug, Default)]
 pub(crate) struct Seat(Mutex<Option<Taken>>);
 
@@ -15,7 +15,7 @@ struct Taken {
     all: Arc<Seats>,
 }
 
-/// How many connections each has that is bounded.
+/// The number of connections of each user that has a limit.
 pub(crate) type Seats = Mutex<HashMap<String, u64>>;
 
 impl Drop for Taken {
@@ -31,7 +31,8 @@ impl Drop for Taken {
 }
 
 impl Seat {
-    /// Takes the place for somebody who may have `limit` of them; false if there is none left. Who has it keeps it.
+    /// Takes one of the `limit` slots of the user `by`, unless it holds one already. Returns false
+    /// if none is free.
     pub(crate) fn take(&self, by: &str, all: &Arc<Seats>, limit: u64) -> bool {
         let mut taken = self.0.lock();
         if taken.as_ref().is_some_and(|taken| taken.by == by) {

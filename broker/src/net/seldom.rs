@@ -1,4 +1,4 @@
-//! Saying what may happen all the time.
+//! Rate limiting for one frequent log message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use parking_lot::Mutex;
 
 use crate::env::Clock;
 
-/// Says something that may happen thousands of times a second, at most once a minute.
+/// Lets a log message through at most once a minute.
 #[derive(Debug)]
 pub(crate) struct Seldom {
     clock: Arc<dyn Clock>,
-    /// When it was said last, and how often it has happened since.
+    /// The time of the last log line, and the occurrences since.
     state: Mutex<(Option<Duration>, u64)>,
 }
 
@@ -22,7 +22,7 @@ impl Seldom {
         Self { clock, state: Mutex::default() }
     }
 
-    /// Counts once more, and has it said, with how often it happened, if the last time is long enough ago.
+    /// Counts an occurrence. If a log line is due, calls `how` with the count since the last one.
     pub(crate) fn say(&self, how: impl FnOnce(u64)) {
         let now = self.clock.monotonic();
         let times = {

@@ -1,6 +1,4 @@
-//! The life of accepted connections, whatever is spoken on them.
-//!
-//! Owns: that each is served as it comes, and that closing ends all. Never: accepts, or speaks.
+//! Runs accepted connections of any protocol, and drains them at shutdown.
 
 use std::pin::pin;
 
@@ -11,8 +9,8 @@ use tokio::task::JoinSet;
 
 use super::{Accepted, Socket, turned_on};
 
-/// Serves connections as they come in, until closing: then none is accepted any more, and those there are are waited for. If this is dropped they
-/// end at once.
+/// Serves each connection in its own task. Once `closing` is set, stops accepting and waits for the
+/// open connections. Dropping the future aborts them.
 pub(crate) async fn serve_each<I, F>(
     mut sockets: Accepted<I>,
     mut closing: watch::Receiver<bool>,
@@ -24,20 +22,21 @@ pub(crate) async fn serve_each<I, F>(
     loop {
         let socket = tokio::select! {
             () = turned_on(&mut closing) => break,
-            // What has ended is let go.
+            // Reap finished tasks.
             Some(_) = connections.join_next() => continue,
             socket = sockets.next() => socket,
         };
         let Some(socket) = socket else { break };
-        // Boxed, the connections of all doors are one type of task.
+        // Boxed, so that all protocols share one task type.
         connections.spawn(serve(socket).boxed());
     }
-    // Whoever comes now is refused at once, instead of waiting for nothing.
+    // Close the listener, so that new clients are refused instead of left waiting.
     drop(sockets);
     while connections.join_next().await.is_some() {}
 }
 
-/// Lets a connection of HTTP run to its end: from closing on, to that of the requests it is at.
+/// Drives an HTTP connection to completion. Once `closing` is set, it finishes only the requests in
+/// flight.
 pub(crate) async fn run_http<C>(connection: C, mut closing: watch::Receiver<bool>)
 where
     C: GracefulConnection,

@@ -1,6 +1,7 @@
-//! TLS: files with certificates and keys, made into what connections are accepted and opened with.
+//! Builds TLS configurations from certificate and key files, and reloads them when the files
+//! change.
 //!
-//! Owns: reading those files, at the start and whenever they change, every check on them, and which node a certificate names. Never: sockets.
+//! Also extracts the node or user that a certificate identifies.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -26,13 +27,13 @@ use crate::config::{Config, DEFAULT_LISTENER, InternalTlsSection, TlsSection};
 use crate::env::Tasks;
 use crate::metrics::Metrics;
 
-/// What gRPC speaks above TLS.
+/// The ALPN protocol ID of HTTP/2, which gRPC uses.
 const ALPN_H2: &[u8] = b"h2";
 
-/// How a certificate names a node: a subject alternative name of the kind URI that goes on with the node's id.
+/// The prefix of the URI subject alternative name that identifies a node. The node ID follows.
 const NODE_URI: &str = "highwater://node/";
 
-/// A certificate or a file that cannot be used: the key to look at, and what is wrong.
+/// An unusable TLS file: its configuration key, and the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Unusable {
     key: &'static str,
@@ -51,7 +52,7 @@ impl From<Unusable> for StartError {
     }
 }
 
-/// A file, by the key that names it.
+/// A file and the configuration key that specifies it.
 #[derive(Clone, Debug)]
 struct NamedFile {
     key: &'static str,
@@ -77,7 +78,7 @@ impl NamedFile {
         )
     }
 
-    /// The certificates in this content of the file, at least one.
+    /// Parses the certificates in the file's `content`. Fails if there are none.
     fn certificates(&self, content: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
         let all = pem::certificates(content).map_err(|why| self.unusable(why))?;
         Ok(all.into_iter().map(|block| CertificateDer::from(block.der)).collect())
@@ -85,7 +86,7 @@ impl NamedFile {
 
     fn private_key(&self, content: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
         let key = pem::private_key(content).map_err(|why| self.unusable(why))?;
-        // What the library says of a key may repeat it.
+        // The library's error could contain key material.
         PrivateKeyDer::from_pem_slice(key.to_pem().as_bytes())
             .map_err(|_| self.unusable("holds a private key that cannot be read"))
     }
@@ -103,7 +104,7 @@ impl NamedFile {
     }
 }
 
-/// What connections to servers elsewhere are opened with: they are believed by the authorities in this file, or by the system's.
+/// Returns a connector for external servers that trusts the CAs in a file, or else the system's.
 pub(super) fn trusting(
     key: &'static str,
     authorities: Option<&Path>,
@@ -130,7 +131,7 @@ pub(super) fn trusting(
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// The files of one side.
+/// The files of one TLS configuration.
 #[derive(Clone, Debug)]
 struct Files {
     certificate: NamedFile,
@@ -138,7 +139,7 @@ struct Files {
     authority: Option<NamedFile>,
 }
 
-/// What the files held when they were last read.
+/// The contents of [`Files`].
 #[derive(PartialEq, Eq)]
 struct Contents {
     certificate: Vec<u8>,
@@ -155,13 +156,14 @@ impl Files {
         })
     }
 
-    /// When the certificate ends, in seconds since 1970.
+    /// Returns the certificate's expiry in Unix seconds.
     fn expires(&self, contents: &Contents) -> Option<i64> {
         let chain = self.certificate.certificates(&contents.certificate).ok()?;
         certificate_end(chain.first()?)
     }
 
-    /// What connections are accepted with. With an authority, the other side must show a certificate of it.
+    /// Builds the server configuration. With a CA file, peers must present a certificate from that
+    /// CA.
     fn server(&self, contents: &Contents) -> Result<ServerConfig, Unusable> {
         let provider = provider();
         let roots = match (&self.authority, &contents.authority) {
@@ -196,7 +198,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// What was made of files, and is made again when they change. What cannot be used changes nothing.
+/// A value that is built from files and rebuilt when they change. Invalid files leave it unchanged.
 struct Watched<T> {
     files: Files,
     make: fn(&Files, &Contents) -> Result<T, Unusable>,
@@ -204,11 +206,11 @@ struct Watched<T> {
     last: Mutex<LastLook>,
 }
 
-/// What a look at the files has to be compared with.
+/// The state that the next reload compares the files with.
 struct LastLook {
-    /// What is held was made of this.
+    /// The contents from which the current value was built.
     contents: Contents,
-    /// Why what the files hold now is not used.
+    /// Why the last reload failed, if it did.
     refused: Option<Unusable>,
 }
 
@@ -226,12 +228,13 @@ impl<T: Clone> Watched<T> {
         self.held.read().clone()
     }
 
-    /// When the certificate in use ends.
+    /// Returns the expiry of the certificate in use.
     fn expires(&self) -> Option<i64> {
         self.files.expires(&self.last.lock().contents)
     }
 
-    /// Looks at the files. They are tried again at every look for as long as they are refused: a certificate may not be valid yet.
+    /// Reloads the files if they have changed. Rejected files are retried every time, because a
+    /// certificate may become valid later.
     fn look(&self, fits: impl FnOnce(&T) -> Result<(), Unusable>) -> Look {
         let mut last = self.last.lock();
         let contents = match self.files.read() {
@@ -261,35 +264,35 @@ impl<T: Clone> Watched<T> {
     }
 }
 
-/// What a look at the files came to.
+/// The outcome of a reload.
 enum Look {
     Same,
-    /// What the files hold is in use now; the certificate's path.
+    /// The new files are in use. Holds the certificate's path.
     Changed(PathBuf),
-    /// The files cannot be used, what was held is; `is_new` unless the last look said the same.
+    /// The files are invalid and the old value stays in use. `is_new` is false if the last reload
+    /// failed in the same way.
     Refused {
         why: Unusable,
         is_new: bool,
     },
 }
 
-/// What connections are accepted and opened with. Follows the files for as long as [`Certificates::keep_up`] runs.
+/// A node's TLS configurations. They track their files while [`Certificates::keep_up`] runs.
 #[derive(Clone)]
 pub(crate) struct Certificates {
-    /// For clients; `None`: in plain text.
+    /// For client connections; `None` without TLS.
     pub(crate) clients: Option<Arc<ClientTls>>,
-    /// For other nodes; `None`: in plain text.
+    /// For connections between nodes; `None` without TLS.
     pub(crate) nodes: Option<Arc<NodeTls>>,
 }
 
 impl Certificates {
-    /// Reads the files that the configuration names.
+    /// Reads the configured files.
     pub(crate) fn load(config: &Config) -> Result<Self, Unusable> {
         Ok(Self { clients: ClientTls::load(config)?, nodes: NodeTls::load(config)? })
     }
 
-    /// Looks at the files again and again: connections from then on are accepted and opened with what they hold, those that stand go
-    /// on. Never ends.
+    /// Reloads the files periodically, forever. Changes apply only to new connections.
     pub(crate) async fn keep_up(self, pause: Duration, tasks: Tasks, metrics: Arc<Metrics>) {
         if self.clients.is_none() && self.nodes.is_none() {
             std::future::pending::<()>().await;
@@ -319,7 +322,7 @@ impl Certificates {
         }
     }
 
-    /// Says what clients would hold against the certificate that they are shown.
+    /// Logs the reasons for which clients would reject the certificate.
     fn warn(&self) {
         for warning in self.clients.iter().flat_map(|tls| tls.objections()) {
             tracing::warn!("{warning}");
@@ -343,10 +346,10 @@ impl Certificates {
     }
 }
 
-/// What client connections are accepted with.
+/// The TLS configuration for client connections.
 pub(crate) struct ClientTls {
     server: Watched<Arc<ServerConfig>>,
-    /// Where clients are told to connect to.
+    /// The hosts that are advertised to clients.
     told: Vec<ToldHost>,
 }
 
@@ -363,7 +366,7 @@ impl ClientTls {
         Ok(Some(Arc::new(Self { server: Watched::load(files, make)?, told: told_hosts(config) })))
     }
 
-    /// What clients would hold against the certificate in use.
+    /// Returns the reasons for which clients would reject the certificate in use.
     fn objections(&self) -> Vec<String> {
         let file = &self.server.files.certificate;
         let chain = file.certificates(&self.server.last.lock().contents.certificate);
@@ -371,7 +374,7 @@ impl ClientTls {
         found.into_iter().map(|why| file.unusable(why).to_string()).collect()
     }
 
-    /// For the next connection, on which this protocol is spoken.
+    /// Returns an acceptor with the current certificate that offers `protocol` through ALPN.
     pub(super) fn acceptor(&self, protocol: &'static [u8]) -> TlsAcceptor {
         let held = self.server.held();
         if held.alpn_protocols.iter().any(|known| known == protocol) {
@@ -383,7 +386,7 @@ impl ClientTls {
     }
 }
 
-/// The hosts that the encrypted listeners tell clients, as far as they are known before anything is bound.
+/// Returns the hosts that the TLS listeners advertise, as far as they are known before binding.
 fn told_hosts(config: &Config) -> Vec<ToldHost> {
     let encrypted =
         config.client_listeners().into_iter().filter(|(name, ..)| !config.is_plain(name));
@@ -404,23 +407,24 @@ fn told_hosts(config: &Config) -> Vec<ToldHost> {
     told
 }
 
-/// What clients would hold against the certificate that the configuration names for them, for people; nothing if it cannot be used at all.
+/// Returns human-readable reasons for which clients would reject the configured certificate. Empty
+/// if TLS is off or the certificate cannot be loaded.
 pub fn certificate_warnings(config: &Config) -> Vec<String> {
     let clients = ClientTls::load(config).ok().flatten();
     clients.map(|clients| clients.objections()).unwrap_or_default()
 }
 
-/// What connections between nodes are accepted and opened with: each side shows a certificate of the authority, which says
-/// which node it is.
+/// Mutual TLS between nodes. Each side presents a certificate from the cluster's CA that contains
+/// its node ID.
 pub(crate) struct NodeTls {
     node: NodeId,
     ends: Watched<Ends>,
 }
 
-/// Both ends of a connection as this node holds them.
+/// This node's server and client configurations.
 #[derive(Clone)]
 struct Ends {
-    /// The node that the certificate names.
+    /// The node ID in the certificate.
     node: NodeId,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -452,31 +456,31 @@ impl NodeTls {
         })
     }
 
-    /// The node that the certificate names: this one.
+    /// This node's ID, according to its certificate.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
 
-    /// For the next connection from another node.
+    /// Returns an acceptor with the current certificate.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.ends.held().server)
     }
 
-    /// For the next connection to another node.
+    /// Returns a connector with the current certificate.
     pub(crate) fn connector(&self) -> TlsConnector {
         TlsConnector::from(self.ends.held().client)
     }
 }
 
 impl Files {
-    /// Both ends of connections between nodes.
+    /// Builds the server and client configurations for connections between nodes.
     fn ends(&self, contents: &Contents) -> Result<Ends, Unusable> {
         let server = self.server(contents)?;
         let chain = self.certificate.certificates(&contents.certificate)?;
         let key = self.key.private_key(&contents.key)?;
         let roots = match (&self.authority, &contents.authority) {
             (Some(file), Some(content)) => file.roots(content)?,
-            // Between nodes there is always one.
+            // Unreachable: TLS between nodes always has a CA file.
             _ => Arc::new(RootCertStore::empty()),
         };
         let unusable = |error: rustls::Error| {
@@ -487,7 +491,7 @@ impl Files {
         };
         let node = node_of(own).map_err(|why| self.certificate.unusable(why))?;
         let verifier = NodeVerifier { roots: Arc::clone(&roots), provider: provider() };
-        // What every other node will check, as a client's certificate and as a server's, is found out here first.
+        // Fail early on what other nodes would reject, in the server role and in the client role.
         verifier.verify_chain(own, intermediates, UnixTime::now()).map_err(unusable)?;
         WebPkiClientVerifier::builder_with_provider(roots, provider())
             .build()
@@ -502,13 +506,14 @@ impl Files {
             .with_client_auth_cert(chain, key)
             .map_err(unusable)?;
         client.alpn_protocols = vec![ALPN_H2.to_vec()];
-        // A node is known by its certificate, not by the name of the host that it runs on.
+        // A node is identified by its certificate, not by its host name.
         client.enable_sni = false;
         Ok(Ends { node, server: Arc::new(server), client: Arc::new(client) })
     }
 }
 
-/// Which node a certificate names. The error is the rest of a sentence that begins with the certificate.
+/// Returns the node ID in a certificate. The error completes a sentence whose subject is the
+/// certificate.
 pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String> {
     let parsed = EndEntityCert::try_from(certificate)
         .map_err(|error| format!("is not a certificate that can be read: {error:?}"))?;
@@ -521,10 +526,11 @@ pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String
     }
 }
 
-/// How a certificate names a user.
+/// The prefix of the URI subject alternative name that identifies a user.
 const USER_URI: &str = "highwater://user/";
 
-/// Which user a certificate names; none if it names several, or none: then it is a way through the door, and goes with any other proof.
+/// Returns the user that a certificate identifies. A certificate with no user or several only
+/// admits the connection, and can be combined with any other credential.
 pub(super) fn user_of(certificate: &CertificateDer<'_>) -> Option<String> {
     let parsed = EndEntityCert::try_from(certificate).ok()?;
     let mut names = parsed.valid_uri_names().filter_map(|uri| uri.strip_prefix(USER_URI));
@@ -532,8 +538,9 @@ pub(super) fn user_of(certificate: &CertificateDer<'_>) -> Option<String> {
     names.next().is_none().then(|| name.to_owned())
 }
 
-/// Believes every certificate of the authorities that names a node. Which node it must be is the dialer's to check: addresses may
-/// change, and a node that founds or joins a cluster does not know who is behind one.
+/// Accepts any certificate from a trusted CA that contains a node ID. The dialer checks the ID
+/// itself: addresses may change, and a node that bootstraps or joins a cluster does not yet know
+/// which node has which address.
 #[derive(Debug)]
 struct NodeVerifier {
     roots: Arc<RootCertStore>,

@@ -1,6 +1,4 @@
-//! The bytes of a connection, in plain text or encrypted.
-//!
-//! Owns: that difference, and who is at the other end. Never: opening or accepting.
+//! A byte stream with or without TLS, and the identity in the peer's certificate.
 
 use std::io;
 use std::pin::Pin;
@@ -14,17 +12,18 @@ use tokio_rustls::TlsStream;
 use super::tls::{node_of, user_of};
 use crate::cluster::NodeId;
 
-/// The bytes of a connection, as they are or encrypted.
+/// A TCP, TLS or Unix stream.
 #[derive(Debug)]
 pub(crate) enum PlainOrTls {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
-    /// On this machine, through a file.
+    /// A connection to the admin socket.
     Unix(UnixStream),
 }
 
 impl PlainOrTls {
-    /// The node that the other side's certificate names, which has been verified; `None` in plain text. The error is for people.
+    /// Returns the node ID in the peer's verified certificate, or `None` without TLS. The error is
+    /// human-readable.
     pub(crate) fn node(&self) -> Result<Option<NodeId>, String> {
         let Self::Tls(stream) = self else { return Ok(None) };
         let (_, state) = stream.get_ref();
@@ -35,7 +34,7 @@ impl PlainOrTls {
 }
 
 impl PlainOrTls {
-    /// The user that the other side's certificate names, which has been verified.
+    /// Returns the user in the peer's verified certificate.
     pub(crate) fn user(&self) -> Option<Arc<str>> {
         let Self::Tls(stream) = self else { return None };
         let (_, state) = stream.get_ref();

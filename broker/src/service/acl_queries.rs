@@ -10,7 +10,7 @@ use crate::access::rights::{Operation, Rights};
 use crate::access::{Access, Principal, Resource, Right};
 use crate::error::BrokerError;
 
-/// Checks in one call.
+/// Maximum number of checks per request.
 const CHECKS_MAX: usize = 1_000;
 
 /// An operation of any principal to evaluate.

@@ -36,7 +36,7 @@ impl Service {
     }
 }
 
-/// Whether what a sender says about itself can be relied on, or need not be.
+/// Whether a sender's claimed identity can be trusted, or does not matter.
 fn is_trusted(auth: AuthState, is_certified: bool, is_loopback: bool) -> bool {
     is_certified || is_loopback || matches!(auth, AuthState::Open | AuthState::Observe)
 }

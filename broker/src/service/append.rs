@@ -1,6 +1,6 @@
-//! From a client's batch to a ticket: the checks, the permits and the hand-over to the replica. Both ways of producing share it.
+//! Validates a batch, acquires in-flight permits and queues the batch at its replica.
 //!
-//! Owns: what a broker looks at before anything is written. Never: answers.
+//! Streaming and unary produce requests share this path.
 
 use std::time::Duration;
 
@@ -22,24 +22,25 @@ use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle};
 use crate::traces;
 
-/// Wait for durability when the client does not say, in milliseconds.
+/// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
 
-/// What Kafka counts to a batch beside what its limit is about: 1,048,588 there is 1 MiB here.
+/// The bytes that Kafka's batch size limit adds to ours: 1,048,588 there is 1 MiB here.
 const KAFKA_OVERHEAD_BYTES: usize = 12;
 
-/// Largest record that is taken in a batch of Kafka's, where the limit is one of whole, compressed batches: one that all our readers can be sent.
+/// The largest record in a batch from a Kafka client. Kafka limits only whole, compressed batches;
+/// this limit ensures that every reader can receive the record.
 pub(super) const ADOPTED_RECORD_BYTES_MAX: usize = 3 << 20;
 
-/// Whose rules a batch follows.
+/// The source of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Customs {
-    /// Those of our clients: each field is what it says.
+    /// A native client. The batch is validated without corrections.
     Ours,
-    /// Those of Kafka's clients: some fields are corrected, and limits apply to batches. With
-    /// `may_resume`, a producer that the partition may have forgotten continues its sequence.
+    /// A Kafka client. Some fields are corrected, and limits apply to whole batches. With
+    /// `may_resume`, a producer whose state the partition may have lost continues its sequence.
     Kafkas { may_resume: bool },
-    /// As ours; what the broker writes on its own account, into topics that are closed to everybody else.
+    /// The broker itself. Validated like a native batch, but may target an internal topic.
     Brokers,
 }
 
@@ -49,14 +50,14 @@ pub(crate) struct Enqueued {
     records: u32,
     bytes: u64,
     acks: v1::Acks,
-    /// By the node's monotonic clock.
+    /// The deadline, on the node's monotonic clock.
     expires_at: Duration,
     _permit: InFlightPermit,
     handle: PartitionHandle,
 }
 
 impl Enqueued {
-    /// Whether it is as durable as asked for already: this very thread has seen to it.
+    /// Whether the append has already completed, on the calling thread.
     pub(crate) fn is_done(&self) -> bool {
         self.ticket.is_done()
     }
@@ -152,8 +153,9 @@ impl Service {
         let (batch, header) =
             self.checked(&topic.name, &handle, produce.batch, &config, customs).await?;
         let bytes = batch.len();
-        // Who sends the next batch before it has heard of the last is not in a hurry for this one alone: the syncer gathers them. This
-        // thread would sync each by itself, while the answers, and the readers that it has woken, wait for their turn.
+        // A producer that pipelines batches gains more from group commit than from an inline fsync.
+        // This thread would sync each batch separately, delaying responses and the readers that it
+        // has woken.
         let stay = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, customs);
@@ -180,7 +182,7 @@ impl Service {
         }
     }
 
-    /// Waits until a batch is as durable as asked for, or its time is up.
+    /// Waits until a batch has reached the requested durability, or its timeout expires.
     pub(crate) async fn wait_for_append(
         &self,
         enqueued: Enqueued,
@@ -210,7 +212,7 @@ impl Service {
         })
     }
 
-    /// The batch as it will be stored: checked in every byte, with the topic's codec if that has one.
+    /// Validates a batch, and recompresses it if the topic has a different codec.
     async fn checked(
         &self,
         topic: &str,
@@ -260,7 +262,8 @@ fn check(
     }
 }
 
-/// The same records with another codec; producer and sequence stay, so that a retry is recognised.
+/// Re-encodes a batch with another codec. Producer ID and sequence are kept, so that a retry is
+/// still deduplicated.
 ///
 /// The batch has been validated, so it decompresses within the limit of the caller's slot.
 fn recompressed(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), BrokerError> {
@@ -285,7 +288,7 @@ fn recompressed(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader)
     Ok((bytes, header))
 }
 
-/// Refuses what is too large before anything is done with it.
+/// Rejects an oversized batch.
 fn check_batch_bytes(bytes: usize) -> Result<(), BrokerError> {
     if bytes <= BATCH_BYTES_MAX {
         return Ok(());

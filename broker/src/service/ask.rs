@@ -1,8 +1,8 @@
-//! Questions to services: who gets them, on whichever node that is, and what comes of them.
+//! Request/reply between services: routes a request (a "question" in the API) to an instance.
 //!
-//! A question never enters the log. It goes to an instance that answers through this node if there is one with room, else to another node, which
-//! passes it on to nobody else. Owns: that way, its limits and its end. Never: hands a question out a second time unless the asker says that this
-//! does no harm.
+//! Requests never enter a log. A request goes to an instance connected to this node if one has
+//! capacity, and otherwise to another node, which does not forward it again. It is delivered a
+//! second time only if the client marks it as idempotent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,24 +26,24 @@ use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
 
-/// How long an asker waits who does not say, and at most.
+/// The default and maximum timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
-/// Instances that are asked at the same time for one question to all.
+/// Concurrent deliveries of one broadcast request.
 const ASKED_AT_ONCE: usize = 1_000;
-/// Questions that an instance takes at once, unless it says how many, and at most.
+/// The default and maximum number of concurrent requests per instance.
 const QUESTIONS: u32 = 16;
 const QUESTIONS_MAX: u32 = 1_000;
-/// Pauses between two looks for room on other nodes.
+/// The initial and maximum backoff between attempts to find capacity on other nodes.
 const LOOK_FIRST: Duration = Duration::from_millis(5);
 const LOOK_MAX: Duration = Duration::from_millis(100);
-/// Attribute of an instance that answers questions: the node that it does so through.
+/// The instance attribute that holds the ID of the node it is connected to.
 const NODE: &str = "highwater.node";
-/// Heartbeats that the broker sends for an instance in the time of its lease.
+/// Lease renewals per lease period.
 const RENEWALS: u32 = 3;
-/// The lease of an instance: what a crash of its node leaves behind is gone after that.
+/// The lease of an instance. It removes the registration if the instance's node crashes.
 const LEASE_MS: u32 = 10_000;
-/// Longest wait for the cluster to hear that an instance has gone.
+/// Timeout for deregistering an instance.
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 
 fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
@@ -59,7 +59,7 @@ fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
     }
 }
 
-/// An instance that [`Service::begin_answering`] has authorized and registered.
+/// An instance that [`Service::register_responder`] has authorized and registered.
 pub(crate) struct Announced(v1::ServiceInstance);
 
 impl Announced {
@@ -77,7 +77,7 @@ pub(crate) struct AskPermit<'a> {
 }
 
 impl AskPermit<'_> {
-    /// Asks one instance of a service.
+    /// Sends the request to one instance of the service.
     pub(crate) async fn ask(self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let Self { service, principal, deposit } = self;
         service.settle(deposit, || question.encoded_len() as u64);
@@ -86,14 +86,14 @@ impl AskPermit<'_> {
         let answer = service.ask_any(question).await?;
         let bytes = answer.encoded_len() as u64;
         if service.pay(principal, Limit::ConsumeBytes, bytes).await.is_err() {
-            // The question has been handled, so the error must not invite a retry.
+            // The request has been handled, so the error must not invite a retry.
             return Err(BrokerError::NoAnswer { service: name }.into());
         }
         Ok(answer)
     }
 
-    /// Asks all instances that are there now. The stream holds the answers as they arrive, and then
-    /// the end. It is cut short if the principal's access is revoked.
+    /// Sends the request to all current instances. The stream yields the replies as they arrive,
+    /// then an end marker. It is cut short if the principal's access is revoked.
     pub(crate) async fn ask_all(
         self,
         question: v1::AskRequest,
@@ -101,7 +101,8 @@ impl AskPermit<'_> {
     ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
         service.settle(self.deposit, || question.encoded_len() as u64);
-        // Answers cannot wait, because their timeout runs. They delay the next question instead.
+        // Replies cannot be throttled while their timeout runs. They delay the next request
+        // instead.
         service.pay(&principal, Limit::ConsumeBytes, 0).await?;
         service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());
@@ -113,8 +114,8 @@ impl AskPermit<'_> {
 }
 
 impl Service {
-    /// Authorizes one request to the service `name`, and waits until the principal's quota admits a
-    /// question of `bytes`, if that size is known.
+    /// Authorizes one request to the service `name`, and waits until the principal's quota admits
+    /// `bytes`, if that size is known.
     pub(crate) async fn begin_ask<'a>(
         self: &'a Arc<Self>,
         principal: &'a Principal,
@@ -129,7 +130,7 @@ impl Service {
     async fn ask_any(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let timeout = check(&question)?;
         let until = self.clock.monotonic() + timeout;
-        // Whether somebody may have got it.
+        // Whether an instance may have received the request.
         let is_out = AtomicBool::new(false);
         let asking = async {
             let _asker = self.askers.take(&question).await?;
@@ -141,7 +142,7 @@ impl Service {
         }
     }
 
-    /// Looks for an instance with room, here and then elsewhere, until one has answered.
+    /// Tries instances with capacity, first on this node and then on others, until one replies.
     async fn ask_until(
         &self,
         question: &v1::AskRequest,
@@ -173,7 +174,7 @@ impl Service {
                 match self.ask_at(node, question.clone(), "", until).await {
                     Ok(answer) => return Ok(answer),
                     Err(error) => match error.reason() {
-                        // Nobody has got it.
+                        // No instance has received the request.
                         "BUSY" => is_somebody_there = true,
                         "NO_RESPONDERS" => {}
                         "RESPONDER_LOST" if question.idempotent => {
@@ -199,7 +200,8 @@ impl Service {
         until.saturating_sub(self.clock.monotonic())
     }
 
-    /// Gives a question to an instance at another node: to this one, or to any if `id` is empty.
+    /// Forwards a request to the instance `id` on another node, or to any instance there if `id` is
+    /// empty.
     async fn ask_at(
         &self,
         node: NodeId,
@@ -214,13 +216,13 @@ impl Service {
         let request =
             internal::ForwardAskRequest { question: Some(question), instance_id: id.to_owned() };
         self.calls.forward_ask(&address, request).await.map_err(|error| match error {
-            // It may have handed it out before it went.
+            // The node may have delivered the request before it became unreachable.
             PeerError::Unreachable { .. } => BrokerError::ResponderLost { service }.into(),
             refused => from_peer(refused),
         })
     }
 
-    /// A question that another node has taken: it ends here.
+    /// Delivers a request that another node forwarded. It is not forwarded again.
     pub(crate) async fn ask_here(
         &self,
         request: internal::ForwardAskRequest,
@@ -252,7 +254,7 @@ impl Service {
         outcome.unwrap_or_else(|_late| Err(late(service(), is_out.load(Ordering::Relaxed))))
     }
 
-    /// The other nodes through which instances of a service answer, in another order each time.
+    /// Returns the other live nodes with instances of a service, rotated to spread the load.
     fn nodes_that_answer(&self, service: &str) -> Result<Vec<NodeId>, BrokerError> {
         let mut nodes: Vec<NodeId> = self.elsewhere(service)?.values().copied().collect();
         nodes.sort_unstable();
@@ -265,11 +267,11 @@ impl Service {
         Ok(nodes)
     }
 
-    /// The instances that answer through other nodes.
+    /// Returns the instances that are connected to other nodes.
     fn elsewhere(&self, service: &str) -> Result<LiteMap<String, NodeId>, BrokerError> {
         let registry = match self.registry() {
             Ok(registry) => registry,
-            // Who answers here can be asked before the node knows all others.
+            // Local instances are usable before this node has caught up with the registry.
             Err(_) if !self.responders.ids(service).is_empty() => return Ok(LiteMap::new()),
             Err(error) => return Err(error),
         };
@@ -324,7 +326,7 @@ impl Service {
         }))
     }
 
-    /// Asks one of those that are all asked.
+    /// Delivers a broadcast request to one instance.
     async fn ask_one(
         &self,
         node: NodeId,
@@ -340,7 +342,7 @@ impl Service {
         Ok(answer_of(pending.ok_or_else(nobody)?, question.service.clone()).await?)
     }
 
-    /// Takes in an instance that answers through a stream of this node, and announces it.
+    /// Registers an instance that serves requests over a stream to this node.
     pub(crate) async fn begin_answering(
         &self,
         principal: &Principal,
@@ -366,7 +368,7 @@ impl Service {
         Ok((line, Announced(instance)))
     }
 
-    /// Keeps an instance announced, for ever.
+    /// Renews an instance's lease forever, and registers it again if the lease has expired.
     pub(crate) async fn keep_announced(&self, Announced(instance): &Announced) {
         let pause = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
         let (service, id) = (instance.service.clone(), instance.id.clone());
@@ -387,7 +389,7 @@ impl Service {
         }
     }
 
-    /// Takes an instance out of the registry, unless it answers through another node by now.
+    /// Deregisters an instance, unless it has reconnected to another node.
     pub(crate) async fn end_answering(&self, Announced(instance): &Announced) {
         let leaving = self.node.end_instance(instance);
         if !matches!(tokio::time::timeout(FAREWELL_MAX, leaving).await, Ok(Ok(()))) {
@@ -401,7 +403,7 @@ async fn answer_of(pending: Pending, service: String) -> Result<v1::AskResponse,
     pending.answer().await.unwrap_or(Err(BrokerError::ResponderLost { service }))
 }
 
-/// The time is over: what that means depends on whether somebody has got the question.
+/// Returns the error for a timeout, which depends on whether an instance may have the request.
 fn late(service: String, is_out: bool) -> BrokerError {
     match is_out {
         true => BrokerError::NoAnswer { service },

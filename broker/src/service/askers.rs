@@ -1,4 +1,4 @@
-//! Room for those who ask, and wait for an answer.
+//! Limits the service requests that wait for a reply on this node.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::error::BrokerError;
 use crate::net::ByteBudget;
 
-/// Askers that wait at a node.
+/// Maximum number of pending requests.
 const ASKERS_MAX: usize = 10_000;
-/// Bytes of their questions.
+/// Maximum total size of their payloads.
 const ASKED_BYTES_MAX: u64 = 64 << 20;
 
-/// Room for those who wait for an answer.
+/// The limits on pending requests.
 #[derive(Debug)]
 pub(super) struct Askers {
     places: Arc<Semaphore>,
@@ -30,20 +30,20 @@ impl Default for Askers {
 }
 
 impl Askers {
-    /// A place for somebody who asks this service, if there is one.
+    /// Takes a slot for a request, or fails with `BUSY`.
     pub(super) fn place(&self, service: &str) -> Result<OwnedSemaphorePermit, BrokerError> {
         let place = Arc::clone(&self.places).try_acquire_owned();
         place.map_err(|_| BrokerError::Busy { service: service.to_owned() })
     }
 
-    /// Takes a question in; refuses it if too many wait already.
+    /// Takes a slot, then waits until the payload fits into the byte limit.
     pub(super) async fn take(&self, question: &v1::AskRequest) -> Result<Asker, BrokerError> {
         let place = self.place(&question.service)?;
         Ok(Asker { _place: place, _bytes: self.bytes.acquire(question.value.len()).await })
     }
 }
 
-/// A question that was taken, until this is dropped.
+/// Counts a request as pending until it is dropped.
 pub(super) struct Asker {
     _place: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,

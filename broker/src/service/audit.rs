@@ -16,16 +16,16 @@ use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::net::{ByteBudget, Seldom, turned_on};
 
-/// The topic. Clients cannot write to it.
+/// The audit topic. Clients cannot write to it.
 pub(crate) const AUDIT_TOPIC: &str = "__audit";
 /// 90 days.
 const RETENTION_MS: &str = "7776000000";
 const REPLICAS_MAX: u32 = 3;
 /// How long repeats of an event are counted before they are written.
 const SUM_INTERVAL: Duration = Duration::from_secs(60);
-/// What happens within this becomes one batch.
+/// How long events are collected into one batch.
 const GATHER_PAUSE: Duration = Duration::from_millis(50);
-/// Pause after a batch that could not be written.
+/// Backoff after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a stopping node tries to write its pending records.
 const STOP_FLUSH_MAX: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ impl Service {
         }
     }
 
-    /// Writes events as they occur and repeat counts once per interval, until closing.
+    /// Writes events as they occur and repeat counts once per interval, until shutdown.
     pub(crate) async fn keep_audit(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         tokio::select! {
             () = self.write_audit_forever() => {}
@@ -156,7 +156,7 @@ impl Service {
         let nodes = u32::try_from(view.nodes.len()).unwrap_or(u32::MAX);
         let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into_map();
         match self.node.create_topic(AUDIT_TOPIC, 1, nodes.min(REPLICAS_MAX), config).await {
-            // Another node was faster.
+            // `TopicExists` means that another node created it first.
             Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),
             Err(error) => Err(error),
         }

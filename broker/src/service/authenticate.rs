@@ -19,7 +19,7 @@ impl Service {
         authorization: Option<&str>,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
-        // Without credentials this comes later, so that health probes get their response.
+        // Requests without credentials are checked later, so that health probes get a response.
         if !connection.is_socket && (authorization.is_some() || connection.user.is_some()) {
             self.node.check_confirmed()?;
         }
@@ -161,7 +161,7 @@ impl Service {
         }
     }
 
-    /// What a wrong proof comes to.
+    /// Handles invalid credentials: an error under `auth on`, otherwise an anonymous principal.
     fn unproven(&self, why: &str) -> Result<Principal, BrokerError> {
         if self.access().state() == AuthState::On {
             return Err(BrokerError::NotAuthenticated { why: why.to_owned() });
@@ -171,7 +171,7 @@ impl Service {
     }
 }
 
-/// The user and the password that are shown, if that is what is shown.
+/// Parses the user and password of a Basic `Authorization` header.
 fn basic(authorization: &str) -> Option<(String, String)> {
     let (scheme, value) = authorization.trim().split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(value.trim()).ok();
@@ -180,5 +180,5 @@ fn basic(authorization: &str) -> Option<(String, String)> {
     scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
 }
 
-/// What is said to who shows a secret that others can read.
+/// The error message for a secret that was sent over an unencrypted connection.
 pub(crate) const READABLE: &str = "others can read a password, key or token on this port, so it is not taken: use one with TLS (docs/security.md)";

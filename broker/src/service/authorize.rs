@@ -218,7 +218,7 @@ pub(super) fn decide<'a>(
 ) -> Result<(), Option<&'a RightImage>> {
     match principal.proof() {
         Proof::Socket => Ok(()),
-        // Otherwise a rule for `User:*` would apply to a caller that is no user at all.
+        // Otherwise a rule for `User:*` would apply to anonymous callers.
         Proof::Nothing => Err(None),
         _ => access
             .rights

@@ -1,10 +1,9 @@
-//! Credit of a Subscribe stream: what the consumer allows the broker to send.
-//!
-//! Owns: the two counts and the rule between them. Never: what is sent.
+//! Flow control for a Subscribe stream: the credit that the consumer has granted.
 
 use highwater_proto::v1;
 
-/// Bytes and records the broker may still send. Either may go below zero once, so that a large batch always fits.
+/// The bytes and records that the broker may still send. One message may overdraw either, so that a
+/// large batch can always be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Credits {
     bytes: i64,
@@ -12,7 +11,7 @@ pub(super) struct Credits {
 }
 
 impl Credits {
-    /// Adds what the consumer allows. More than `i64::MAX` in all is taken as that.
+    /// Adds credit, saturating at `i64::MAX`.
     pub(super) fn add(&mut self, credit: &v1::Credit) {
         let clamp = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
         self.bytes = self.bytes.saturating_add(clamp(credit.bytes));
@@ -24,17 +23,17 @@ impl Credits {
         self.bytes > 0 && self.records > 0
     }
 
-    /// How many bytes to read for the next message at the most: what is left, within `bytes_max`.
+    /// Returns the remaining bytes, capped at `bytes_max`.
     pub(super) fn bytes_to_read(&self, bytes_max: u64) -> u64 {
         u64::try_from(self.bytes).unwrap_or(0).min(bytes_max)
     }
 
-    /// The same for records.
+    /// Returns the remaining records.
     pub(super) fn records_to_read(&self) -> u64 {
         u64::try_from(self.records).unwrap_or(0)
     }
 
-    /// Takes off what a message costs.
+    /// Subtracts the cost of a message.
     pub(super) fn spend(&mut self, bytes: u64, records: u64) {
         let clamp = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
         self.bytes = self.bytes.saturating_sub(clamp(bytes));

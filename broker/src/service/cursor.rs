@@ -1,6 +1,6 @@
-//! Reading all partitions of a topic as one, for protocols whose clients know no partitions.
+//! Reads all partitions of a topic as one, for protocols that hide partitions from clients.
 //!
-//! A cursor is held by the client. Reading with it commits no offsets.
+//! The client holds the cursor. Reading with it commits no offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,9 +23,10 @@ const GROWN_CURSOR_PARTITIONS_MAX: u32 = 2_048;
 
 /// Partitions whose positions are looked up concurrently.
 const LOOKUPS_AT_ONCE: usize = 16;
-/// The payload of one piece.
+/// Maximum payload of one [`Piece`].
 pub(super) const PIECE_BYTES_MAX: u64 = 256 << 10;
-/// The records of one piece, and their memory: empty records and headers have no payload.
+/// Maximum record count and memory of one [`Piece`]. The payload limit does not bound empty records
+/// and headers.
 const PIECE_RECORDS_MAX: u32 = 4_096;
 const PIECE_MEMORY_BYTES_MAX: usize = 768 << 10;
 
@@ -88,7 +89,7 @@ pub(crate) struct Piece {
     pub(crate) is_lost: bool,
     /// Whether the partition can be read at `next` without waiting.
     pub(crate) has_more: bool,
-    /// Covers `records`.
+    /// The reservation for `records`.
     pub(crate) memory: Reservation,
 }
 
@@ -100,7 +101,7 @@ impl Piece {
 }
 
 impl Service {
-    /// Where a position lies now, in one partition or in all.
+    /// Resolves `position` to a cursor over one partition, or over all.
     pub(crate) async fn cursor(
         &self,
         principal: &Principal,
@@ -140,7 +141,7 @@ impl Service {
         Ok(cursor)
     }
 
-    /// Where a group stands; in partitions that it has read nothing of, at this position.
+    /// Returns a cursor at a group's committed offsets. Partitions without one start at `position`.
     pub(crate) async fn cursor_of_group(
         &self,
         principal: &Principal,
@@ -194,7 +195,7 @@ impl Service {
         Ok(added)
     }
 
-    /// Refuses a cursor into a topic that is not there any more, whatever has its name now.
+    /// Rejects a cursor whose topic was deleted, even if a topic of that name exists again.
     pub(super) async fn check_cursor(&self, cursor: &Cursor) -> Result<(), BrokerError> {
         let found = self.topic(&cursor.topic, &cursor.topic_id, false).await?;
         // A node that is still catching up may know an older topic than the caller does.
@@ -205,7 +206,7 @@ impl Service {
         Err(BrokerError::TopicIdMismatch { topic, expected, found: found.id.clone() })
     }
 
-    /// Where a position lies in a partition now: the first record there, or the end.
+    /// Returns the offset of the first record at or after `position`, or else the end offset.
     pub(super) async fn offset_of(
         &self,
         topic: &str,

@@ -1,7 +1,8 @@
 //! Audit events, and the bounded queue in which they wait to be written.
 //!
-//! The first occurrence of an event is queued at once. Repeats are counted and queued as one record
-//! per interval. Events beyond the limit are counted too, so the log shows where it is incomplete.
+//! The first occurrence of an event is queued immediately. Repeats are counted and queued as one
+//! record per interval. Events beyond the limit are counted too, so the log shows where it is
+//! incomplete.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,7 +14,7 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Proof, Resource};
 use crate::error::BrokerError;
 
-/// Distinct events of one [`Category`] in an interval, and queued records of one.
+/// The limit per [`Category`] on distinct events in an interval, and on queued records.
 const EVENTS_MAX: usize = 4_096;
 /// Text from clients is cut to this length. Valid names are shorter.
 const TEXT_BYTES_MAX: usize = 512;

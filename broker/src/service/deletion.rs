@@ -20,7 +20,7 @@ use crate::together::join_all;
 /// Records that expire this soon count as deleted. Otherwise a retention of a few seconds would
 /// look harmless on a topic that was just written, and so would the time that a prompt stays open.
 const LOOKAHEAD_MS: u64 = 60_000;
-/// How long a leader has to prove its leadership.
+/// Timeout for a leader to confirm its leadership.
 const PROOF_MAX: Duration = Duration::from_secs(1);
 /// How long a node has to respond.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);

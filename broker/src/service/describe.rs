@@ -1,7 +1,6 @@
-//! The state of partitions, gathered from their leaders and from nodes with damaged replicas.
+//! Gathers the state of partitions from their leaders and from nodes with quarantined replicas.
 //!
-//! Owns: asking every node at once, and what the answers mean for a partition's state. Never: waits long for a node that
-//! does not answer.
+//! All nodes are queried concurrently, with a short timeout.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -18,26 +17,27 @@ use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, PartitionStatus};
 use crate::together::join_all;
 
-/// How long a node has to answer.
+/// Timeout for a node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long a leader has to prove that it leads. Shorter, so that of many groups on a node one does not cost the answer.
+/// Timeout for a leader to confirm its leadership. It is below [`RESPONSE_TIMEOUT`], so that one
+/// slow Raft group does not fail a node's whole response.
 const PROOF_MAX: Duration = Duration::from_millis(700);
 
-/// What the state of partitions is wanted for.
+/// The purpose of a query for partition state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DescribeFor {
-    /// To know where they end: leaders prove that they lead, which wakes groups that sleep.
+    /// Exact end offsets. Leaders confirm their leadership, which wakes sleeping Raft groups.
     Ends,
-    /// To know how they are.
+    /// Health only, from each leader's local state.
     Health,
 }
 
-/// What was heard of a group.
+/// What the nodes reported about one Raft group.
 #[derive(Debug, Default)]
 struct GroupState {
-    /// From its leader.
+    /// The leader's report.
     led: Option<v1::Partition>,
-    /// From the nodes of replicas that are out of service.
+    /// The replicas that their nodes report as quarantined.
     quarantined: Vec<v1::QuarantinedReplica>,
 }
 
@@ -127,8 +127,8 @@ impl Service {
         all
     }
 
-    /// The first kept offset and the end of these partitions, as their leaders know them without asking anybody. Those that do not answer
-    /// are missing.
+    /// Returns the log start offset and high watermark of these partitions, from each leader's
+    /// local state. Partitions whose leader does not respond are omitted.
     pub(super) async fn bounds_of(
         &self,
         view: &SharedView,
@@ -139,8 +139,8 @@ impl Service {
         states.into_iter().filter_map(|(group, it)| Some((group, bounds(it.led?)))).collect()
     }
 
-    /// What their leaders say of these groups, and every node of damaged replicas it holds. Groups without a leader, or whose
-    /// leader does not answer, are missing unless such a replica is known.
+    /// Queries the leaders' state and the quarantined replicas of these partitions. A partition
+    /// with neither a responding leader nor a quarantined replica is omitted.
     async fn group_states(
         &self,
         view: &SharedView,
@@ -176,7 +176,7 @@ impl Service {
         }
         for (node, answer) in answers.into_iter().flatten() {
             for state in answer.groups {
-                // Of two who think so the one that others follow is believed.
+                // If two nodes claim to lead, trust the one that the metadata lists.
                 if view.leaders.get(&state.group_id).is_some_and(|(leader, _)| *leader == node) {
                     states.entry(state.group_id).or_default().led = state.partition;
                 }
@@ -189,7 +189,7 @@ impl Service {
         states
     }
 
-    /// What the nodes that are alive say of damaged replicas of the metadata group that they hold.
+    /// Returns the quarantined replicas of the metadata group on all live nodes.
     pub(super) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
@@ -206,7 +206,8 @@ impl Service {
         own.chain(join_all(asked).await.into_iter().flatten().flatten()).collect()
     }
 
-    /// State of those of these groups that this node leads; where their ends are wanted, of those for which it can prove that.
+    /// Returns the state of those of `groups` that this node leads. For end offsets, it omits the
+    /// groups whose leadership it cannot confirm.
     pub(crate) async fn led_partitions_here(
         &self,
         groups: impl Iterator<Item = GroupId>,
@@ -225,8 +226,8 @@ impl Service {
                 }
             };
             let mut partition = from_status(&status, self.node.id());
-            // A replica that holds everything but is unreachable is not in sync: the next batch would pass it by. Nor is one that makes room for
-            // another, whatever it held.
+            // An unreachable replica is not in sync even if it is up to date, because it would miss
+            // the next batch. Neither is a replica that is being replaced.
             let counts = |node: &u64| self.node.is_alive(*node) && standing.contains(node);
             partition.in_sync.retain(counts);
             status.is_leader.then_some((replica.group(), partition))
@@ -234,7 +235,7 @@ impl Service {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Puts together what the leader says and what everybody knew before it was asked.
+    /// Combines the reports on a partition with the metadata from before the query.
     fn partition(
         &self,
         view: &SharedView,
@@ -245,7 +246,7 @@ impl Service {
         let replicas: Vec<NodeId> = place.replicas.iter().map(|&(_, node)| node).collect();
         let GroupState { led, quarantined } = known;
         let Some(mut partition) = led else {
-            // The leader did not answer, or there is none. One that is not alive will soon be no leader.
+            // There is no leader, or it did not respond. A dead leader counts as none.
             let (leader, epoch) = view.leaders.get(&place.group).copied().unwrap_or_default();
             let state = if leader == 0 || !self.node.is_alive(leader) {
                 v1::PartitionState::Leaderless
@@ -288,13 +289,13 @@ pub(crate) fn offsets_of(partition: &v1::Partition) -> Option<Range<i64>> {
     }
 }
 
-/// Replicas of each partition.
+/// Returns the number of replicas per partition.
 pub(crate) fn replication_factor(topic: &TopicView) -> u32 {
     let replicas = topic.partitions.first().map_or(0, |place| place.replicas.len());
     u32::try_from(replicas).unwrap_or(u32::MAX)
 }
 
-/// What a leader says of its partition; number and replicas are for the asker to add.
+/// Converts a leader's status. The caller fills in the partition number and the replicas.
 fn from_status(status: &PartitionStatus, node: NodeId) -> v1::Partition {
     v1::Partition {
         partition: 0,

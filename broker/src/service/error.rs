@@ -1,6 +1,6 @@
-//! A call's failure, here or at the node that it was passed on to.
+//! The error of a request that ran locally or was forwarded, and its structured details.
 //!
-//! Owns: keeping what another node said as it was, and the facts that go with a reason. Never: a protocol's codes; each door has its own table.
+//! Each protocol maps these errors to its own codes.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,19 @@ use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::maps::IntoMap;
 
-/// A call that failed here, or at the node it was passed on to.
+/// An error from this node, or from the node that the request was forwarded to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// Failed here.
+    /// An error from this node.
     #[error(transparent)]
     Local(#[from] BrokerError),
-    /// Another node answered with this error; it is passed on as it is.
+    /// Another node's error, relayed unchanged.
     #[error("{message}")]
     Remote { reason: String, message: String, metadata: BTreeMap<String, String> },
 }
 
 impl CallError {
-    /// Whether the partition's leader is elsewhere, so that nothing was done and another try may find it.
+    /// Whether the request missed the leader. It then had no effect and can be retried.
     pub(crate) fn is_not_leader(&self) -> bool {
         match self {
             Self::Local(error) => matches!(error, BrokerError::NotLeader { .. }),
@@ -29,7 +29,7 @@ impl CallError {
         }
     }
 
-    /// What clients branch on.
+    /// The reason code that clients branch on.
     pub(crate) fn reason(&self) -> &str {
         match self {
             Self::Local(error) => error.reason(),
@@ -37,7 +37,7 @@ impl CallError {
         }
     }
 
-    /// Where a partition's log begins, if that is why the offset asked for could not be read.
+    /// Returns the log start offset, if the read failed because the requested offset is below it.
     pub(crate) fn log_start_behind(&self, asked: i64) -> Option<i64> {
         let log_start_offset = match self {
             Self::Local(BrokerError::OffsetOutOfRange { log_start_offset, .. }) => {
@@ -52,7 +52,7 @@ impl CallError {
     }
 }
 
-/// What a failed call to another node means to the caller, where the call changed nothing.
+/// Converts the error of a forwarded request that is safe to retry.
 pub(crate) fn from_peer(error: PeerError) -> CallError {
     match error {
         PeerError::Refused { reason, message, metadata, .. } => {
@@ -64,7 +64,7 @@ pub(crate) fn from_peer(error: PeerError) -> CallError {
     }
 }
 
-/// The same where the call may have written something before the connection broke.
+/// Converts the error of a forwarded write, whose outcome is unknown if the connection broke.
 pub(crate) fn from_leader(error: PeerError) -> CallError {
     match error {
         refused @ PeerError::Refused { .. } => from_peer(refused),
@@ -75,7 +75,7 @@ pub(crate) fn from_leader(error: PeerError) -> CallError {
     }
 }
 
-/// The facts of an error, by name.
+/// Returns an error's structured details as key-value pairs.
 pub(crate) fn facts(
     error: &BrokerError,
     address_of: &dyn Fn(NodeId) -> Option<String>,
@@ -111,7 +111,8 @@ pub(crate) fn facts(
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).into_map()
 }
 
-/// Whether the same request may succeed a moment later. A limit on what there is does not pass by itself, as one on what goes on does.
+/// Whether the same request may succeed shortly. A limit on load clears without intervention, but a
+/// limit on the number of resources does not.
 pub(crate) fn may_pass(error: &BrokerError) -> bool {
     let is_standing =
         matches!(error, BrokerError::Overloaded { what, .. } if what.contains("(limits."));

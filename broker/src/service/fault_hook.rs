@@ -1,21 +1,20 @@
-//! Calls that are refused on purpose, by who tests a service against a real broker.
-//!
-//! Owns: the words in which that is asked. Never: refuses anything by itself.
+//! Fault injection, for testing an application against a real broker.
 
 use std::sync::Arc;
 
 use crate::error::BrokerError;
 
-/// What a client wants of a partition.
+/// An operation that a [`FaultHook`] can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultPoint {
-    /// One batch is to be published; nothing of it is written when this is refused.
+    /// Publishing one batch. If it fails, nothing is written.
     Publish,
-    /// Records are to be read: asked once when reading begins and before each message of a subscription.
+    /// Reading records. Checked when a read starts, and before each message of a subscription.
     Read,
-    /// Progress of a group is to be stored; nothing of the commit is when this is refused.
+    /// Committing a group's offsets. If it fails, no offset is stored.
     Commit,
 }
 
-/// Asked before a call on a topic, by its name, is carried out; an error is what the client gets instead.
+/// Called with the topic's name before an operation runs. If it returns an error, the client
+/// receives that error instead.
 pub type FaultHook = Arc<dyn Fn(FaultPoint, &str) -> Result<(), BrokerError> + Send + Sync>;

@@ -1,6 +1,6 @@
-//! Reading stored batches for an answer: as they are stored, or decoded into records. And the unary Fetch.
+//! Reads a partition as stored batches or decoded records, and implements the unary Fetch.
 //!
-//! Owns: how much goes into one answer and where the next one starts. Never: credit, or who reads what.
+//! Decides how much goes into one response, and where the next one starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,22 +27,22 @@ use crate::replica::{PartitionHandle, Source, Stored};
 /// Longest wait of a Fetch.
 const WAIT_MS_MAX: u32 = 60_000;
 
-/// Bytes of a Fetch that does not say.
+/// The size limit of a Fetch that sets none.
 const BYTES_DEFAULT: u64 = 1 << 20;
 
-/// Most bytes of an answer as it travels, unless one batch or record alone is larger: gRPC libraries take 4 MiB unless told otherwise. The
-/// rest is for what goes around batches and records.
+/// Maximum encoded size of a response, unless a single batch or record is larger. gRPC libraries
+/// accept 4 MiB by default; the margin is for the response's other fields.
 pub(super) const ANSWER_BYTES_MAX: u64 = (4 << 20) - (64 << 10);
 
-/// What goes around a batch or a record in an answer, at most.
+/// Maximum encoding overhead per batch or record in a response.
 pub(super) const AROUND_BYTES: u64 = 5;
 
-/// What one read is bounded by.
+/// The limits of one read. It returns at least one batch or record regardless.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadBounds {
-    /// Bytes after which no further batch or record is added; at least one is.
+    /// The size after which nothing more is added.
     pub(crate) bytes_max: u64,
-    /// The same for records.
+    /// The record count after which nothing more is added.
     pub(crate) records_max: u64,
 }
 
@@ -53,15 +53,15 @@ pub(crate) struct Chunk {
     pub(crate) batches: Vec<Bytes>,
     /// Structured records; empty with stored batches.
     pub(crate) records: Vec<v1::FetchedRecord>,
-    /// Where to go on.
+    /// The offset at which the next read starts.
     pub(crate) next_offset: u64,
-    /// What it costs in bytes.
+    /// The bytes to charge for it.
     pub(crate) bytes: u64,
-    /// What it costs in records.
+    /// The records to charge for it.
     pub(crate) record_count: u64,
-    /// Offsets were passed over that hold no records any more.
+    /// Whether it skips offsets whose records no longer exist.
     pub(crate) has_gaps: bool,
-    /// Covers the decompressed records. Keep it until they are sent.
+    /// The reservation for the decompressed records. Keep it until they are sent.
     pub(crate) memory: Reservation,
 }
 
@@ -80,7 +80,7 @@ impl Chunk {
 /// A response, and the reservation that covers its records. Keep that until they are sent.
 pub(crate) type Fetched = (v1::FetchResponse, Reservation);
 
-/// The format asked for.
+/// Parses the requested format.
 pub(crate) fn format(number: i32) -> Result<v1::FetchFormat, BrokerError> {
     match v1::FetchFormat::try_from(number) {
         Ok(v1::FetchFormat::Unspecified) => Ok(v1::FetchFormat::Records),
@@ -161,7 +161,7 @@ impl Read {
     }
 }
 
-/// Takes whole batches; the first may begin before `from`, and only its records from there on count.
+/// Collects whole batches. The first may start before `from`; its earlier records are not counted.
 fn as_batches(
     from: u64,
     stored: impl Iterator<Item = (u64, u64, Bytes)>,
@@ -208,7 +208,7 @@ fn is_empty(response: &v1::FetchResponse) -> bool {
     response.records.is_empty() && response.batches.is_empty()
 }
 
-/// Where reading starts when the client does not say.
+/// Returns the default position: the start of the log.
 pub(crate) fn start() -> v1::Position {
     v1::Position { at: Some(v1::position::At::Start(v1::position::Start {})) }
 }
@@ -299,7 +299,7 @@ impl Service {
         }
     }
 
-    /// Fetches from the leader as this node knows it, which is tried once.
+    /// Fetches from the currently known leader, without retrying.
     pub(super) async fn fetch_at_leader(
         &self,
         request: &v1::FetchRequest,
@@ -341,7 +341,7 @@ impl Service {
         }
     }
 
-    /// Fetches from a partition that this node leads; what other nodes pass on ends here.
+    /// Fetches from a partition that this node leads, without forwarding.
     pub(crate) async fn fetch_here(
         &self,
         request: &v1::FetchRequest,
@@ -352,19 +352,20 @@ impl Service {
         let (topic, handle) =
             self.node.route(&request.topic, &request.topic_id, request.partition)?;
         let from = handle.resolve(request.position.as_ref().unwrap_or(&start())).await?;
-        // Who reads up to the high watermark that an answer names must not stop before what was acknowledged.
+        // The high watermark in the response must cover every acknowledged record.
         handle.settled().await;
         self.fetch_from(request, &topic, &handle, Source::Leader, from).await
     }
 
-    /// Fetches from the replica on this node, leading or not. Whatever fails, the leader is to be asked.
+    /// Fetches from this node's replica, leader or not. On any error, the caller falls back to the
+    /// leader.
     async fn fetch_from_replica(&self, request: &v1::FetchRequest) -> Result<Fetched, BrokerError> {
         check_wait(request)?;
         self.check(FaultPoint::Read, &request.topic)?;
         let (topic, handle) =
             self.node.route_to_replica(&request.topic, &request.topic_id, request.partition)?;
         if !handle.knows_leader() {
-            // It may be cut off, and would answer with less and less of what there is.
+            // The replica may be cut off from the leader, and would serve increasingly stale data.
             return Err(BrokerError::NotLeader { leader: None });
         }
         let from = handle.resolve_here(request.position.as_ref().unwrap_or(&start()))?;
@@ -381,7 +382,7 @@ impl Service {
     ) -> Result<Fetched, BrokerError> {
         let format = format(request.format)?;
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        // Polled at least once, so that an offset out of range is told even without waiting.
+        // Polled at least once, so that an out-of-range offset is reported even with a zero wait.
         if let Ok(outcome) = tokio::time::timeout(wait, handle.wait_readable(from, source)).await {
             outcome?;
         }

@@ -1,6 +1,4 @@
-//! What a scrape of the metrics shows beside what was counted as it happened.
-//!
-//! Owns: putting it together, anew each time. Never: how it is written.
+//! Collects the metrics that are computed at scrape time.
 
 use std::collections::HashMap;
 
@@ -16,7 +14,7 @@ use crate::replica::PartitionHandle;
 /// Topic name under which the metadata group is shown.
 const METADATA_TOPIC: &str = "__metadata";
 
-/// A partition as series name it, with the number of replicas that it is to have.
+/// A partition's metric labels, and its target number of replicas.
 #[derive(Clone, Copy)]
 struct Named<'a> {
     topic: &'a str,
@@ -25,7 +23,8 @@ struct Named<'a> {
 }
 
 impl Service {
-    /// The node, its disk, its replicas and the groups that it coordinates, as they are now.
+    /// Returns the current metrics of the node, its disk, its replicas and the consumer groups that
+    /// it coordinates.
     pub(crate) async fn figures(&self) -> ScrapeFigures {
         let view = self.node.shared_view();
         let group_lags = self.group_lags().await;
@@ -45,7 +44,7 @@ impl Service {
         }
     }
 
-    /// What every replica on this node looks like.
+    /// Returns the metrics of each replica on this node.
     async fn replica_figures(&self) -> Vec<ReplicaFigures> {
         let view = self.node.shared_view();
         let mut names: HashMap<GroupId, Named<'_>> = HashMap::new();
@@ -66,7 +65,7 @@ impl Service {
         let led = self.led_partitions_here(in_service.keys().copied(), DescribeFor::Health).await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
-        // A group without a topic is about to be deleted.
+        // A Raft group without a topic is about to be deleted.
         let shown = in_service.iter().filter_map(|(group, handle)| {
             let named = names.get(group)?;
             let in_sync = in_sync.get(group).copied();

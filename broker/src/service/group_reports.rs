@@ -1,7 +1,7 @@
-//! How far a consumer group is behind, in events and in time, and what each of its partitions waits for.
+//! Reports a consumer group's lag in events and in time, and the state of each of its partitions.
 //!
-//! Owns: that sum, from what the coordinator and the partitions' leaders say. Never: estimates; the time is that of the first event which is not
-//! done.
+//! The data comes from the coordinator and the partition leaders. Time lag is not estimated: it is
+//! the age of the first uncommitted event.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -15,10 +15,10 @@ use super::lag::left;
 use super::{DescribeFor, Service, offsets_of};
 use crate::cluster::TopicView;
 
-/// Events looked at at once for their age.
+/// Concurrent reads of event timestamps.
 const LOOKS_AT_ONCE: usize = 16;
 
-/// How a partition's events flow to a group, or why they do not. The command line uses the same words.
+/// Whether a group is consuming a partition, or why not. The command line uses the same terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     Reading,
@@ -48,7 +48,7 @@ impl fmt::Display for Flow {
     }
 }
 
-/// A group with how far it is behind.
+/// A consumer group with its lag.
 #[derive(Debug)]
 pub(crate) struct GroupReport {
     pub(crate) group: String,
@@ -58,30 +58,30 @@ pub(crate) struct GroupReport {
     pub(crate) partitions: Vec<PartitionReport>,
 }
 
-/// One of its partitions.
+/// A group's state in one partition.
 #[derive(Debug)]
 pub(crate) struct PartitionReport {
     pub(crate) topic: String,
     pub(crate) partition: u32,
-    /// Empty if nobody owns it.
+    /// Empty if the partition is unassigned.
     pub(crate) member_id: String,
     pub(crate) committed_offset: Option<i64>,
     /// The offsets that the partition holds; `None` if its leader did not respond.
     pub(crate) offsets: Option<Range<i64>>,
-    /// Events that are not done; `None` if the leader did not respond.
+    /// The number of uncommitted events; `None` if the leader did not respond.
     pub(crate) lag: Option<i64>,
-    /// How long ago the first of them was published, where that can be read.
+    /// The age of the first uncommitted event, if it could be read.
     pub(crate) lag_ms: Option<i64>,
     pub(crate) flow: Flow,
 }
 
 impl GroupReport {
-    /// Events that are not done, in all partitions.
+    /// Returns the lag summed over all partitions.
     pub(crate) fn lag(&self) -> Lag {
         self.partitions.iter().collect()
     }
 
-    /// How long ago the first of them was published.
+    /// Returns the age of the oldest uncommitted event.
     pub(crate) fn lag_ms(&self) -> Option<i64> {
         self.partitions.iter().filter_map(|partition| partition.lag_ms).max()
     }
@@ -90,7 +90,7 @@ impl GroupReport {
 /// The lag of several partitions together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lag {
-    /// Events that are not done, in the partitions whose leaders responded.
+    /// Uncommitted events in the partitions whose leaders responded.
     pub(crate) known: i64,
     /// Partitions whose leaders did not respond.
     pub(crate) unknown_partitions: usize,
@@ -110,7 +110,7 @@ impl<'a> FromIterator<&'a PartitionReport> for Lag {
 }
 
 impl Service {
-    /// Adds to groups how far they are behind. Each topic is looked at once, however many of them read it.
+    /// Adds the lag to group descriptions. Each topic is queried once, however many groups read it.
     pub(super) async fn with_lag(
         &self,
         groups: Vec<v1::GroupServiceDescribeResponse>,

@@ -14,7 +14,7 @@ use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{NewOffset, Progress};
 
-/// Positions that a reset looks up at once.
+/// Positions that a reset resolves concurrently.
 const LOOKUPS_AT_ONCE: usize = 16;
 
 impl Service {
@@ -134,7 +134,7 @@ impl Service {
         })
     }
 
-    /// Moves a group's progress, or only says where it would go.
+    /// Resets the offsets of a group that this node coordinates. A dry run only returns them.
     pub(crate) async fn reset_offsets_here(
         &self,
         request: v1::ResetOffsetsRequest,
@@ -145,7 +145,7 @@ impl Service {
         Ok(v1::ResetOffsetsResponse { offsets })
     }
 
-    /// Stores progress of a group that this node coordinates.
+    /// Commits offsets of a group that this node coordinates.
     pub(crate) async fn commit_offsets_here(
         &self,
         request: v1::CommitOffsetsRequest,
@@ -155,7 +155,7 @@ impl Service {
         Ok(v1::CommitOffsetsResponse {})
     }
 
-    /// The progress of a group that this node coordinates.
+    /// Returns the committed offsets of a group that this node coordinates.
     pub(crate) async fn fetch_offsets_here(
         &self,
         group: &str,
@@ -172,7 +172,7 @@ impl Service {
         Ok(v1::FetchOffsetsResponse { offsets: progress.into_iter().map(offset).collect() })
     }
 
-    /// The same wherever the coordinator is.
+    /// Returns a group's committed offsets, wherever its coordinator is.
     pub(super) async fn fetch_offsets_anywhere(
         &self,
         group: &str,
@@ -185,7 +185,7 @@ impl Service {
         .await
     }
 
-    /// What `here` does, if this node coordinates the group; if another one does, what `there` asks of it at its address.
+    /// Runs `here`. If another node coordinates the group, calls `there` with that node's address.
     pub(super) async fn at_coordinator<T, Answer>(
         &self,
         here: impl Future<Output = Result<T, CallError>>,
@@ -215,7 +215,7 @@ impl Service {
         self.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         self.check_cursor(cursor).await?;
-        // The coordinator takes a new commit to refer to the current log.
+        // The coordinator assumes that a new commit refers to the current log.
         let cursor = &self.rewind_truncated(cursor).await?;
         let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {
             topic: cursor.topic.clone(),
@@ -235,7 +235,6 @@ impl Service {
     }
 }
 
-/// Progress as a client says it.
 fn new_offset(offset: v1::CommittedOffset) -> NewOffset {
     let v1::CommittedOffset { topic, topic_id, partition, offset, metadata, .. } = offset;
     NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch: None }

@@ -1,6 +1,4 @@
-//! Consumer groups of the whole cluster, whichever node is asked.
-//!
-//! Owns: asking every coordinator, and how a group is described. Never: what a group is; its coordinator knows.
+//! Lists and describes the consumer groups of the whole cluster by querying every coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +12,7 @@ use crate::groups::{Activity, Described, OFFSETS_TOPIC, Standing};
 use crate::maps::IntoMap;
 use crate::together::join_all;
 
-/// Groups of one topic that a node describes at once.
+/// The most groups that a node describes in response to a query by topic.
 const DESCRIBED_MAX: usize = 100;
 
 /// The results from all nodes.
@@ -51,13 +49,13 @@ impl Service {
         Ok(describe(group, self.node.id(), described))
     }
 
-    /// Those of these groups that this node coordinates, and those that have to do with the topic.
+    /// Describes the groups on this node that the request lists or that use its topic.
     pub(crate) async fn describe_groups_here(
         &self,
         request: &internal::DescribeGroupsRequest,
     ) -> Result<internal::DescribeGroupsResponse, BrokerError> {
         let internal::DescribeGroupsRequest { groups, topic } = request;
-        // Only what is there is asked for: a question about any other group would create the topic that groups are kept in.
+        // Describe only existing groups: looking up any other would create the offsets topic.
         let listed = self.groups.list().await?.into_iter().map(|listed| listed.group);
         let mut found = Vec::new();
         for group in listed {
@@ -93,7 +91,7 @@ impl Service {
         Ok(self.gather(&view, here, ask, |listing| &listing.group).await)
     }
 
-    /// Groups by name, or all that have to do with a topic, with members and partitions.
+    /// Describes the named groups, or all groups that use `topic`, with members and partitions.
     pub(super) async fn describe_groups(
         &self,
         groups: Vec<String>,

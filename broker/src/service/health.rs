@@ -1,6 +1,6 @@
-//! Whether the cluster is well, and whether an operator may take the next step.
+//! Reports the cluster's health, and whether it is safe to continue a maintenance operation.
 //!
-//! Owns: its problems in plain words, and which of them no waiting mends. Never: decides what a group can do without; the cluster does.
+//! Problems are human-readable, and are flagged if they need an operator.
 
 use highwater_proto::v1;
 
@@ -10,17 +10,18 @@ use crate::cluster::{NodeId, SharedView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 
-/// What a look finds that is gone after this pause was no problem: a replica that is a heartbeat behind.
+/// A problem is reported only if a second check after this delay still finds one. That filters out
+/// replicas that are one heartbeat behind.
 const SECOND_LOOK_PAUSE: std::time::Duration = std::time::Duration::from_millis(300);
 
-/// What a look at the cluster has found.
+/// The result of a health check.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     problems: Vec<v1::HealthProblem>,
     in_progress: Vec<String>,
-    /// What an operator should know, and what is in the way of nothing.
+    /// Information for the operator that does not affect health.
     notices: Vec<String>,
-    /// Whoever reaches a port from another machine may do everything.
+    /// Whether other machines have unrestricted access.
     is_open: bool,
     leaderless: u32,
     under_replicated: u32,
@@ -32,7 +33,7 @@ impl Health {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: false });
     }
 
-    /// One that stays until somebody does something.
+    /// Adds a problem that only an operator can resolve.
     fn stuck(&mut self, text: impl Into<String>) {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: true });
     }
@@ -65,7 +66,7 @@ impl From<Health> for v1::CheckHealthResponse {
 
 const OPEN: &str = "whoever reaches a port of this cluster may do everything: 'broker-cli auth on' ends that (docs/security.md)";
 
-/// Whether rights do not count although other machines reach the nodes.
+/// Whether authorization is off although other machines can reach the nodes.
 fn is_open(view: &SharedView) -> bool {
     let is_near =
         |address: &String| split_address(address).is_ok_and(|(host, _)| is_loopback(host));
@@ -129,7 +130,7 @@ impl Service {
         health
     }
 
-    /// What is wrong with partitions, and with damaged replicas of the metadata group.
+    /// Adds the problems of partitions, and the quarantined replicas of the metadata group.
     async fn look_at_replicas(
         &self,
         principal: &Principal,
@@ -173,7 +174,8 @@ impl Service {
         }
     }
 
-    /// Whether the cluster can do without a node for now: it goes on serving, and nothing rests on that node alone.
+    /// Checks whether a node can be stopped: the cluster keeps serving, and nothing depends on that
+    /// node alone.
     pub(crate) async fn health_without(
         &self,
         principal: &Principal,
@@ -201,7 +203,8 @@ impl Service {
         Ok(health)
     }
 
-    /// Why a partition has no leader and gets none by itself, if that is so: most of its replicas have lost their data.
+    /// Describes the problem if a partition can no longer elect a leader, because too many replicas
+    /// have lost their data.
     fn lost_for_good(
         &self,
         view: &SharedView,
@@ -222,7 +225,7 @@ impl Service {
         })
     }
 
-    /// What is between a partition and its next leader.
+    /// Explains why a partition has no leader.
     fn why_leaderless(&self, partition: &v1::Partition) -> String {
         let (replicas, quarantined) = (&partition.replicas, &partition.quarantined);
         let is_quarantined = |node: NodeId| quarantined.iter().any(|replica| replica.node == node);
@@ -235,7 +238,7 @@ impl Service {
         )
     }
 
-    /// Why each replica that is not in sync is not.
+    /// Explains why each out-of-sync replica is out of sync.
     fn why_under_replicated(&self, partition: &v1::Partition) -> String {
         let (replicas, quarantined) = (&partition.replicas, &partition.quarantined);
         let why = |node: &NodeId| {

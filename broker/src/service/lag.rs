@@ -1,7 +1,7 @@
-//! How far the consumer groups are behind that this node coordinates: the figures of `broker-cli group lag`, for `/metrics`.
+//! Computes the lag of the consumer groups that this node coordinates, for `/metrics`.
 //!
-//! Owns: when to look again, and what is remembered in between. Never: estimates; records are counted, and the age of the oldest is read in
-//! the log. Nor looks unless somebody asks.
+//! The values match `broker-cli group lag`. They are computed on demand and cached. Nothing is
+//! estimated: the age of the oldest uncommitted record is read from the log.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -15,35 +15,38 @@ use crate::groups::Observed;
 use crate::maps::IntoMap;
 use crate::metrics::GroupLag;
 
-/// Whoever asks again within this time gets the same figures.
+/// How long the computed lag is cached.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long coordinators, and then the logs, have to answer. What was read counts next time.
+/// Timeout for the coordinators, and then for the log reads. Completed reads are kept for the next
+/// refresh.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Logs that are read at once.
+/// Concurrent log reads.
 const READS_AT_ONCE: usize = 16;
 
-/// An offset of a partition. Its Raft group never stands for another partition, whatever becomes of the topic's name.
+/// An offset in a partition. The Raft group identifies the partition even if the topic's name is
+/// reused.
 type At = (GroupId, i64);
 
-/// What is remembered between two looks.
+/// The state that is kept between refreshes.
 #[derive(Debug, Default)]
 pub(super) struct LagBook {
     looked_at: Option<Duration>,
-    /// First kept offset and end of each partition, if its leader responded to the last check.
+    /// Log start offset and high watermark of each partition whose leader responded to the last
+    /// refresh.
     bounds: HashMap<GroupId, (i64, i64)>,
-    /// When records were created that groups are to do next.
+    /// The timestamps of the records that groups will consume next.
     created: HashMap<At, i64>,
     found: BTreeMap<(String, String), Behind>,
 }
 
-/// How far a group is behind in a topic.
+/// A group's lag in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Behind {
     records: u64,
     oldest_ms: Option<i64>,
 }
 
-/// Where a group stands in a partition.
+/// A group's committed offset in one partition.
 #[derive(Debug)]
 struct Position<'a> {
     group: String,
@@ -53,14 +56,14 @@ struct Position<'a> {
     committed: Option<i64>,
 }
 
-/// The next record of a group in a partition that begins and ends there, and how many there are from it on.
+/// Returns a group's next offset and its lag, in a partition that holds `start..end`.
 pub(super) fn left(committed: Option<i64>, start: i64, end: i64) -> (i64, u64) {
     let next = committed.unwrap_or(start).max(start);
     (next, u64::try_from(end - next).unwrap_or(0))
 }
 
 impl Position<'_> {
-    /// The next record, and how many there are from it on; `None` while nobody has said where the partition ends.
+    /// Returns the next offset and the lag, or `None` if the partition's offsets are unknown.
     fn behind(&self, bounds: &HashMap<GroupId, (i64, i64)>) -> Option<(At, u64)> {
         let (start, end) = *bounds.get(&self.place.group)?;
         let (next, records) = left(self.committed, start, end);
@@ -127,7 +130,7 @@ impl LagBook {
 }
 
 impl Service {
-    /// How far the groups are behind that this node coordinates.
+    /// Returns the lag of the groups that this node coordinates.
     pub(super) async fn group_lags(&self) -> Vec<GroupLag> {
         let mut book = self.lags.lock().await;
         let now = self.clock.monotonic();
@@ -141,7 +144,7 @@ impl Service {
     async fn look_at_groups(&self, book: &mut LagBook) {
         let observed = tokio::time::timeout(ANSWER_MAX, self.groups.observe()).await;
         let view = self.node.shared_view();
-        // A node that cannot say coordinates nothing now.
+        // On an error or timeout, report no groups.
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
         let places: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.place.group, it.place)).into_map();
@@ -151,7 +154,7 @@ impl Service {
             .filter(|(_, (_, records))| *records > 0)
             .map(|(position, (at, _))| (at, position))
             .collect();
-        // What stands still is read once.
+        // Keep the timestamps of positions that have not moved, to avoid reading them again.
         book.created.retain(|at, _| next.contains_key(at));
         let unread = next.into_iter().filter(|(at, _)| !book.created.contains_key(at));
         let reads = unread.map(|(at, it)| async move {
@@ -168,7 +171,7 @@ impl Service {
         book.sum_up(&positions);
     }
 
-    /// When the record at an offset was created, or the next one that is left.
+    /// Returns the timestamp of the first record at or after `offset`.
     pub(super) async fn created_ms(&self, topic: &str, partition: u32, offset: i64) -> Option<i64> {
         let request = v1::FetchRequest {
             topic: topic.to_owned(),
@@ -179,7 +182,7 @@ impl Service {
             bytes_max: 1,
             ..Default::default()
         };
-        // Retention may pass it meanwhile: then its age is not known, and that is all.
+        // Retention may have deleted the record, which only leaves its age unknown.
         let (fetched, _) = self.fetch_at_leader(&request).await.ok()?;
         fetched.records.first().map(|record| record.timestamp_ms)
     }
@@ -200,7 +203,7 @@ mod tests {
             place: &places[at],
             committed,
         };
-        // Retention has passed the second, and nothing was done in the third.
+        // Retention has passed the second position, and the third has no committed offset.
         let positions = [position(0, Some(7)), position(1, Some(1)), position(2, None)];
         let mut book = LagBook {
             bounds: [(1, (0, 9)), (2, (5, 6)), (3, (2, 2))].into(),

@@ -1,4 +1,6 @@
-//! Handing a partition's leadership over. Owns: finding who has it. Never: who is fit to take it; the replica knows.
+//! Routes leadership transfers and elections to a partition's current leader.
+//!
+//! The leader's replica decides whether the target is eligible.
 
 use highwater_proto::{internal, v1};
 
@@ -13,7 +15,8 @@ use crate::error::BrokerError;
 pub(crate) enum Election {
     Elected,
     NotNeeded,
-    /// An unclean election was requested, but a replica that lacks acknowledged records never leads.
+    /// An unclean election was requested, but a replica that lacks acknowledged records never
+    /// leads.
     NoEligibleLeader,
 }
 
@@ -79,7 +82,7 @@ impl Service {
         self.transfer(&request).await.map(|_| Election::Elected)
     }
 
-    /// Hands a leadership over, wherever it is.
+    /// Transfers leadership, forwarding the request to the current leader if necessary.
     async fn transfer(&self, request: &v1::TransferLeadershipRequest) -> Result<NodeId, CallError> {
         let topic = self.topic(&request.topic, "", false).await?;
         let place = find_partition(&topic, request.partition)?;
@@ -108,7 +111,7 @@ impl Service {
         }
     }
 
-    /// Hands over a group that this node leads.
+    /// Transfers the leadership of a Raft group that this node leads.
     pub(crate) async fn transfer_here(
         &self,
         group: u64,

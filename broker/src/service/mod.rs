@@ -1,8 +1,9 @@
-//! The rules of the product, whichever door a client comes in by: what is valid, where it goes, and what comes of it.
+//! The protocol-independent service layer: validation, authorization, retries and forwarding to
+//! other nodes.
 //!
-//! Doors translate: they turn what a protocol says into these calls, and the outcome back. The vocabulary is that of `highwater.v1`, whose
-//! messages are plain data: types of the same shape beside them would only be converted. Owns: checks, retries, and passing calls on to other
-//! nodes. Never: a protocol's frames, statuses or sockets.
+//! Each protocol translates its requests into these calls, and the results back. The calls use the
+//! `highwater.v1` messages as plain data, which avoids a parallel set of types. Frames, status
+//! codes and sockets belong to the protocols.
 
 mod accounts;
 mod acl_queries;
@@ -132,16 +133,17 @@ use crate::net::{KeyedLogThrottle, Seats};
 pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
-/// Most bytes of records in one answer before the batch that fills it: with one batch on top it stays below the largest message.
+/// Maximum record bytes in a response before its last batch. With that batch, the response still
+/// fits into the largest message.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
 
-/// How long a call that any node takes looks for a leader before it says that there is none.
+/// How long a request that any node accepts waits for a leader before it fails.
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Longest pause between two looks for a leader; a change of the view ends it early.
+/// Maximum interval between attempts to find a leader. A metadata change ends it early.
 const LEADER_WAIT_STEP: Duration = Duration::from_millis(100);
 
-/// What all doors of a broker stand on, and the rules that hold for each of them.
+/// The state and operations that all protocols of a broker share.
 pub(crate) struct Service {
     node: Node,
     calls: Arc<dyn PeerCalls>,
@@ -159,7 +161,7 @@ pub(crate) struct Service {
     audit: Audit,
     accounts: Accounts,
     seats: Arc<Seats>,
-    /// Whose tokens are taken.
+    /// The OpenID Connect provider whose tokens are accepted.
     provider: Option<Provider>,
     responders: Arc<Responders>,
     askers: Askers,
@@ -212,27 +214,27 @@ impl Service {
         }
     }
 
-    /// The same, taking tokens of an identity provider.
+    /// Sets the identity provider whose tokens are accepted.
     pub(crate) fn believing(self, provider: Option<Provider>) -> Self {
         Self { provider, ..self }
     }
 
-    /// The same, refusing what a test wants to be refused.
+    /// Sets the hook through which tests inject failures.
     pub(crate) fn refusing(self, fault_hook: Option<FaultHook>) -> Self {
         Self { fault_hook, ..self }
     }
 
-    /// Sends spans where the configuration says, until closing.
+    /// Exports spans to the configured endpoint, until shutdown.
     pub(crate) async fn keep_traces(self: Arc<Self>, closing: watch::Receiver<bool>) {
         self.traces.keep(self.node.id(), closing).await;
     }
 
-    /// The rack that this node stands in; empty if nobody says.
+    /// This node's rack; empty if none is configured.
     pub(crate) fn own_rack(&self) -> &str {
         &self.config.node.rack
     }
 
-    /// Where other nodes reach a node.
+    /// Returns the address of a node's internal listener.
     pub(super) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
         let view = self.node.shared_view();
         view.nodes.get(&node).map(|node| node.internal_address.clone()).ok_or_else(|| {
@@ -240,12 +242,13 @@ impl Service {
         })
     }
 
-    /// Refuses what is to be refused; outside of tests nothing is.
+    /// Runs the fault hook, which only tests install.
     pub(crate) fn check(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
         self.fault_hook.as_ref().map_or(Ok(()), |hook| hook(point, topic))
     }
 
-    /// Does what may wait for the disk, or takes long, on a thread that may: the runtime's serve everybody. `what` it is, for people.
+    /// Runs blocking or slow work off the runtime's threads. `what` describes it in an error
+    /// message.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         what: &str,
@@ -255,8 +258,8 @@ impl Service {
         self.tasks.run_blocking(work).await.unwrap_or_else(failed)
     }
 
-    /// The topic of this name; created if the cluster is configured so and `may_create` says that the caller writes. `id` is what the caller
-    /// knows it by, or empty if it asks what there is.
+    /// Returns a topic, creating a missing one if `may_create` and `topics.auto_create` are set.
+    /// `id` is the topic ID that the caller expects, or empty for any.
     pub(super) async fn topic(
         &self,
         name: &str,
@@ -271,14 +274,14 @@ impl Service {
         self.create_with_defaults(&self.node, name).await
     }
 
-    /// A partition for records without a key: each call another one.
+    /// Picks a partition for records without a key, round-robin.
     pub(super) fn next_partition(&self, partitions: usize) -> u32 {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
         self.next_partition.fetch_add(1, Ordering::Relaxed) % partitions
     }
 
-    /// Does something with a partition's leader, wherever that is, and looks again for a while when it is not there.
-    /// `attempt` must have changed nothing when it fails with NOT_LEADER.
+    /// Retries `attempt` for up to [`LEADER_WAIT_MAX`] while it fails with `NOT_LEADER`. Such a
+    /// failure must have had no effect.
     pub(super) async fn retry_until_leader<T, F>(
         &self,
         attempt: impl Fn() -> F,
@@ -302,15 +305,17 @@ impl Service {
     }
 }
 
-/// Waits for another view, but not long: leadership may move without one.
+/// Waits briefly for a metadata change. The wait is bounded because leadership can move without
+/// one.
 async fn wait_for_change(views: &mut watch::Receiver<Arc<SharedView>>) {
-    // Three outcomes, one meaning: look again. A closed channel must not spin, hence the sleep behind it.
+    // Every outcome leads to a retry. Sleep if the channel is closed, so that the caller does not
+    // spin.
     if let Ok(Err(_)) = tokio::time::timeout(LEADER_WAIT_STEP, views.changed()).await {
         tokio::time::sleep(LEADER_WAIT_STEP).await;
     }
 }
 
-/// What a topic allows a batch to measure.
+/// Returns a topic's limits on batches.
 pub(crate) fn batch_limits(config: &TopicConfig) -> BatchLimits {
     let defaults = BatchLimits::default();
     let record_bytes_max = usize::try_from(config.record_bytes_max).unwrap_or(usize::MAX);
@@ -321,7 +326,7 @@ pub(crate) fn batch_limits(config: &TopicConfig) -> BatchLimits {
     }
 }
 
-/// The acknowledgement level a client asks for.
+/// Parses the requested acknowledgement level.
 pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
     match v1::Acks::try_from(number) {
         Ok(v1::Acks::Unspecified) => Ok(v1::Acks::QuorumFsync),
@@ -333,12 +338,12 @@ pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
     }
 }
 
-/// An offset as the wire has it. Offsets are below `i64::MAX` by construction.
+/// Converts an offset to its wire type. Offsets are below `i64::MAX` by construction.
 pub(crate) fn wire_offset(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
 }
 
-/// Refuses to change a topic of the broker's own.
+/// Rejects a change to an internal topic.
 pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
     if !is_internal(name) {
         return Ok(());

@@ -1,9 +1,9 @@
-//! Reading from the nearest replica: which one that is, and whether it still may be read.
+//! Rack-aware reads: selects the nearest replica, and checks that it stays in sync.
 //!
-//! The leader knows who is in sync: it sends clients that say where they stand to a replica in their rack. A replica serves what it knows
-//! to be committed, and asks the leader now and then whether it is still in sync; if not, or if there is no answer, clients go back.
-//!
-//! Owns: that choice and that question. Never: streams.
+//! The leader redirects a client that sends its rack to an in-sync replica in that rack. The
+//! replica serves what it knows to be committed, and periodically checks with the leader that it is
+//! still in sync. If it is not, or the leader does not respond, it redirects its clients to the
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::cluster::{GroupId, NodeId};
 use crate::replica::PartitionHandle;
 use crate::together::join_all;
 
-/// Between two looks at whether a partition is read from the right replica.
+/// Interval between checks that a partition is read from the right replica.
 pub(crate) const LOOK_PAUSE: Duration = Duration::from_secs(2);
-/// A replica that was not in sync at so many looks in a row is not read any more.
+/// Consecutive failed in-sync checks after which a replica stops serving reads.
 pub(crate) const MISSES_MAX: u32 = 2;
-/// How long a leader has to answer.
+/// Timeout for a leader's response.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Where a client in `rack` should read a partition that this node leads, if not here: another node in that rack whose replica is in
-    /// sync. Where there are several, partitions are spread over them.
+    /// Returns another node in `rack` with an in-sync replica of a partition that this node leads,
+    /// or `None` to read here. Partitions are spread over the candidates.
     pub(super) fn nearest_node(
         &self,
         handle: &PartitionHandle,
@@ -54,7 +54,7 @@ impl Service {
         self.nearest_node(&handle, place.partition, rack).filter(|_| is_valid)
     }
 
-    /// Those of these groups whose leaders say that this node's replica is in sync.
+    /// Returns those of `groups` whose leaders report this node's replica as in sync.
     pub(super) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let own = self.node.id();
         let view = self.node.shared_view();

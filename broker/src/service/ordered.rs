@@ -1,7 +1,7 @@
-//! Answers in order within each lane, and as they come between lanes.
+//! Yields the results of futures in order within a lane, and in completion order across lanes.
 //!
-//! Owns: who waits behind whom. Never: what an answer is. A produce stream uses one lane for each partition, so that a slow
-//! partition holds up nobody else's answers.
+//! A produce stream has one lane per partition, so that a slow partition does not delay the
+//! responses of others.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -11,10 +11,10 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
-/// Futures in lanes. Only the head of each lane is polled: were all of them, one that becomes ready before its first poll
-/// could be answered ahead of an earlier one.
+/// Queues of futures, one per lane. Only the head of each lane is polled, so a later future cannot
+/// overtake an earlier one.
 ///
-/// Invariant: a lane is in `waiting` exactly while one future of it is in `heads`.
+/// Invariant: a lane is in `waiting` exactly while one of its futures is in `heads`.
 pub(crate) struct Ordered<K, T> {
     heads: FuturesUnordered<BoxFuture<'static, (K, T)>>,
     waiting: HashMap<K, VecDeque<BoxFuture<'static, T>>>,
@@ -29,7 +29,7 @@ where
         Self { heads: FuturesUnordered::new(), waiting: HashMap::new() }
     }
 
-    /// Adds an answer behind all others of its lane.
+    /// Appends a future to its lane.
     pub(crate) fn push(&mut self, lane: K, answer: BoxFuture<'static, T>) {
         match self.waiting.entry(lane) {
             Entry::Occupied(mut behind) => behind.get_mut().push_back(answer),
@@ -40,12 +40,12 @@ where
         }
     }
 
-    /// Whether no answer is outstanding.
+    /// Whether no future is pending.
     pub(crate) fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
 
-    /// The next answer; `None` if none is outstanding. Dropping the future loses nothing.
+    /// Returns the next result, or `None` if no future is pending. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<T> {
         let (lane, answer) = self.heads.next().await?;
         let next = self.waiting.get_mut(&lane).and_then(VecDeque::pop_front);

@@ -1,6 +1,6 @@
-//! Where retention has passed a group: its members go on at the first event that is left.
+//! Advances a group member past events that retention has deleted.
 //!
-//! Owns: finding where the logs of a member's partitions begin. Never: what the group is said to have done; its coordinator stores that.
+//! This module finds the log start offsets; the coordinator stores the new committed offsets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -12,11 +12,13 @@ use crate::cluster::{GroupId, NodeId};
 use crate::groups::{Assigned, Owned};
 use crate::together::join_all;
 
-/// How long leaders have to say where their logs begin. Without an answer a member finds out by itself, and has to ask again.
+/// Timeout for leaders to report their log start offsets. Without a response, the member discovers
+/// the gap when it reads, and has to retry.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 impl Service {
-    /// Moves the progress that a member is told to where its partitions begin, if that is behind it. Answers what was moved, and to where.
+    /// Raises each committed offset in an assignment that is below its log start offset. Returns
+    /// the affected partitions with their new offsets.
     pub(super) async fn pass_retention(&self, assigned: &mut [Assigned]) -> Vec<(Owned, i64)> {
         let view = self.node.shared_view();
         let group_of = |it: &Assigned| {
@@ -37,7 +39,8 @@ impl Service {
         moved
     }
 
-    /// Where the logs of these groups begin: as a replica here knows, or else their leaders.
+    /// Returns the log start offsets of these Raft groups, from a local replica or else from the
+    /// leader.
     async fn log_starts(&self, groups: impl Iterator<Item = GroupId>) -> HashMap<GroupId, i64> {
         let view = self.node.shared_view();
         let mut starts = HashMap::new();

@@ -33,7 +33,7 @@ impl Passwords {
 }
 
 impl Service {
-    /// Checks a password that the client has sent as it is. `None` means that it is wrong.
+    /// Checks a cleartext password. Returns `None` if it is wrong.
     pub(super) async fn check_password(
         &self,
         connection: &Connection,
@@ -140,8 +140,8 @@ impl Service {
         password: &str,
     ) -> Result<bool, BrokerError> {
         let (user, password) = (access.users.get(user).cloned(), password.to_owned());
-        // An unknown user costs a hash too, so that the response time does not reveal who exists.
-        // That is only worth it where the throttle bounds the cost.
+        // An unknown user costs a hash too, so that the response time does not reveal which users
+        // exist. That is only worth it where the throttle bounds the cost.
         if user.is_none() && access.state() != AuthState::On {
             return Ok(false);
         }

@@ -1,4 +1,5 @@
-//! Administration of permissions: in the words of `broker-cli user may`, and as Kafka's ACL rules.
+//! Administration of permissions, both as `broker-cli user may` expresses them and as Kafka ACL
+//! rules.
 
 use std::ops::RangeInclusive;
 
@@ -119,8 +120,8 @@ impl Service {
         Ok(rules.iter().filter(|rule| filter_matches(filter, rule)).cloned().collect())
     }
 
-    /// Whether `user` has a permission, and by which rule. An empty name means `principal` itself;
-    /// only an administrator may ask about others.
+    /// Returns whether `user` has a permission, and by which rule. An empty name means `principal`
+    /// itself; only an administrator may query other users.
     pub(crate) fn explain(
         &self,
         principal: &Principal,
@@ -171,7 +172,7 @@ pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
     invalid("acl", why)
 }
 
-/// The rules that a permission in words is stored as.
+/// Validates a permission, and returns the ACL rules that it is stored as.
 pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>, BrokerError> {
     let rules = rights::tuples(user, right);
     if rules.is_empty() {
@@ -220,7 +221,7 @@ fn wider_rule<'a>(rules: &'a Rights, withdrawn: &[RightImage]) -> Option<&'a Rig
     })
 }
 
-/// Names `rule`, in words if it is part of a permission in words, and says how to remove it.
+/// Describes `rule`, as a permission if it is part of one, and how to remove it.
 fn remedy(rules: &Rights, rule: &RightImage) -> String {
     let owner = rule.principal.trim_start_matches("User:");
     let (in_words, _) = rights::in_words(rules.of(&rule.principal));

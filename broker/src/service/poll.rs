@@ -1,5 +1,5 @@
-//! Long polling of many partitions at once, for protocols whose clients send their position with
-//! every request.
+//! Long polling of many partitions in one request, for protocols whose clients send their position
+//! every time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const WARM_RECORDS: u64 = 10_000;
 /// and heartbeats on the same connection get through.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Where one partition is to be read.
+/// The position and size limit for reading one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) topic: String,
@@ -84,13 +84,13 @@ struct Reading {
 
 type Arrival = BoxFuture<'static, (usize, Result<(), BrokerError>)>;
 
-/// A response in the making. Each batch is read once, however often the wait is interrupted.
+/// A response under construction. Each batch is read once, however often the wait is interrupted.
 struct Poll {
     /// In the order of the request.
     partitions: Vec<Result<Reading, BrokerError>>,
     bytes: u64,
     bytes_max: u64,
-    /// Waiting cannot help: there is an error to report, or more data than the response takes.
+    /// Waiting cannot help: there is an error to report, or more data than fits into the response.
     is_complete: bool,
     /// Whether the first batch is cut to `bytes_max`, where that is possible.
     cuts_batches: bool,
@@ -360,7 +360,7 @@ impl Reading {
     }
 
     /// Whether everything was read. A read stops short at a size limit and at the end of the
-    /// compacted part; the client then fetches again at once.
+    /// compacted part; the client then fetches again immediately.
     fn is_waiting(&self) -> bool {
         !self.is_redirected() && self.next_offset >= self.polled.high_watermark
     }
@@ -370,8 +370,8 @@ impl Reading {
         self.polled.diverging.is_some() || self.polled.preferred_replica.is_some()
     }
 
-    /// Adds what is readable now and returns its size. `room` is what the response still takes; its
-    /// first batch may exceed that, or the client could never get past it.
+    /// Adds what is readable now and returns its size. `room` is the space left in the response;
+    /// its first batch may exceed that, or the client could never get past it.
     fn read(
         &mut self,
         room: u64,

@@ -1,6 +1,4 @@
-//! Where something is in a partition that this node leads.
-//!
-//! Owns: the question for an offset, with the time that goes with it. Never: reads records for anybody.
+//! Looks up offsets, by position or by time, in partitions that this node leads.
 
 use highwater_proto::epochs::may_span_recovery;
 
@@ -9,30 +7,30 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 
-/// What is looked for.
+/// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sought {
-    /// The first record that is kept.
+    /// The log start offset.
     Start,
-    /// Behind the last one.
+    /// The offset after the last readable record.
     End,
-    /// The first with this time or a later one, in milliseconds since 1970.
+    /// The first record with at least this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
-    /// The one with the latest time.
+    /// The record with the highest timestamp.
     Newest,
 }
 
-/// What was found.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) offset: u64,
-    /// The record's time, where it was looked for by that.
+    /// The record's timestamp, for a lookup by time.
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) leader_epoch: u64,
 }
 
-/// Refuses to answer for a partition that has another leader by now, as its client knows. An older epoch is none of its faults: it may have it
-/// from a node that has not heard of the last election.
+/// Fails if the client knows a newer leader epoch than this node. An older epoch is accepted: the
+/// client may have it from a node that has not learned of the last election.
 pub(super) fn check_epoch(handle: &PartitionHandle, known_epoch: i32) -> Result<(), BrokerError> {
     match u64::try_from(known_epoch).is_ok_and(|known| known > handle.leader_epoch()) {
         true => Err(BrokerError::NotLeader { leader: None }),
@@ -84,7 +82,8 @@ impl Service {
         topics.collect()
     }
 
-    /// Finds a record; `None` if there is none such. `known_epoch` is the leader epoch that its client has heard of, or less than any.
+    /// Looks up an offset, and returns `None` if no record matches. `known_epoch` is the leader
+    /// epoch that the client knows, or negative.
     pub(crate) async fn locate(
         &self,
         principal: &Principal,

@@ -1,6 +1,7 @@
-//! Publishing through any node: records are spread over partitions, and batches passed on to their leaders.
+//! Publishing through any node: assigns records to partitions, and forwards batches to their
+//! leaders.
 //!
-//! Owns: that way. Never: what a batch must be; `append` has that.
+//! Batch validation is in `append`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +24,11 @@ use crate::net::{ByteBudget, InFlight};
 use crate::together::join_all;
 use crate::traces;
 
-/// Records as they go to their partitions.
+/// A request's records, grouped by partition.
 struct Spread {
     /// One encoded batch for each partition.
     batches: Vec<(u32, Bytes)>,
-    /// The partition of each record, in the order given; none for a batch that came encoded.
+    /// The partition of each record, in request order. Empty if the client sent an encoded batch.
     places: Vec<u32>,
 }
 
@@ -151,7 +152,7 @@ impl Service {
         }
     }
 
-    /// One batch for one partition: here, or passed on once.
+    /// Appends one batch to one partition, locally or by forwarding it once.
     pub(super) async fn produce_at_leader(
         &self,
         in_flight: &InFlight,
@@ -176,7 +177,8 @@ impl Service {
         }
     }
 
-    /// What another node passes on: it has asked whether the client may write there. Its own account of who did what is written so, too.
+    /// Appends a batch that another node has authorized and forwarded, or that holds that node's
+    /// audit records.
     pub(crate) async fn produce_for_node(
         &self,
         in_flight: &InFlight,
@@ -189,7 +191,7 @@ impl Service {
         self.produce_here(in_flight, request, customs).await
     }
 
-    /// One batch for one partition that this node leads.
+    /// Appends one batch to a partition that this node leads.
     async fn produce_here(
         &self,
         in_flight: &InFlight,
@@ -214,7 +216,7 @@ impl Service {
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }
 
-    /// One encoded batch for each partition that gets records.
+    /// Encodes one batch for each partition that gets records.
     async fn partitioned(&self, request: &v1::ProduceRequest) -> Result<Spread, BrokerError> {
         let refuse = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
@@ -261,7 +263,7 @@ impl Service {
 }
 
 impl Service {
-    /// Bounds on what other nodes pass on: as one connection of this node's own.
+    /// Returns in-flight limits for forwarded batches, equal to those of one client connection.
     pub(crate) fn forwarded_in_flight(&self, node: Arc<ByteBudget>) -> InFlight {
         InFlight::new(self.config.limits.in_flight_bytes, node, Arc::clone(&self.metrics))
     }

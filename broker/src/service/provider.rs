@@ -258,7 +258,7 @@ fn read_token(path: &Path) -> Result<HeaderValue, String> {
 }
 
 impl Service {
-    /// Keeps the identity provider's keys current, until closing.
+    /// Keeps the identity provider's keys current, until shutdown.
     pub(crate) async fn keep_provider(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         let Some(provider) = &self.provider else { return };
         tokio::select! {

@@ -7,7 +7,7 @@ use crate::access::{Principal, Proof};
 use crate::error::BrokerError;
 use crate::net::Seat;
 
-/// A quota in the words of `broker-cli quota set`.
+/// Formats a quota in the syntax of `broker-cli quota set`.
 pub(crate) fn in_words(quota: &v1::Quota) -> String {
     let limits = [
         ("publish_bytes_per_s", quota.publish_bytes_per_s),
@@ -21,7 +21,8 @@ pub(crate) fn in_words(quota: &v1::Quota) -> String {
 }
 
 impl Service {
-    /// Refuses a connection to somebody who has as many as it may. Callers that have not said who they are count by their address.
+    /// Counts a connection against the caller's quota, and fails if that is exhausted. Anonymous
+    /// callers are counted by address.
     pub(crate) fn take_seat(&self, caller: &Principal, seat: &Seat) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
         let limit = view.access.quota_of(caller.name()).map_or(0, |quota| quota.connections);

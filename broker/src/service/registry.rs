@@ -1,6 +1,6 @@
-//! The registry of services, as any node answers about it.
+//! The service registry's API on any node: registration, forwarded renewals and watches.
 //!
-//! Owns: passing renewals on, and what a watcher is told. Never: leases; the metadata group has them.
+//! The metadata group holds the leases.
 
 use std::sync::Arc;
 
@@ -14,12 +14,13 @@ use crate::cluster::{Lease, Registry, ServiceInstances, check_service_name};
 use crate::error::BrokerError;
 
 impl Service {
-    /// The registry as this node knows it, once it knows what there was when it started: "nobody" would be a wrong answer before.
+    /// Returns this node's copy of the registry. Fails until the node has caught up, because
+    /// instances could be missing before that.
     pub(super) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
         Ok(Arc::clone(&self.node.shared_member_view()?.registry))
     }
 
-    /// Announces an instance. A service has the permissions of the consumer group of its name.
+    /// Registers an instance. A service has the permissions of the consumer group of its name.
     pub(crate) async fn register_instance(
         &self,
         principal: &Principal,
@@ -65,7 +66,7 @@ impl Service {
         Ok(v1::RegistryServiceListResponse { instances })
     }
 
-    /// The instances of a service: all of them first, then what changes.
+    /// Streams the instances of a service: a full list first, then changes.
     pub(crate) fn watch_instances(
         &self,
         principal: &Principal,
@@ -75,8 +76,8 @@ impl Service {
         self.authorize(principal, Right::See, Resource::Cluster)?;
         check_service_name(&service)?;
         self.registry()?;
-        // What was told last is all that is kept for a watcher, however slowly it reads: it is asked for the next message only
-        // when the last one is on its way.
+        // A watcher holds only the last state sent to it, however slowly it reads: the next message
+        // is computed only when the stream is polled.
         let state = (self.node.watch_shared_view(), None::<Arc<ServiceInstances>>);
         let changes = stream::unfold(state, move |(mut views, told)| {
             let service = service.clone();
@@ -105,7 +106,7 @@ impl Service {
         self.calls.forward_renew(&address, request.clone()).await.map_err(from_peer)
     }
 
-    /// Renews a lease if this node leads the metadata group; what other nodes pass on ends here.
+    /// Renews a lease if this node leads the metadata group, without forwarding.
     pub(crate) fn renew_here(
         &self,
         request: &v1::RegistryServiceRenewRequest,
@@ -120,7 +121,8 @@ fn instance(lease: &Lease) -> v1::ServiceInstance {
     v1::ServiceInstance::clone(&lease.instance)
 }
 
-/// What to tell a watcher that was told this before; none if nothing has changed.
+/// Returns the update for a watcher given the state that it last received, or `None` if nothing has
+/// changed.
 fn changes_since(
     told: Option<&ServiceInstances>,
     now: &ServiceInstances,
@@ -160,12 +162,12 @@ mod tests {
         let told = changes_since(None, &first).unwrap();
         assert!(told.is_whole && told.gone_ids.is_empty());
         assert_eq!(told.instances.len(), 2);
-        // Also that there is nobody.
+        // An empty list is sent too.
         assert!(changes_since(None, &ServiceInstances::new()).unwrap().is_whole);
-        // Another lease is no news.
+        // A new lease for the same instance is not a change.
         let again = ServiceInstances::from([lease("a", "h1", 7), lease("b", "h2", 8)]);
         assert_eq!(changes_since(Some(&first), &again), None);
-        // One went, one came, one is elsewhere, all told at once.
+        // A removal, an addition and a new address arrive in one message.
         let next = ServiceInstances::from([lease("b", "h9", 9), lease("c", "h3", 10)]);
         let told = changes_since(Some(&first), &next).unwrap();
         assert!(!told.is_whole);

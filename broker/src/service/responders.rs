@@ -1,6 +1,7 @@
-//! Instances that answer questions through this node.
+//! The service instances that are connected to this node.
 //!
-//! Owns: who of them has room for another question, and whose answer is whose. Never: other nodes (`ask` asks those), or a protocol's streams.
+//! Tracks each instance's capacity, and matches replies to requests. Routing between nodes is in
+//! `ask`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,19 +17,20 @@ use v1::serve_response::Message as Told;
 use crate::error::BrokerError;
 use crate::sorting::sort_by_key;
 
-/// Largest question and largest answer, with what goes along.
+/// Maximum size of a request or reply, including headers.
 const BYTES_MAX: usize = 1 << 20;
-/// What is added to one of that size around it.
+/// Allowance above [`BYTES_MAX`] for the enclosing message.
 const ROUND_IT: usize = 4 << 10;
 
-/// What an instance says to a question, or why that does not count.
+/// An instance's reply, or why it was rejected.
 type Said = Result<v1::Answer, BrokerError>;
 
-/// The instances whose streams this node has.
+/// The instances with a stream to this node, by service.
 #[derive(Debug, Default)]
 pub(crate) struct Responders {
     services: Mutex<HashMap<String, Vec<Arc<Responder>>>>,
-    /// For each service that somebody waits for: told when an instance has room again, or comes.
+    /// For each service with waiting requests, notified when an instance has capacity, joins or
+    /// leaves.
     waits: Mutex<HashMap<String, Arc<Notify>>>,
 }
 
@@ -37,26 +39,26 @@ pub(crate) struct Responders {
 struct Responder {
     id: String,
     room: Arc<Semaphore>,
-    /// As many as it has room for, and a withdrawal for each.
+    /// Bounded by the instance's capacity: at most one request and one withdrawal per slot.
     told: mpsc::UnboundedSender<ForResponder>,
     questions: AtomicU64,
 }
 
-/// What goes to an instance's stream.
+/// A message for an instance's stream.
 #[derive(Debug)]
 enum ForResponder {
     Question(v1::Question, Open),
     Withdrawn(u64),
 }
 
-/// A question that an instance has got.
+/// A request that an instance has not yet replied to.
 #[derive(Debug)]
 struct Open {
     answer: oneshot::Sender<Said>,
     _room: Room,
 }
 
-/// Room for one question, told to who waits for it when this is dropped.
+/// Capacity for one request. Dropping it wakes a waiting request.
 #[derive(Debug)]
 struct Room {
     permit: Option<OwnedSemaphorePermit>,
@@ -65,23 +67,23 @@ struct Room {
 
 impl Drop for Room {
     fn drop(&mut self) {
-        // Who is told looks at once: there must be room by then.
+        // Release the permit first, because the woken request tries to take it immediately.
         drop(self.permit.take());
         self.freed.notify_one();
     }
 }
 
-/// What came of a question that was to be given to any instance here.
+/// The outcome of dispatching a request to any local instance.
 #[derive(Debug)]
 pub(super) enum Given {
     To(Pending),
-    /// All have as many as they take.
+    /// Every instance is at capacity.
     AllBusy,
     Nobody,
 }
 
 impl Responders {
-    /// Takes in an instance that answers through a stream here, in the place of one of the same id.
+    /// Adds an instance, replacing any with the same ID.
     pub(super) fn enter(self: &Arc<Self>, service: &str, id: &str, questions_max: usize) -> Line {
         let (told, inbox) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(questions_max));
@@ -102,18 +104,18 @@ impl Responders {
         }
     }
 
-    /// Told when there may be room with an instance of a service.
+    /// Returns the notifier that fires when an instance of a service may have capacity.
     pub(super) fn freed(&self, service: &str) -> Arc<Notify> {
         let mut waits = self.waits.lock();
         if let Some(freed) = waits.get(service) {
             return Arc::clone(freed);
         }
-        // Only this list holds those that nobody waits for any more.
+        // Drop the notifiers that only this map still references.
         waits.retain(|_, freed| Arc::strong_count(freed) > 1);
         Arc::clone(waits.entry(service.to_owned()).or_default())
     }
 
-    /// Gives a question to the instance here that has the most room.
+    /// Dispatches a request to the local instance with the most free capacity.
     pub(super) fn give(&self, question: &v1::AskRequest, left: Duration) -> Given {
         let there = self.services.lock().get(&question.service).cloned().unwrap_or_default();
         if there.is_empty() {
@@ -121,7 +123,7 @@ impl Responders {
         }
         let freed = self.freed(&question.service);
         let mut by_room = there;
-        // Room changes meanwhile: a sort that asked for it at each comparison could panic.
+        // Capacity changes concurrently, so a sort that read it at each comparison could panic.
         sort_by_key(&mut by_room, |it| std::cmp::Reverse(it.room.available_permits()));
         for responder in by_room {
             let Ok(permit) = Arc::clone(&responder.room).try_acquire_owned() else { continue };
@@ -133,7 +135,8 @@ impl Responders {
         Given::AllBusy
     }
 
-    /// Gives a question to one instance, once it has room; `None` if it is not here.
+    /// Dispatches a request to one instance once it has capacity. Returns `None` if the instance is
+    /// not connected here.
     pub(super) async fn give_to(
         &self,
         id: &str,
@@ -145,12 +148,12 @@ impl Responders {
             services.get(&question.service)?.iter().find(|it| it.id == id).cloned()?
         };
         let freed = self.freed(&question.service);
-        // It is closed when the instance goes.
+        // The semaphore is closed when the instance leaves.
         let permit = Arc::clone(&responder.room).acquire_owned().await.ok()?;
         responder.take(question, left(), Room { permit: Some(permit), freed })
     }
 
-    /// Ids of the instances here.
+    /// Returns the IDs of a service's local instances.
     pub(super) fn ids(&self, service: &str) -> Vec<String> {
         let services = self.services.lock();
         services.get(service).into_iter().flatten().map(|it| it.id.clone()).collect()
@@ -170,7 +173,7 @@ impl Responders {
 }
 
 impl Responder {
-    /// Takes a question, unless its stream has just ended.
+    /// Queues a request for the instance. Returns `None` if its stream has just ended.
     fn take(&self, asked: &v1::AskRequest, left: Duration, room: Room) -> Option<Pending> {
         let id = self.questions.fetch_add(1, Ordering::Relaxed);
         let question = v1::Question {
@@ -186,7 +189,7 @@ impl Responder {
     }
 }
 
-/// A question that an instance has got. Dropped before there is an answer, it is withdrawn.
+/// A dispatched request. Dropping it before the reply arrives withdraws the request.
 #[derive(Debug)]
 pub(super) struct Pending {
     instance_id: String,
@@ -196,7 +199,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Waits for the answer; `None` if the instance went away.
+    /// Waits for the reply. Returns `None` if the instance disconnected.
     pub(super) async fn answer(mut self) -> Option<Result<v1::AskResponse, BrokerError>> {
         let said = (&mut self.said).await.ok()?;
         let instance_id = self.instance_id.clone();
@@ -207,13 +210,14 @@ impl Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         if !self.said.is_terminated() {
-            // If the stream has ended, there is nobody to tell.
+            // This fails only if the stream has ended.
             _ = self.told.send(ForResponder::Withdrawn(self.id));
         }
     }
 }
 
-/// The stream's side of an instance: what it is to be told, and what it says. Its end takes the instance out.
+/// The handle through which an instance's stream receives requests and returns replies. Dropping it
+/// removes the instance.
 #[derive(Debug)]
 pub(crate) struct Line {
     responders: Arc<Responders>,
@@ -224,7 +228,7 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// The next word for the instance. Cancel safe.
+    /// Returns the next message for the instance. Cancel safe.
     pub(crate) async fn next(&mut self) -> Told {
         loop {
             match self.inbox.recv().await {
@@ -232,19 +236,19 @@ impl Line {
                     self.open.insert(question.id, open);
                     return Told::Question(question);
                 }
-                // It may have been answered meanwhile.
+                // The instance may have replied in the meantime.
                 Some(ForResponder::Withdrawn(question_id)) => {
                     if self.open.contains_key(&question_id) {
                         return Told::Withdrawn(v1::Withdrawn { question_id });
                     }
                 }
-                // This holds a sender itself.
+                // Unreachable: `self.responder` holds a sender.
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// Takes an answer, whoever still waits for it: the instance has room again.
+    /// Delivers a reply and frees its capacity, even if the client is no longer waiting.
     pub(crate) fn answered(&mut self, said: v1::ServeAnswer) {
         let Some(Open { answer, .. }) = self.open.remove(&said.question_id) else { return };
         let said = said.answer.unwrap_or_default();
@@ -256,12 +260,12 @@ impl Line {
         _ = answer.send(said);
     }
 
-    /// Nobody gives it another question.
+    /// Stops new requests from being dispatched to the instance.
     pub(crate) fn leave(&self) {
         self.responders.leave(&self.service, &self.responder);
     }
 
-    /// Whether all questions that it was given are answered.
+    /// Whether the instance has replied to all of its requests.
     pub(crate) fn is_done(&self) -> bool {
         self.open.is_empty() && self.inbox.is_empty()
     }
@@ -273,12 +277,12 @@ impl Drop for Line {
     }
 }
 
-/// Milliseconds as messages have them.
+/// Converts a duration to milliseconds, saturating at `u32::MAX`.
 pub(super) fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Refuses a question or an answer that is too large.
+/// Rejects an oversized request or reply.
 pub(super) fn check_size(what: &'static str, size: usize) -> Result<(), BrokerError> {
     if size <= BYTES_MAX + ROUND_IT {
         return Ok(());

@@ -1,6 +1,6 @@
-//! Putting records back at the offsets that they had.
+//! Restores records at their original offsets, preserving the gaps between them.
 //!
-//! Owns: the gaps between them. Never: what a backup is; clients read and write those.
+//! The backup format is the client's concern.
 
 use bytes::Bytes;
 use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
@@ -14,10 +14,10 @@ use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::replica::{AppendTicket, PartitionHandle};
 
-/// One partition on its way back.
+/// A restore of one partition in progress.
 struct Restoring<'a> {
     handle: &'a PartitionHandle,
-    /// Where it ends once all that is under way is written.
+    /// The log end offset once all pending appends are written.
     end: u64,
     under_way: Vec<AppendTicket>,
 }
@@ -89,7 +89,7 @@ impl Restoring<'_> {
         self.leave_out(to)
     }
 
-    /// Lets the partition go on at a later offset.
+    /// Appends gap batches until the log ends at `to`.
     fn leave_out(&mut self, to: u64) -> Result<(), BrokerError> {
         while self.end < to {
             let offsets = u32::try_from(to - self.end).unwrap_or(u32::MAX);
@@ -106,7 +106,7 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Waits for everything. A part of it alone is nobody's success.
+    /// Waits for all pending appends. A partial success is reported as an unknown outcome.
     async fn written(self) -> Result<(), BrokerError> {
         for (number, ticket) in self.under_way.into_iter().enumerate() {
             match ticket.await {
@@ -121,7 +121,7 @@ impl Restoring<'_> {
 
 type Checked = Vec<(Bytes, BatchHeader)>;
 
-/// The batches as they will be stored, and where the last one ends.
+/// Validates the batches, and returns them with the offset after the last one.
 fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerError> {
     let limits =
         BatchLimits { record_bytes_max: ADOPTED_RECORD_BYTES_MAX, ..BatchLimits::default() };

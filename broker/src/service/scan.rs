@@ -1,7 +1,7 @@
-//! Looking through a topic, onwards or back from somewhere, for a page of its records.
+//! Scans a topic forward or backward from a cursor for one page of matching records.
 //!
-//! Owns: how much is looked at for one page, and the order in which partitions come together: by time, and never against the order within a
-//! partition. Never: what is looked for.
+//! The work per page is bounded. Partitions are merged by timestamp, but records of one partition
+//! keep their order.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,31 +19,32 @@ use super::error::CallError;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 
-/// Partitions read at once.
+/// Partitions that are read concurrently.
 const READS_AT_ONCE: usize = 8;
-/// Memory of the records on one page, unless one alone is larger.
+/// Maximum memory of the records on one page, unless a single record is larger.
 const PAGE_BYTES_MAX: usize = 4 << 20;
-/// The same for one partition while the page is put together.
+/// Maximum memory per partition while a page is assembled.
 const LANE_BYTES_MAX: usize = 1 << 20;
-/// Under a quota the first step assumes records of this size, and each further step is twice as long.
+/// Under a quota the first step assumes records of this size, and each further step is twice as
+/// long.
 const ASSUMED_RECORD_BYTES: u64 = 16 << 10;
 
-/// Which way to look.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// From the cursor's offsets on, the oldest first.
+    /// From the cursor's offsets, oldest first.
     Onwards,
-    /// From before the cursor's offsets, the newest first.
+    /// From before the cursor's offsets, newest first.
     Back,
 }
 
-/// What one page is bounded by.
+/// The limits of one page.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PageBounds {
     pub(crate) records_max: usize,
-    /// Records read at once in each partition.
+    /// Records to read per step in each partition.
     pub(crate) step: u32,
-    /// After so many records a search makes a pause, even if it has found nothing.
+    /// The page ends after this many records were scanned, even if none matched.
     pub(crate) looked_at_max: u64,
     pub(crate) time_max: Duration,
 }
@@ -51,23 +52,23 @@ pub(crate) struct PageBounds {
 /// A page of a topic's records.
 #[derive(Debug)]
 pub(crate) struct Page {
-    /// Each with its partition.
+    /// The records, each with its partition.
     pub(crate) records: Vec<(u32, v1::FetchedRecord)>,
     /// Where the next page begins.
     pub(crate) cursor: Cursor,
     pub(crate) looked_at: u64,
     /// Gaps left by retention or a recovery: the partition, the cursor's offset, the new offset.
     pub(crate) lost: Vec<(u32, i64, i64)>,
-    /// Nothing is left in this direction, for now.
+    /// Whether the scan has reached the current end in its direction.
     pub(crate) is_over: bool,
-    /// Covers `records`. Keep it until they are sent.
+    /// The reservation for `records`. Keep it until they are sent.
     pub(crate) memory: Reservation,
 }
 
 /// Selects the records of a page.
 type Filter<'a> = &'a (dyn Fn(&v1::FetchedRecord) -> bool + Sync);
 
-/// One partition of a page that is put together.
+/// The state of one partition while a page is assembled.
 #[derive(Default)]
 struct Lane {
     partition: u32,
@@ -79,7 +80,7 @@ struct Lane {
     is_closed: bool,
 }
 
-/// What one step in a lane has brought.
+/// The result of one step in a lane.
 struct Step {
     /// The records that match, in the order of the page.
     found: VecDeque<v1::FetchedRecord>,
@@ -126,8 +127,8 @@ enum Assembled {
 }
 
 impl Service {
-    /// Reads on from a cursor, or back, for records that match. The page is shorter while memory
-    /// is scarce, or to fit the principal's quota.
+    /// Reads a page of matching records from a cursor. The page is shorter while memory is scarce,
+    /// or to fit the principal's quota.
     pub(crate) async fn page(
         &self,
         principal: &Principal,
@@ -283,7 +284,7 @@ impl Service {
             .await?;
         Ok(Step {
             looked_at: records.len() as u64,
-            // Behind the last record there may be offsets without one: then there is another step.
+            // Offsets without records may follow the last record, which takes another step.
             is_over: records.is_empty() && !is_lost && next.offset == from.offset,
             found: records.into_iter().filter(|record| matches(record)).collect(),
             next,
@@ -291,7 +292,8 @@ impl Service {
         })
     }
 
-    /// The log is read onwards only: what is before an offset is read from a little further back.
+    /// Reads the records before an offset. The log can only be read forward, so this starts one
+    /// step earlier.
     async fn step_back(
         &self,
         cursor: &Cursor,
@@ -382,7 +384,8 @@ fn trim(lanes: &mut [Lane], way: Way, records_max: usize, bytes_max: usize) {
     }
 }
 
-/// Takes records off the lanes by time; those of one lane keep their order whatever their times say.
+/// Merges the lanes by timestamp. Records of one lane keep their order regardless of their
+/// timestamps.
 fn merge(
     lanes: &mut [Lane],
     way: Way,

@@ -1,10 +1,11 @@
-//! A subscription: what to read next of many partitions, as long as there is credit.
+//! The state of a Subscribe stream: reads many partitions in turn while the client has credit.
 //!
-//! A door waits for [`Subscription::due`] beside its client's requests, hands the result to [`Subscription::advance`], and sends all of
-//! [`Subscription::next_event`] before it does anything else: so a client that does not read holds one batch here, and no more.
+//! The protocol layer awaits [`Subscription::due`] alongside its client's requests, passes the
+//! result to [`Subscription::advance`], and sends every [`Subscription::next_event`] before it does
+//! anything else. A client that does not read therefore holds at most one batch here.
 //!
-//! Owns: the cursors of one stream and the turns they take. Waits for the high watermark without polling. Never: groups, or any state that
-//! outlives the stream.
+//! A subscription waits for the high watermark without polling. It is independent of consumer
+//! groups, and none of its state outlives the stream.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -31,33 +32,34 @@ use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, Source};
 
-/// About how many bytes go into one message.
+/// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 
-/// Partitions whose positions are looked up at once when a stream begins.
+/// Partitions whose positions are resolved concurrently when a stream starts.
 const OPENED_AT_ONCE: usize = 64;
 
-/// A stream that sent nothing for this long sends a heartbeat, so that a gap is less than twice this. What a consumer takes to
-/// notice that its leader stands still is a little more than that.
+/// A stream that sent nothing during this interval sends a heartbeat, so silence lasts less than
+/// two intervals. A consumer needs slightly longer than that to detect a stalled leader.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// After so many reads in a row that did not come to the end a cursor may be far behind it, where pages have to come from the disk.
+/// After this many consecutive reads that did not reach the end, a cursor may be reading from disk
+/// rather than from the page cache.
 const READS_BEHIND: u32 = 4;
 
-/// The place of a cursor in its stream; given out anew with every seek.
+/// Identifies a cursor within its stream. Every seek assigns a new ID.
 type Turn = u64;
 
-/// Whether the client can be sent to a node: only its door knows the addresses.
+/// Whether the client can be redirected to a node. Only the protocol layer knows the addresses.
 type CanReach = Box<dyn Fn(NodeId) -> bool + Send>;
 
-/// What the client is to be told.
+/// A message for the client.
 pub(crate) enum Event {
-    /// A partition is read from here on. The door adds what it says of the broker.
+    /// Reading of a partition has started. The protocol layer fills in `broker`.
     Assigned(v1::Assigned),
     /// Records, and the reservation to keep until they are sent.
     Batch(v1::FetchedBatch, Reservation),
     Heartbeat,
-    /// A partition is not read here any more.
+    /// This stream no longer reads a partition.
     Ended {
         topic: String,
         partition: u32,
@@ -65,13 +67,13 @@ pub(crate) enum Event {
     },
 }
 
-/// Why a partition is not read here any more.
+/// Why a stream stopped reading a partition.
 pub(crate) enum End {
-    /// It is read at its leader, if one is known.
+    /// The client should continue at the leader, which is given if known.
     ToLeader(Option<NodeId>),
     /// A replica in the client's rack is in sync.
     ToReplica(NodeId),
-    /// The client asked for no more.
+    /// The client asked to drain the stream.
     Drained,
     Failed(BrokerError),
 }
@@ -91,11 +93,11 @@ pub(crate) struct Opened {
     cursor: Result<Cursor, BrokerError>,
 }
 
-/// What there is to do, for [`Subscription::advance`].
+/// The next piece of work, for [`Subscription::advance`].
 pub(crate) enum Due {
     /// A partition has something to read, and there is credit for it.
     Read,
-    /// Nothing but events to send, if any.
+    /// Only queued events, if any, need to be sent.
     Events,
 }
 
@@ -105,14 +107,14 @@ struct Cursor {
     partition: u32,
     handle: PartitionHandle,
     source: Source,
-    /// Where the client stands, if it wants to read from there.
+    /// The client's rack, or empty.
     rack: String,
-    /// Looks in a row at which this replica was not in sync.
+    /// Consecutive checks in which this replica was not in sync.
     misses: u32,
     next_offset: u64,
-    /// Reads in a row that did not come to the end.
+    /// Consecutive reads that did not reach the high watermark.
     reads_behind: u32,
-    /// Ends the wait of this cursor.
+    /// Cancels this cursor's wait.
     wait: Option<AbortHandle>,
 }
 
@@ -124,14 +126,16 @@ impl Drop for Cursor {
     }
 }
 
-/// The end of a wait: whose, and whether there is something to read.
+/// A finished wait: the cursor, and whether it has data to read.
 type Waited = (Turn, Result<Result<(), BrokerError>, Aborted>);
 
 /// A read that runs as a task, and the cursor that it is for.
 type PendingRead = (Turn, AbortOnDropHandle<Result<Chunk, BrokerError>>);
 
+/// The cursors, credit and pending events of one Subscribe stream.
+///
 /// Invariant: every cursor is in `ready` once, has one wait in `waiting`, or is the one in
-/// `reading`. Turns of cursors that are gone may still be in any of them; they are skipped.
+/// `reading`. IDs of removed cursors may remain in any of them, and are skipped.
 pub(crate) struct Subscription {
     service: Arc<Service>,
     caller: Principal,
@@ -152,7 +156,7 @@ pub(crate) struct Subscription {
     reading: Option<PendingRead>,
     /// Whether a cursor was given a rack, so that there may be a better replica to read from.
     may_move: bool,
-    /// The question whether replicas here that do not lead are in sync, while it is on its way.
+    /// The pending check of whether the followers read here are in sync.
     looking: Option<BoxFuture<'static, Look>>,
     has_sent: bool,
     /// The wait for the caller's quota. Heartbeats continue meanwhile.
@@ -161,14 +165,15 @@ pub(crate) struct Subscription {
     quota: Option<Credit>,
 }
 
-/// Groups that were looked at, and those of them whose replica here is in sync.
+/// The Raft groups that were checked, and those whose local replica is in sync.
 struct Look {
     asked: BTreeSet<GroupId>,
     in_sync: BTreeSet<GroupId>,
 }
 
 impl Subscription {
-    /// Checks what a client begins with. Its partitions are not read before they have gone through [`Self::open`] and [`Self::begin`].
+    /// Validates a client's first message. Its partitions are read only after they have passed
+    /// through [`Self::open`] and [`Self::begin`].
     pub(crate) fn new(
         service: Arc<Service>,
         caller: Principal,
@@ -216,7 +221,8 @@ impl Subscription {
         })
     }
 
-    /// Looks up positions, several at once: where a partition ends has to be asked of a majority of its replicas.
+    /// Resolves positions concurrently, because finding a partition's end takes a round trip to a
+    /// quorum.
     pub(crate) fn open(
         &self,
         partitions: Vec<v1::SubscribePartition>,
@@ -229,7 +235,8 @@ impl Subscription {
         futures::stream::iter(partitions).map(open_one).buffered(OPENED_AT_ONCE).boxed()
     }
 
-    /// Begins to read a partition, or goes on elsewhere in it. What is wrong with one partition does not end the stream.
+    /// Starts reading a partition, or seeks in it. An error in one partition does not end the
+    /// stream.
     pub(crate) fn begin(&mut self, Opened { wanted, cursor }: Opened) {
         self.stop(wanted.topic.clone(), wanted.partition);
         let cursor = match cursor {
@@ -257,11 +264,11 @@ impl Subscription {
         if self.send_nearer(turn) {
             return;
         }
-        // Also when there is something to read: the wait finds out whether the offset is in range at all.
+        // Wait even if data is available: the wait also checks that the offset is in range.
         self.wait(turn);
     }
 
-    /// Refuses a partition that would be one too many for a stream.
+    /// Fails if adding this partition would exceed the stream's limit.
     pub(crate) fn check_room(&self, wanted: &v1::SubscribePartition) -> Result<(), BrokerError> {
         let is_new = !self.turns.contains_key(&(wanted.topic.clone(), wanted.partition));
         let partitions_max = self.service.config.limits.subscribe_partitions as usize;
@@ -283,17 +290,18 @@ impl Subscription {
         }
     }
 
-    /// The client wants no more: every partition ends.
+    /// Ends every partition at the client's request.
     pub(crate) fn drain(&mut self) {
         self.end_all(|| End::Drained);
     }
 
-    /// The node stops: leaders are moving, and clients find the new ones by asking for metadata.
+    /// Ends every partition because the node is shutting down. Clients find the new leaders by
+    /// refreshing their metadata.
     pub(crate) fn say_goodbye(&mut self) {
         self.end_all(|| End::ToLeader(None));
     }
 
-    /// Waits until there is something to do. Nothing is lost if the future is dropped.
+    /// Waits until there is work to do. Cancel safe.
     pub(crate) async fn due(&mut self) -> Due {
         let may_send = self.credits.allows()
             && !self.ready.is_empty()
@@ -326,7 +334,8 @@ impl Subscription {
         Due::Events
     }
 
-    /// Does what is due. This may wait for the disk, and must run to its end: the partition would lose its turn for good.
+    /// Performs the due work, which may wait for the disk. Not cancel safe: the partition would
+    /// never be read again.
     pub(crate) async fn advance(&mut self, due: Due) {
         match due {
             Due::Read => self.push_next().await,
@@ -334,7 +343,7 @@ impl Subscription {
         }
     }
 
-    /// The oldest event that the client has not been told.
+    /// Returns the oldest unsent event.
     pub(crate) fn next_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -371,7 +380,7 @@ impl Subscription {
         }
     }
 
-    /// Sends one message of the cursor whose turn it is, which then queues behind all others.
+    /// Sends one message for the first ready cursor, which then moves to the back of the queue.
     async fn push_next(&mut self) {
         let bytes_max = self.credits.bytes_to_read(MESSAGE_BYTES_MAX);
         if self.quota.is_none() && self.service.rate(&self.caller, Limit::ConsumeBytes).is_some() {
@@ -401,7 +410,7 @@ impl Subscription {
             format: self.format,
             bounds,
         };
-        // What was written lately is in memory.
+        // Recent data is in memory, so it is read on this thread.
         if cursor.reads_behind < READS_BEHIND {
             match read.attempt(Acquired::default()) {
                 Ok(Attempt::Done(chunk)) => return self.read_done(turn, Ok(chunk)),
@@ -476,7 +485,7 @@ impl Subscription {
         self.send(Event::Batch(batch, chunk.memory));
     }
 
-    /// Sends the client to a replica in its rack, if one is fit to be read.
+    /// Redirects the client to an eligible replica in its rack. Returns whether it did.
     fn send_nearer(&mut self, turn: Turn) -> bool {
         let Some(cursor) = self.cursors.get(&turn) else { return false };
         let nearest = self.service.nearest_node(&cursor.handle, cursor.partition, &cursor.rack);
@@ -485,7 +494,7 @@ impl Subscription {
         true
     }
 
-    /// Looks for nearer replicas, and asks whether those here are still in sync.
+    /// Redirects to nearer replicas, and starts a check that the local replicas are still in sync.
     fn look(&mut self) {
         let is_far = |cursor: &Cursor| cursor.source == Source::Leader && !cursor.rack.is_empty();
         let far = self.cursors.iter().filter(|(_, cursor)| is_far(cursor)).map(|(turn, _)| *turn);
@@ -497,7 +506,8 @@ impl Subscription {
         if asked.is_empty() {
             return;
         }
-        // Clients leave a replica that says nothing sooner than a leader: they can read elsewhere.
+        // Clients give up on a silent follower sooner than on a leader, because they can read
+        // elsewhere.
         self.send(Event::Heartbeat);
         if self.looking.is_none() {
             let service = Arc::clone(&self.service);
@@ -509,7 +519,7 @@ impl Subscription {
         }
     }
 
-    /// Sends those back to their leaders who read what is not in sync any more.
+    /// Redirects cursors to the leader if their replica has fallen out of sync.
     fn looked(&mut self, look: Look) {
         self.looking = None;
         let mut behind = Vec::new();
@@ -528,7 +538,7 @@ impl Subscription {
         }
     }
 
-    /// Ends the cursors whose topics are gone: their replicas will never have anything to read again.
+    /// Ends the cursors of deleted topics, whose replicas will never have new data.
     fn drop_deleted(&mut self, view: &SharedView) {
         if !self.service.node.is_caught_up() {
             // A node that is catching up does not know what was deleted.
@@ -548,7 +558,7 @@ impl Subscription {
         }
     }
 
-    /// A cursor does not go on here.
+    /// Removes a cursor and notifies the client.
     fn end(&mut self, turn: Turn, why: End) {
         let Some(cursor) = self.cursors.remove(&turn) else { return };
         let place = (cursor.topic.name.clone(), cursor.partition);
@@ -563,14 +573,14 @@ impl Subscription {
     }
 }
 
-/// Ticks that are not made up for after a wait.
+/// Returns an interval that does not make up for missed ticks.
 fn every(period: Duration) -> Interval {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval
 }
 
-/// A cursor where the client wants to begin.
+/// Opens a cursor at the requested position.
 async fn open(
     service: &Service,
     caller: &Principal,
@@ -611,7 +621,7 @@ async fn finished(reading: &mut Option<PendingRead>) -> (Turn, Result<Chunk, Bro
     (*turn, task.await.unwrap_or_else(failed))
 }
 
-/// Waits for an answer; for ever if nothing was asked.
+/// Awaits the future, or waits forever if there is none.
 async fn answer<T>(asked: &mut Option<BoxFuture<'static, T>>) -> T {
     match asked {
         Some(asked) => asked.await,

@@ -1,8 +1,8 @@
-//! Following the partitions of a cursor as records arrive.
+//! Follows the partitions of a cursor as records arrive.
 //!
-//! Waiting and reading are separate steps. All partitions wait at once, which holds no records, and
-//! only one is read at a time. A reader that stops polling therefore holds nothing but the piece
-//! that it took last.
+//! Waiting and reading are separate steps. All partitions wait concurrently, which holds no
+//! records, and only one is read at a time. A reader that stops polling therefore holds nothing but
+//! the piece that it took last.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) struct Tail {
 enum Purpose {
     /// For the client, within its quota.
     Deliver,
-    /// To learn that there is one.
+    /// Only to detect that data is available.
     Probe,
 }
 
@@ -194,7 +194,7 @@ async fn wait_readable(
     let _ = AbortOnDropHandle::new(task).await;
 }
 
-/// Whether the error ends by itself: an election, a repair, or a lack of memory.
+/// Whether the error is transient: an election, a repair, or a lack of memory.
 fn is_transient(error: &CallError) -> bool {
     matches!(error.reason(), "NOT_LEADER" | "NOT_READY" | "TIMEOUT" | "QUARANTINED" | "OVERLOADED")
 }

@@ -27,7 +27,7 @@ const HOLD_MAX: Duration = Duration::from_secs(3);
 /// Charged in advance, at most, for a request body of unknown length.
 const DEPOSIT_BYTES_MAX: u64 = 1 << 20;
 
-/// How a quota has affected a request. The default is: not at all.
+/// How a quota has delayed a request. The default means no delay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Throttle {
     /// How long the request was delayed.

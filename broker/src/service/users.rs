@@ -1,7 +1,7 @@
 //! Administration of users, their passwords and API keys, and the authorization switch.
 //!
-//! Validates what a request says. What depends on the current state is the state machine's to
-//! check (`access/store/edit.rs`).
+//! This module validates requests. The state machine makes the checks that depend on the current
+//! state (`access/store/edit.rs`).
 
 use std::ops::RangeInclusive;
 

@@ -14,7 +14,7 @@ use super::{Access, filter_matches};
 use crate::access::secrets;
 use crate::error::BrokerError;
 
-/// Unexpired API keys of one user.
+/// Maximum number of unexpired API keys per user.
 const KEYS_MAX: usize = 8;
 
 /// The `field` of the error for a SCRAM credential that does not exist.

@@ -6,8 +6,8 @@ use highwater_proto::internal::{KeyImage, UserImage};
 
 use crate::shared_map::SharedMap;
 
-/// The stored users. Copies share their entries, so a change costs the same beside any number of
-/// other users.
+/// The stored users. Clones share their entries, so the cost of a change does not depend on the
+/// number of other users.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Users {
     by_name: SharedMap<Arc<str>, Arc<UserImage>>,

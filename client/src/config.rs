@@ -542,7 +542,7 @@ mod tests {
         for (content, why) in [
             (&b""[..], "is empty"),
             (&[0x30, 3, 2, 1, 5], "-inform der"),
-            (b"-----BEGIN PRIVATE KEY-----\nMAMCAQc=\n-----END PRIVATE KEY-----\n", "but a key"),
+            (b"-----BEGIN PRIVATE KEY-----\nMAMCAQc=\n-----END PRIVATE KEY-----\n", "only a key"),
         ] {
             std::fs::write(&nonsense, content).unwrap();
             let error = read(with_ca(&nonsense), Scheme::None).unwrap_err().to_string();

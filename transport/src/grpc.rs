@@ -210,8 +210,8 @@ impl Received {
         Some(match (compressed, &self.encoding) {
             (0, _) => Ok(length),
             (1, Some(encoding)) => Err(unknown_encoding(encoding)),
-            (1, None) => Err(Status::internal("a compressed message that nothing was said of")),
-            (flag, _) => Err(Status::internal(format!("{flag} is no flag of a message"))),
+            (1, None) => Err(Status::internal("compressed message without a grpc-encoding header")),
+            (flag, _) => Err(Status::internal(format!("invalid compression flag {flag}"))),
         })
     }
 
@@ -228,7 +228,9 @@ impl Received {
         self.advance(HEADER_BYTES);
         let mut message = Buf::take(&mut *self, bytes);
         let decoded = M::decode(&mut message);
-        decoded.map(Some).map_err(|error| Status::internal(format!("not a message: {error}")))
+        decoded
+            .map(Some)
+            .map_err(|error| Status::internal(format!("cannot decode the message: {error}")))
     }
 }
 
@@ -357,7 +359,7 @@ fn decoded<B, M>(
 fn unknown_encoding(encoding: &HeaderValue) -> Status {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
-    let text = format!("messages compressed with {encoding:?} are not understood");
+    let text = format!("messages compressed with {encoding:?} are not supported");
     Status::with_metadata(Code::Unimplemented, text, metadata)
 }
 

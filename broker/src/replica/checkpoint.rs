@@ -187,7 +187,8 @@ impl SmallFiles {
             return Ok(None);
         };
         M::decode(body).map(Some).map_err(|error| {
-            let detail = format!("its checksum holds but its content does not decode: {error}");
+            let detail =
+                format!("its checksum is valid but its content cannot be decoded: {error}");
             StorageError::Corrupt { path, index: 0, detail }
         })
     }

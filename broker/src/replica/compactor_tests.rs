@@ -139,7 +139,7 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
         assert_eq!(partition.records(), expected);
         let reader = partition.reader();
         let kept = reader.read_offsets(5, 7, 1).unwrap().entries[0].payload.clone();
-        assert_eq!(kept, untouched, "a batch that keeps its records is the same to the byte");
+        assert_eq!(kept, untouched, "an unchanged batch is byte-identical");
         assert_eq!(reader.read_offsets(0, 8, 1).unwrap().next_offset, 3, "spans stay as well");
         assert!(!partition.is_due(100), "nothing new is sealed");
     }
@@ -175,7 +175,7 @@ fn the_last_record_of_all_stays_even_as_a_tombstone_until_another_follows() {
     partition.pass(100);
     partition.pass(100 + RETENTION_MS);
     assert_eq!(partition.offsets(), [1]);
-    assert!(!partition.is_due(1 << 60), "and is no reason to look again and again");
+    assert!(!partition.is_due(1 << 60), "it does not trigger further passes");
     partition.append(Compression::None, 20, &[("b", Some("1"))]);
     partition.log.roll().unwrap();
     partition.pass(200 + RETENTION_MS);
@@ -274,7 +274,7 @@ fn what_is_below_the_start_of_the_log_goes_once_it_is_half_of_all() {
     partition.pass(100);
     let manifest = partition.part.manifest().unwrap();
     assert!(bytes > 0 && manifest.segments.is_empty(), "{manifest:?}");
-    assert!(!partition.is_due(1 << 60), "and that was all");
+    assert!(!partition.is_due(1 << 60), "no further pass is due");
     partition.append(Compression::None, 1, &[("a", Some("2"))]);
     partition.log.roll().unwrap();
     partition.pass(100);

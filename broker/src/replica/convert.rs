@@ -37,7 +37,7 @@ pub(super) const FROM_PEERS: [MessageType; 10] = [
 
 /// A message from a peer that must not reach the core.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("raft message refused: {0}")]
+#[error("invalid raft message: {0}")]
 pub(crate) struct RefusedMessage(String);
 
 /// Converts a message to its wire form.
@@ -98,7 +98,9 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
         wire.reject_hint,
     ];
     if let Some(number) = numbers.into_iter().find(|number| *number > NUMBER_MAX) {
-        return Err(RefusedMessage(format!("{msg_type:?} with {number} for a term or an index")));
+        return Err(RefusedMessage(format!(
+            "{msg_type:?} has an out-of-range term or index: {number}"
+        )));
     }
     if wire.entries.len() > ENTRIES_MAX {
         return Err(RefusedMessage(format!("{} entries in one message", wire.entries.len())));
@@ -107,7 +109,7 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
         return Err(RefusedMessage(format!("{msg_type:?} with entries")));
     }
     if (msg_type == MessageType::MsgSnapshot) != wire.snapshot.is_some() {
-        return Err(RefusedMessage(format!("{msg_type:?} with the wrong kind of content")));
+        return Err(RefusedMessage(format!("{msg_type:?} has a missing or unexpected snapshot")));
     }
     let mut entries = Vec::with_capacity(wire.entries.len());
     let mut expected = wire.index.saturating_add(1);
@@ -116,7 +118,7 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
         let entry = entry_from_wire(entry)?;
         if entry.index != expected || entry.term < term || entry.term > wire.term {
             return Err(RefusedMessage(format!(
-                "entry {} of term {} where {expected} of a term from {term} to {} belongs",
+                "found entry {} of term {}, expected entry {expected} with a term from {term} to {}",
                 entry.index, entry.term, wire.term
             )));
         }
@@ -151,7 +153,7 @@ fn message_type(number: i32) -> Result<MessageType, RefusedMessage> {
     FROM_PEERS
         .into_iter()
         .find(|known| *known as i32 == number)
-        .ok_or_else(|| RefusedMessage(format!("message type {number} does not come from peers")))
+        .ok_or_else(|| RefusedMessage(format!("message type {number} is not accepted from peers")))
 }
 
 fn entry_to_wire(entry: Entry) -> RaftEntry {
@@ -234,7 +236,7 @@ pub(crate) fn members_to_wire(members: &ConfState) -> RaftConfState {
     }
 }
 
-#[expect(clippy::needless_update, reason = "the original of this type has more fields")]
+#[expect(clippy::needless_update, reason = "raft-proto's version has more fields")]
 pub(crate) fn members_from_wire(wire: &RaftConfState) -> ConfState {
     ConfState {
         voters: wire.voters.clone(),

@@ -334,7 +334,7 @@ impl Core {
             return;
         }
         if let Err(error) = self.raw.campaign() {
-            tracing::debug!(group = self.group, %error, "campaign refused");
+            tracing::debug!(group = self.group, %error, "cannot start an election");
         }
     }
 
@@ -387,10 +387,12 @@ impl Core {
             return Ok(());
         }
         if received.as_ref().is_some_and(|staged| !self.compacted.accepts(staged)) {
-            return Err("the compacted segments were fetched for a replica that is gone".into());
+            return Err(
+                "the compacted segments were fetched for a replica that no longer exists".into()
+            );
         }
         if received.is_none() && self.files_wanted(&message).is_some() {
-            return Err("the compacted segments of a snapshot come first".into());
+            return Err("the snapshot's compacted segments must be fetched first".into());
         }
         if let Err(why) = self.check_message(&message) {
             self.settle(effects);
@@ -438,17 +440,20 @@ impl Core {
         let raft_log = &self.raw.raft.raft_log;
         let last_index = raft_log.last_index();
         if message.to != self.replica {
-            return Err(format!("for replica {}, this is {}", message.to, self.replica));
+            return Err(format!(
+                "addressed to replica {}, but this is replica {}",
+                message.to, self.replica
+            ));
         }
         self.check_sender(message)?;
         let current = message.term >= self.raw.raft.term;
         match message.get_msg_type() {
             MessageType::MsgTimeoutNow if self.must_not_campaign() => {
-                Err("the only voter stands for election once its log is durable".into())
+                Err("a sole voter cannot campaign until its log is durable".into())
             }
             MessageType::MsgHeartbeat if current && message.commit > last_index => {
                 let why = format!(
-                    "the leader says entry {} was committed here, but the log ends at {last_index}",
+                    "the leader reports that entry {} was committed here, but the log ends at {last_index}",
                     message.commit
                 );
                 self.quarantine(why.clone());
@@ -484,7 +489,9 @@ impl Core {
         let checkpoint = decode_snapshot(message.get_snapshot())?;
         let Some(manifest) = checkpoint.compacted.as_ref().map(convert::manifest_from_wire) else {
             return match self.compacted.end() {
-                Some(_) => Err("a snapshot without the segments that are compacted here".into()),
+                Some(_) => {
+                    Err("the snapshot has no compacted segments, but this replica does".into())
+                }
                 None => Ok(()),
             };
         };
@@ -494,7 +501,7 @@ impl Core {
             next_offset: checkpoint.next_offset,
         };
         if !manifest.is_sound() || manifest.end != end {
-            return Err("a snapshot whose compacted segments do not end where it stands".into());
+            return Err("the snapshot's compacted segments do not end at its index".into());
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ use crate::env::{self, Clock};
 use crate::locks::{Ordered, Rank};
 use crate::metrics::Metrics;
 
-#[expect(deprecated, reason = "names of the first release are still names")]
+#[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use super::options::{
     NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError, SegmentTransfer,
 };
@@ -206,7 +206,7 @@ impl Engine {
         self.inner.settler.start("settle", move |stopping| {
             while !stopping.within(Duration::ZERO) {
                 if let Err(error) = appends.settle_full_half(SETTLE_PAUSE) {
-                    fatal(format!("what was appended could not be synced ({error})"));
+                    fatal(format!("appended entries could not be synced ({error})"));
                     return;
                 }
             }
@@ -467,8 +467,10 @@ impl Engine {
                         wants_appended,
                     });
                 }
-                Some(Err(error)) => tracing::warn!(group, %error, "message from a peer dropped"),
-                None => tracing::warn!(group, "message from a peer without content dropped"),
+                Some(Err(error)) => {
+                    tracing::warn!(group, %error, "dropped an invalid message from a peer")
+                }
+                None => tracing::warn!(group, "dropped an empty message from a peer"),
             }
         }
         for ack in batch.appended {
@@ -532,7 +534,7 @@ impl Engine {
             }
         }
         if let Err(error) = self.inner.appends.settle_all() {
-            tracing::error!(%error, "what was appended could not be synced in its place; the next start does it");
+            tracing::error!(%error, "cannot sync journaled appends to their segments; the next start will replay them");
         }
         self.inner.replicas.write().clear();
     }

@@ -128,7 +128,7 @@ fn note(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<
         let mut journal = journal.lock();
         if let Err(error) = journal.note(reached) {
             // Nothing depends on this record, and the next interval retries.
-            tracing::warn!(%error, "how far logs have come could not be noted");
+            tracing::warn!(%error, "cannot record log progress in the hard-state journal");
         }
         journal.sync_point()
     };

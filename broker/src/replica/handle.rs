@@ -50,7 +50,9 @@ impl Future for AppendTicket {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.answer).poll(context).map(|answer| match answer {
             Ok(Ok(Answer::Appended(appended))) => Ok(appended),
-            Ok(Ok(other)) => Err(BrokerError::Internal(format!("{other:?} answers an append"))),
+            Ok(Ok(other)) => {
+                Err(BrokerError::Internal(format!("unexpected response to an append: {other:?}")))
+            }
             Ok(Err(error)) => Err(error),
             Err(_) => Err(BrokerError::OutcomeUnknown { why: "the replica stopped" }),
         })
@@ -708,7 +710,7 @@ fn unexpected(
     answer: Result<Result<Answer, BrokerError>, oneshot::error::RecvError>,
 ) -> BrokerError {
     match answer {
-        Ok(Ok(other)) => BrokerError::Internal(format!("{other:?} answers another question")),
+        Ok(Ok(other)) => BrokerError::Internal(format!("unexpected response: {other:?}")),
         Ok(Err(error)) => error,
         Err(_) => BrokerError::OutcomeUnknown { why: "the replica stopped" },
     }

@@ -80,7 +80,7 @@ impl MeasuredGroup {
         if self.answered == self.proposals {
             return Ok(());
         }
-        Err(format!("proposal {} was not answered", self.proposals).into())
+        Err(format!("proposal {} got no response", self.proposals).into())
     }
 
     /// Reads committed batches starting at `from`, like a fetch. Returns the payload size and the
@@ -104,7 +104,7 @@ impl MeasuredGroup {
             let to = message.to;
             let message = convert::from_wire(convert::to_wire(message))?;
             let mut effects = Effects::default();
-            let member = self.members.get_mut(&to).ok_or("a message to nobody")?;
+            let member = self.members.get_mut(&to).ok_or("message to an unknown replica")?;
             member.core.check_sender_node(message.from, message.from)?;
             member.core.step(message, false, &mut effects)?;
             messages.extend(self.carry_out(to, effects)?);

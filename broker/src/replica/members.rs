@@ -206,17 +206,17 @@ fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersC
 
 /// Validates a change and converts it to raft's type field by field, so that rust-protobuf never
 /// parses network input.
-#[expect(clippy::needless_update, reason = "the original of this type has more fields")]
+#[expect(clippy::needless_update, reason = "raft-proto's version has more fields")]
 pub(super) fn to_raft(change: &MembersChange) -> Result<ConfChangeV2, String> {
     let transition = match change.transition {
         0 => ConfChangeTransition::Auto,
         // Implicit transitions are not used: the leader at the time leaves them automatically, so
         // the group would get stuck if there is none.
         2 => ConfChangeTransition::Explicit,
-        other => return Err(format!("transition {other} is not one that is used here")),
+        other => return Err(format!("transition {other} is not supported")),
     };
     if transition == ConfChangeTransition::Auto && change.changes.len() > 1 {
-        return Err("several changes at once need a joint configuration".into());
+        return Err("multiple changes require a joint configuration".into());
     }
     let mut raft = ConfChangeV2 { transition, ..ConfChangeV2::default() };
     for member in &change.changes {
@@ -224,7 +224,7 @@ pub(super) fn to_raft(change: &MembersChange) -> Result<ConfChangeV2, String> {
             0 => ConfChangeType::AddNode,
             1 => ConfChangeType::RemoveNode,
             2 => ConfChangeType::AddLearnerNode,
-            other => return Err(format!("kind of change {other} is not known")),
+            other => return Err(format!("unknown change type {other}")),
         };
         if member.replica_id == 0 {
             return Err("replica 0 does not exist".into());
@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn changes(step: Step) -> (i32, Vec<(i32, u64)>) {
-        let Step::Change(change) = step else { panic!("{step:?} is no change") };
+        let Step::Change(change) = step else { panic!("expected a change, got {step:?}") };
         let changes = change.changes.iter().map(|c| (c.change_type, c.replica_id)).collect();
         (change.transition, changes)
     }
@@ -368,7 +368,7 @@ mod tests {
             1,
             &[follower(2, true), follower(14, false)],
         );
-        assert_eq!(changes(step), (2, vec![(2, 3)]), "nobody waits for one that has no vote");
+        assert_eq!(changes(step), (2, vec![(2, 3)]), "a lagging learner does not block the change");
         let after = members(&[1, 2], &[], &[3, 14]);
         assert_eq!(after.step_towards(&voters, &following, 1, &[]), Step::Done);
         let step = after.step_towards(&voters, &target(&[3]), 1, &[]);

@@ -63,7 +63,7 @@ mod worker;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub(crate) use self::core::{Conditions, FirstSequence};
-#[expect(deprecated, reason = "names of the first release are still names")]
+#[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,
     SegmentTransfer,

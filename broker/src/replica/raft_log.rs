@@ -38,7 +38,7 @@ impl RaftLog {
 }
 
 impl raft::Storage for RaftLog {
-    #[expect(clippy::needless_update, reason = "the original of this type has more fields")]
+    #[expect(clippy::needless_update, reason = "raft-proto's version has more fields")]
     fn initial_state(&self) -> raft::Result<RaftState> {
         let hard_state = eraftpb::HardState {
             term: self.hard_state.term,
@@ -131,7 +131,7 @@ pub(crate) fn decode_snapshot(snapshot: &Snapshot) -> Result<ReplicaCheckpoint, 
     let metadata = snapshot.get_metadata();
     if (checkpoint.index, checkpoint.term) != (metadata.index, metadata.term) {
         return Err(format!(
-            "snapshot says index {} term {}, its metadata {} and {}",
+            "snapshot has index {} and term {}, but its metadata has {} and {}",
             checkpoint.index, checkpoint.term, metadata.index, metadata.term
         ));
     }

@@ -65,7 +65,7 @@ fn scrub_part(
         let step = match read(from) {
             Ok(step) => step,
             Err(error) => {
-                tracing::warn!(group, %error, "a segment could not be read to look for damage");
+                tracing::warn!(group, %error, "cannot read a segment to scrub it");
                 return Some(());
             }
         };

@@ -328,7 +328,7 @@ mod tests {
             }
             let (done, removed) = oneshot::channel();
             syncer.remove(1, done);
-            assert!(removed.blocking_recv().is_err(), "nobody waits for it in vain");
+            assert!(removed.blocking_recv().is_err(), "the waiter is released");
             syncer.stop();
             ended.recv_timeout(Duration::from_secs(60)).expect("the thread ends");
             assert!(syncer.begin_here().is_none());
@@ -340,6 +340,6 @@ mod tests {
         let (syncer, ended, synced) = start(&SimDisk::new(1));
         assert!(syncer.begin_here().unwrap().sync(&[synced]));
         syncer.stop();
-        ended.recv_timeout(Duration::from_secs(60)).expect("it was asked to end");
+        ended.recv_timeout(Duration::from_secs(60)).expect("the thread stops on request");
     }
 }

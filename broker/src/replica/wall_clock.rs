@@ -72,10 +72,10 @@ impl WallClock {
             self.metrics.clock_doubted(!is_believed);
             match is_believed {
                 true => {
-                    tracing::info!("the clock is believed again; what is old enough is deleted")
+                    tracing::info!("the clock is trusted again; deletion by age resumes")
                 }
                 false => tracing::warn!(
-                    "this machine's clock is more than an hour ahead of where it should be; nothing is deleted for its age until the other nodes' clocks agree"
+                    "this machine's clock is more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree"
                 ),
             }
         }
@@ -153,7 +153,7 @@ mod tests {
         let (clock, wall) = new();
         assert!(wall.now_ms().is_some());
         clock.wrong_by_ms.store(HOUR_MS / 2, Relaxed);
-        assert!(wall.now_ms().is_some(), "set right by half an hour");
+        assert!(wall.now_ms().is_some(), "a half-hour correction is accepted");
         clock.wrong_by_ms.store(YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
         clock.wrong_by_ms.store(0, Relaxed);
@@ -164,7 +164,7 @@ mod tests {
         clock.wrong_by_ms.store(2 * YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
         clock.pass(ALONE_MIN / 2);
-        assert_eq!(wall.now_ms(), None, "the second jump counts anew");
+        assert_eq!(wall.now_ms(), None, "the second jump restarts the wait");
         clock.pass(ALONE_MIN / 2);
         assert_eq!(wall.now_ms(), Some(clock.wall_ms()));
     }
@@ -181,11 +181,11 @@ mod tests {
         tell([0, 0]);
         assert_eq!(wall.now_ms(), None);
         tell([YEAR_MS, 0]);
-        assert_eq!(wall.now_ms(), None, "as many say this as that");
+        assert_eq!(wall.now_ms(), None, "a tie is not enough");
         // All machines were suspended together.
         tell([YEAR_MS, YEAR_MS]);
         assert!(wall.now_ms().is_some());
         clock.wrong_by_ms.store(0, Relaxed);
-        assert!(wall.now_ms().is_some(), "early does no harm");
+        assert!(wall.now_ms().is_some(), "a clock that is behind is harmless");
     }
 }

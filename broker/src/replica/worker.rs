@@ -432,7 +432,7 @@ impl Worker {
         }
         match self.reserve.refill() {
             Ok(()) if was_whole => {}
-            Ok(()) => tracing::info!("the reserve of disk space is whole again"),
+            Ok(()) => tracing::info!("the disk space reserve is restored"),
             Err(error) if was_whole => {
                 tracing::warn!(%error, "the disk is nearly full; publishing stops until there is room");
             }
@@ -644,7 +644,7 @@ impl Worker {
         let (states, reached): (Vec<_>, Vec<_>) = known.unzip();
         let mut journal = self.journal.lock();
         if let Err(error) = journal.put(&states).and_then(|()| journal.note(&reached)) {
-            tracing::warn!(%error, "the hard states of replicas that end could not be saved");
+            tracing::warn!(%error, "cannot save the hard states of stopping replicas");
         }
     }
 
@@ -658,7 +658,7 @@ impl Worker {
 
 fn note_refusal(group: u64, from: u64, outcome: Result<(), String>) {
     if let Err(why) = outcome {
-        tracing::debug!(group, from, %why, "message refused");
+        tracing::debug!(group, from, %why, "rejected a message from a peer");
     }
 }
 

@@ -7,7 +7,7 @@ macro_rules! numbers {
     ($(#[$what:meta])* $name:ident { $first:ident, $($case:ident,)* }) => {
         $(#[$what])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-        #[expect(missing_docs, reason = "raft describes its own cases")]
+        #[expect(missing_docs, reason = "documented by the raft crate")]
         pub enum $name {
             #[default]
             $first,
@@ -50,7 +50,7 @@ numbers! {
 
 /// One entry of the log.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct Entry {
     pub entry_type: EntryType,
     pub term: u64,
@@ -60,7 +60,7 @@ pub struct Entry {
     pub sync_log: bool,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl Entry {
     #[inline]
     pub fn get_entry_type(&self) -> EntryType {
@@ -95,7 +95,7 @@ impl Entry {
 
 /// The replicas of a group.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct ConfState {
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
@@ -104,7 +104,7 @@ pub struct ConfState {
     pub auto_leave: bool,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl ConfState {
     #[inline]
     pub fn get_voters(&self) -> &[u64] {
@@ -149,14 +149,14 @@ impl ConfState {
 
 /// The index, term and membership of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct SnapshotMetadata {
     pub conf_state: ConfState,
     pub index: u64,
     pub term: u64,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl SnapshotMetadata {
     #[inline]
     pub fn get_conf_state(&self) -> &ConfState {
@@ -176,13 +176,13 @@ impl SnapshotMetadata {
 
 /// A snapshot, which replaces all entries up to its index.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct Snapshot {
     pub data: Bytes,
     pub metadata: SnapshotMetadata,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl Snapshot {
     #[inline]
     pub fn get_metadata(&self) -> &SnapshotMetadata {
@@ -222,7 +222,7 @@ static NO_SNAPSHOT: Snapshot = Snapshot {
 
 /// A Raft message to another replica, or a local one.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct Message {
     pub msg_type: MessageType,
     pub to: u64,
@@ -243,7 +243,7 @@ pub struct Message {
     pub priority: i64,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl Message {
     #[inline]
     pub fn get_msg_type(&self) -> MessageType {
@@ -318,7 +318,7 @@ impl Message {
 
 /// The state that a replica must persist.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct HardState {
     pub term: u64,
     pub vote: u64,
@@ -327,7 +327,7 @@ pub struct HardState {
 
 /// A legacy (V1) configuration change, which affects one replica.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct ConfChange {
     pub change_type: ConfChangeType,
     pub node_id: u64,
@@ -337,13 +337,13 @@ pub struct ConfChange {
 
 /// A change to one replica.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct ConfChangeSingle {
     pub change_type: ConfChangeType,
     pub node_id: u64,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl ConfChangeSingle {
     #[inline]
     pub fn get_change_type(&self) -> ConfChangeType {
@@ -353,14 +353,14 @@ impl ConfChangeSingle {
 
 /// A configuration change, which may affect several replicas.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[expect(missing_docs, reason = "raft describes its own fields")]
+#[expect(missing_docs, reason = "documented by the raft crate")]
 pub struct ConfChangeV2 {
     pub transition: ConfChangeTransition,
     pub changes: Vec<ConfChangeSingle>,
     pub context: Bytes,
 }
 
-#[expect(missing_docs, reason = "each does what it is called")]
+#[expect(missing_docs, reason = "plain accessors")]
 impl ConfChangeV2 {
     #[inline]
     pub fn mut_changes(&mut self) -> &mut Vec<ConfChangeSingle> {

@@ -77,7 +77,7 @@ impl Discard {
         let dirs: Vec<_> = discards.iter().map(|discard| discard.files.dir().to_owned()).collect();
         let sync = |files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]| {
             disk.sync_many(files, dirs).map_err(|source| StorageError::Io {
-                operation: "sync what is kept of old segments below",
+                operation: "sync the new log start in",
                 path: discards[0].files.dir().to_owned(),
                 source,
             })

@@ -167,7 +167,7 @@ impl Group {
             }
             self.ticks(1);
         }
-        panic!("nobody leads");
+        panic!("no leader was elected");
     }
 
     fn restart(&mut self, replica: u64) {

@@ -137,7 +137,7 @@ fn a_snapshot_is_not_stepped_before_its_files_are_here() {
     let (message, staged) = snapshot(&core);
     assert_eq!(core.files_wanted(&message).as_ref(), Some(staged.manifest()));
     let refused = core.step(message.clone(), false, &mut Effects::default());
-    assert!(refused.unwrap_err().contains("come first"));
+    assert!(refused.unwrap_err().contains("fetched first"));
     assert!(!is_new(&mut core));
     core.step_snapshot(message.clone(), staged, &mut Effects::default()).unwrap();
     assert!(is_new(&mut core));

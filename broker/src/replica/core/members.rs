@@ -37,7 +37,7 @@ impl Core {
         if let Some(gone) = stay.find(|it| !is_known(&it.replica_id)) {
             return Err(BrokerError::NotReady {
                 why: format!(
-                    "replica {} is no member any more: the change was planned for other members",
+                    "replica {} is no longer a member: the change was planned for an earlier membership",
                     gone.replica_id
                 ),
             });
@@ -77,7 +77,7 @@ impl Core {
             }
             // The failure is deterministic, so the entry is a no-op on every replica.
             Err(why) => {
-                tracing::warn!(group = self.group, index = entry.index, %why, "membership change without effect");
+                tracing::warn!(group = self.group, index = entry.index, %why, "ignoring an invalid membership change");
                 Err(BrokerError::InvalidArgument { field: "members".into(), why })
             }
         };

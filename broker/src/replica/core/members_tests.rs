@@ -44,13 +44,13 @@ impl Group {
                 return;
             }
         }
-        panic!("not there: {:?}", self.states());
+        panic!("target not reached: {:?}", self.states());
     }
 
     /// Asserts that these replicas hold all acknowledged records and agree on the membership.
     fn check(&mut self, ids: &[u64]) {
         self.ticks(60);
-        let leader = self.leader().expect("somebody leads");
+        let leader = self.leader().expect("a leader exists");
         let now = *self.core(leader).members().voters.iter().next_back().unwrap();
         assert!(ids.contains(&now));
         let end = self.core(leader).visible().high_watermark;
@@ -125,7 +125,7 @@ fn a_change_that_was_planned_for_other_members_is_refused() {
     group.join(4);
     let with_it = target(&[1, 2, 4]);
     let leader = loop {
-        assert!(!group.step_towards(&with_it), "it was to be caught in between");
+        assert!(!group.step_towards(&with_it), "the change must still be in progress");
         let leader = group.leader().unwrap();
         if group.core(leader).members().learners.contains(&4) {
             break leader;

@@ -100,7 +100,7 @@ pub(crate) enum OpenError {
     Storage(#[from] StorageError),
     #[error("raft: {0}")]
     Raft(#[from] raft::Error),
-    #[error("the state machine's image cannot be read: {0}")]
+    #[error("the state machine's snapshot cannot be read: {0}")]
     Image(String),
 }
 
@@ -170,7 +170,7 @@ impl Core {
     /// leader.
     pub(crate) fn open_new(config: CoreConfig, preferred: bool) -> Result<Self, OpenError> {
         let mut core = Self::open(config, Saved::from(None))?.ok_or_else(|| {
-            OpenError::Image("the replica that was just created is not there".into())
+            OpenError::Image("the replica that was just created is missing".into())
         })?;
         core.birth_ticks = if preferred { BIRTH_TICKS } else { 0 };
         Ok(core)

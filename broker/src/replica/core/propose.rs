@@ -103,7 +103,7 @@ impl Core {
                 if at != draft.next_offset =>
             {
                 let why = format!(
-                    "the partition ends at offset {}, not at {at}: somebody has written to it",
+                    "the partition ends at offset {}, not at {at}: another client has written to it",
                     draft.next_offset
                 );
                 return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
@@ -205,7 +205,7 @@ impl Core {
         effects: &mut Effects,
     ) -> Result<bool, BrokerError> {
         if self.machine.is_some() {
-            return Err(BrokerError::Internal("a batch for a group that holds none".into()));
+            return Err(BrokerError::Internal("this group does not accept record batches".into()));
         }
         if !header.is_idempotent() {
             return Ok(false);
@@ -260,7 +260,7 @@ impl Core {
         assert_eq!(
             self.raw.raft.raft_log.last_index(),
             last_index,
-            "raft numbers proposals as they were drafted"
+            "raft must assign the drafted indexes"
         );
         let (at_append, later): (Vec<_>, Vec<_>) = draft
             .waiters
@@ -295,7 +295,7 @@ impl Core {
         match why {
             Refused::DiskFull => BrokerError::DiskFull,
             Refused::NoRoom => BrokerError::NotReady {
-                why: "no space could be reserved in the partition's log; the node's log says why"
+                why: "no space could be reserved in the partition's log; see the node's log for the cause"
                     .into(),
             },
             Refused::NotLeader => BrokerError::NotLeader { leader: self.leader_node() },

@@ -12,7 +12,7 @@ impl Group {
         match self.answers.get(&token) {
             None => false,
             Some(Ok(Answer::Appended(_))) => true,
-            other => panic!("{other:?} answers a batch"),
+            other => panic!("unexpected response to a batch: {other:?}"),
         }
     }
 }

@@ -21,7 +21,7 @@ impl Group {
     fn end(&self, token: u64) -> Option<u64> {
         match self.answers.get(&token)? {
             Ok(Answer::Leads(Visible { high_watermark, .. })) => Some(*high_watermark),
-            other => panic!("{other:?} answers where the partition ends"),
+            other => panic!("unexpected response to a read: {other:?}"),
         }
     }
 
@@ -76,7 +76,7 @@ fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_
     let new = group.leader().expect("the others have elected one of them");
     let token = group.publish(new, Acks::QuorumFsync);
     assert!(matches!(group.answers[&token], Ok(Answer::Appended(_))));
-    assert!(group.core(1).visible().is_settled, "it believes that it leads");
+    assert!(group.core(1).visible().is_settled, "it still considers itself the leader");
     let stale = group.ask(1, 1)[0];
     let fresh = group.ask(new, 1)[0];
     assert_eq!((group.end(stale), group.end(fresh)), (None, Some(2)));

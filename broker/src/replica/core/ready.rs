@@ -464,11 +464,11 @@ impl Core {
                 true
             }
             Err(error) if error.is_disk_full() => {
-                tracing::warn!(group = self.group, %error, "no room to put compacted segments into place; trying again later");
+                tracing::warn!(group = self.group, %error, "no room to install compacted segments; trying again later");
                 false
             }
             Err(error) => {
-                self.quarantine(format!("compacted segments cannot be put into place: {error}"));
+                self.quarantine(format!("compacted segments cannot be installed: {error}"));
                 false
             }
         }

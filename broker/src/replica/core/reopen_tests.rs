@@ -69,7 +69,7 @@ fn a_log_that_begins_behind_what_its_checkpoint_had_applied_opens() {
     let first_index = core.log.first_index();
     core.drop_prefix();
     assert!(core.log.first_index() > first_index, "the first segment is gone");
-    assert!(core.state.applied_index < core.log.first_index() - 1, "or this shows nothing");
+    assert!(core.state.applied_index < core.log.first_index() - 1, "precondition of this test");
     let saved = core.hard_state();
     drop(core);
     let core = Core::open(config(&disk), Some(saved)).unwrap().unwrap();
@@ -111,7 +111,7 @@ fn partitions_that_discard_together_open_again_whatever_fails_and_when_the_power
             disk.clear_failures();
             for (n, (mut core, stored)) in cores.into_iter().zip(stored).enumerate() {
                 let is_stored = stored.is_ok();
-                assert!(is_stored, "{op:?} {skip}: what failed for all together is done for each");
+                assert!(is_stored, "{op:?} {skip}: a failed batch is retried individually");
                 let mut effects = Effects::default();
                 // The first core loses power before it receives the result.
                 if n > 0 {

@@ -183,7 +183,7 @@ impl Group {
             }
             self.tick();
         }
-        panic!("it did not come about: {:?}", self.states());
+        panic!("condition not reached: {:?}", self.states());
     }
 
     pub(super) fn tick(&mut self) {

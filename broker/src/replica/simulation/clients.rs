@@ -180,7 +180,8 @@ impl World {
         let id = self.clients.producers[at].id;
         match answer {
             Ok(Answer::Appended(appended)) => {
-                let running = self.machines[&node].running.as_ref().expect("it answers");
+                let running =
+                    self.machines[&node].running.as_ref().expect("the responding node is running");
                 let by = (running.core().replica(), &running.view);
                 self.oracle.acknowledged(by, (id, sequence), acks, &appended, &body);
                 if appended.duplicate {
@@ -208,7 +209,7 @@ impl World {
                 self.tally.count("commands applied");
                 self.done(at, sequence, node, body);
             }
-            Ok(other) => panic!("{other:?} answers a batch"),
+            Ok(other) => panic!("unexpected response to a batch: {other:?}"),
             Err(error) => self.refused(at, sequence, node, &error),
         }
     }
@@ -278,7 +279,7 @@ impl World {
                     }
                     self.tally.add("reads by consumers", stored.len() as u64);
                 }
-                Err(StorageError::Compacted { .. }) => panic!("{from} is said to be readable"),
+                Err(StorageError::Compacted { .. }) => panic!("{from} should be readable"),
                 Err(error) => panic!("a consumer of node {node}: {error}"),
             }
         }

@@ -73,9 +73,9 @@ impl World {
             machine.questions.push(token);
             let sleeps = machine.leads()
                 && machine.running.as_ref().is_some_and(|running| running.core().is_asleep());
-            self.tally.count("ends asked for");
+            self.tally.count("end offset requests");
             if sleeps {
-                self.tally.count("ends asked of sleeping leaders");
+                self.tally.count("end offset requests to sleeping leaders");
             }
         }
     }
@@ -88,13 +88,13 @@ impl World {
             Ok(Answer::Leads(Visible { high_watermark, .. })) => {
                 self.oracle.told_end(node, *high_watermark, acknowledged);
                 self.note(format_args!("{node} ends at {high_watermark}, acked {acknowledged}"));
-                self.tally.count("ends told");
+                self.tally.count("end offset responses");
             }
-            Ok(other) => panic!("{other:?} answers where the partition ends"),
+            Ok(other) => panic!("unexpected response to a read: {other:?}"),
             Err(error) => {
                 let reason = error.reason();
-                self.note(format_args!("{node} does not say where it ends: {reason}"));
-                self.tally.count("ends not told: not the leader, or lost the leadership");
+                self.note(format_args!("{node} rejects an end offset request: {reason}"));
+                self.tally.count("end offset requests rejected");
             }
         }
         true

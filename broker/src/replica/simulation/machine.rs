@@ -611,7 +611,7 @@ impl Machine {
             running.work_on_disk(now + time * 1_000, false, false, random);
         }
         let fault = running.fault.lock();
-        assert!(fault.is_none(), "a process does not end in order: {fault:?}");
+        assert!(fault.is_none(), "clean shutdown failed: {fault:?}");
     }
 }
 

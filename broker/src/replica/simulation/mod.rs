@@ -181,7 +181,7 @@ impl World {
         while !self.clients.is_idle() || !self.ends.is_empty() || !self.is_level() {
             assert!(
                 self.now < until,
-                "the replicas do not become equal, or leave questions open: {:?}",
+                "the replicas do not converge, or leave requests pending: {:?}",
                 self.ends
             );
             self.slice();

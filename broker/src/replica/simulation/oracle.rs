@@ -338,9 +338,10 @@ impl Oracle {
     ) {
         let key = (appended.base_offset, appended.leader_epoch);
         let what = format!("{producer}:{sequence} at {} of term {}", key.0, key.1);
-        let (index, crc) = *self.batches.get(&key).unwrap_or_else(|| {
-            panic!("{what} was acknowledged, and nobody ever appended such a batch")
-        });
+        let (index, crc) = *self
+            .batches
+            .get(&key)
+            .unwrap_or_else(|| panic!("{what} was acknowledged, but no replica ever appended it"));
         let sent = BatchHeader::read(batch).expect("our own batch");
         assert_eq!(sent.crc, crc, "{what} is another batch");
         let known = self.entries[&(index, key.1)];
@@ -377,7 +378,7 @@ impl Oracle {
     pub(super) fn told_end(&self, node: u64, end: u64, acknowledged: u64) {
         assert!(
             end >= acknowledged,
-            "node {node} says the partition ends at {end}, and {acknowledged} had been reached before"
+            "node {node} reports end offset {end}, but {acknowledged} was already acknowledged"
         );
     }
 
@@ -473,7 +474,7 @@ impl Oracle {
             let before = last.insert(header.producer_id, header.base_sequence);
             assert!(
                 before.is_none_or(|before| before + 1 == header.base_sequence),
-                "producer {}: sequence {} behind {before:?}",
+                "producer {}: sequence {} after {before:?}",
                 header.producer_id,
                 header.base_sequence
             );

@@ -125,12 +125,12 @@ struct MessageBody<S> {
     pieces: Pieces,
     /// The final status, until it is sent.
     outcome: Option<Status>,
-    is_servers: bool,
+    is_server: bool,
 }
 
 impl<S> MessageBody<S> {
-    fn new(messages: S, is_servers: bool) -> Self {
-        Self { messages: Some(messages), pieces: Pieces::default(), outcome: None, is_servers }
+    fn new(messages: S, is_server: bool) -> Self {
+        Self { messages: Some(messages), pieces: Pieces::default(), outcome: None, is_server }
     }
 }
 
@@ -168,7 +168,7 @@ where
             return Poll::Pending;
         }
         let end = match this.outcome.take() {
-            Some(status) if this.is_servers => {
+            Some(status) if this.is_server => {
                 let mut trailers = http::HeaderMap::new();
                 Some(status.add_header(&mut trailers).map(|()| Frame::trailers(trailers)))
             }
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_the_same_bytes_and_large_payloads_stay_where_they_are() {
+    fn encoding_matches_prost_without_copying_large_payloads() {
         for bytes in [0, 1, PIECE_BYTES_MIN - 1, PIECE_BYTES_MIN, 1 << 20] {
             let payload = Bytes::from(vec![9; bytes]);
             let messages = [batch(1, &payload), batch(2, &payload)];
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_decoded_ends_with_the_code_that_grpc_has_for_it() {
+    fn decode_errors_use_the_standard_grpc_codes() {
         let refused = |head: &'static [u8], encoding: Option<&'static str>| {
             let encoding = encoding.map(HeaderValue::from_static);
             let mut received = Received { encoding, ..Received::default() };
@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_one_side_sends_the_other_receives() {
+    async fn messages_round_trip_through_a_body() {
         let sent = [batch(1, &Bytes::from(vec![3; 100_000])), batch(2, &Bytes::new())];
         let body = MessageBody::new(tokio_stream::iter(sent.clone().map(Ok)), true);
         let (decoder, body) = decoded(Body::new(body), 1 << 20, None);
@@ -568,10 +568,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_servers_body_ends_with_the_outcome_and_a_clients_does_not() {
+    async fn only_a_server_body_ends_with_status_trailers() {
         let one = batch(1, &Bytes::from_static(b"x"));
-        let answers = vec![Ok(one.clone()), Err(Status::not_found("gone"))];
-        let messages = tokio_stream::iter(answers.clone());
+        let responses = vec![Ok(one.clone()), Err(Status::not_found("gone"))];
+        let messages = tokio_stream::iter(responses.clone());
         let (data, end) = collect(MessageBody::new(messages, true)).await;
         assert_eq!(data.concat(), expected(std::slice::from_ref(&one)), "what came before is sent");
         let status = Status::from_header_map(&end.unwrap().unwrap()).unwrap();
@@ -580,7 +580,7 @@ mod tests {
         let (data, end) = collect(MessageBody::new(messages, true)).await;
         assert_eq!(data.len(), 1, "small ones are gathered");
         assert_eq!(end.unwrap().unwrap()["grpc-status"], "0");
-        let (_, end) = collect(MessageBody::new(tokio_stream::iter(answers), false)).await;
+        let (_, end) = collect(MessageBody::new(tokio_stream::iter(responses), false)).await;
         assert_eq!(end.unwrap_err().code(), Code::NotFound);
         let messages = tokio_stream::iter(vec![Ok(one)]);
         let (_, end) = collect(MessageBody::new(messages, false)).await;

@@ -116,28 +116,28 @@ mod tests {
     }
 
     #[test]
-    fn who_wakes_itself_once_is_polled_again_and_nobody_hears_of_it() {
+    fn single_self_wake_repolls_without_waking_the_runtime() {
         assert_eq!(poll_one_that_wakes_itself(0), (1, 0));
         assert_eq!(poll_one_that_wakes_itself(1), (2, 0));
     }
 
     #[test]
-    fn who_does_it_again_leaves_the_thread_to_others() {
+    fn repeated_self_wake_yields_to_the_runtime() {
         assert_eq!(poll_one_that_wakes_itself(usize::MAX), (2, 1));
     }
 
     /// Each thread sets a flag, wakes the task, and waits for it to clear the flag. A lost wake
     /// hangs the test.
     #[test]
-    fn no_wake_is_lost_of_several_threads_at_once() {
+    fn concurrent_wakes_are_not_lost() {
         const TURNS: u32 = 200_000;
         let given = Arc::new([const { AtomicBool::new(false) }; 2]);
         let offered = Arc::clone(&given);
-        let (tell_waker, waker) = std::sync::mpsc::channel();
+        let (waker_sender, waker) = std::sync::mpsc::channel();
         let mut left = TURNS * 2;
         let task = RepollOnce::new(poll_fn(move |context| {
             // The waker is the same for the task's whole life.
-            let _ = tell_waker.send(context.waker().clone());
+            let _ = waker_sender.send(context.waker().clone());
             for one in offered.iter() {
                 left -= u32::from(one.swap(false, Ordering::Relaxed));
             }

@@ -33,9 +33,9 @@ impl Background {
 
     /// Signals the thread to stop and joins it.
     pub(super) fn stop(&self) {
-        let (stopping, told) = &*self.stopping.0;
+        let (stopping, condvar) = &*self.stopping.0;
         *stopping.lock() = true;
-        told.notify_all();
+        condvar.notify_all();
         if let Some(thread) = self.thread.lock().take()
             && thread.join().is_err()
         {
@@ -47,10 +47,10 @@ impl Background {
 impl Stopping {
     /// Sleeps for up to `pause`. Returns true if the thread should stop.
     pub(super) fn within(&self, pause: Duration) -> bool {
-        let (stopping, told) = &*self.0;
+        let (stopping, condvar) = &*self.0;
         let mut stopping = stopping.lock();
         if !*stopping {
-            told.wait_for(&mut stopping, pause);
+            condvar.wait_for(&mut stopping, pause);
         }
         *stopping
     }

@@ -157,9 +157,9 @@ impl SmallFiles {
     /// called.
     pub(crate) fn remove_checkpoints(
         &self,
-        condemned: impl Fn(u64) -> bool,
+        should_remove: impl Fn(u64) -> bool,
     ) -> Result<(), StorageError> {
-        for index in self.checkpoints()?.into_iter().filter(|index| condemned(*index)) {
+        for index in self.checkpoints()?.into_iter().filter(|index| should_remove(*index)) {
             let path = self.dir.join(checkpoint_name(index));
             match self.disk.remove_file(&path) {
                 // Another thread removed it first.
@@ -227,7 +227,7 @@ mod tests {
     /// While a checkpoint waited for a slow disk, its entry was replaced and the log start moved
     /// past the replacement.
     #[test]
-    fn a_checkpoint_of_an_entry_that_was_cut_does_not_replace_that_of_the_entry_in_its_place() {
+    fn checkpoint_of_a_truncated_entry_does_not_overwrite_its_replacement() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let dir = Path::new("/group");
         disk.create_dir_all(dir).unwrap();

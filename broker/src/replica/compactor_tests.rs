@@ -146,7 +146,7 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
 }
 
 #[test]
-fn a_tombstone_stays_for_its_time_and_then_goes() {
+fn tombstone_is_kept_until_it_expires() {
     for codec in Compression::ALL {
         let mut partition = Partition::new();
         partition.append(codec, 10, &[("a", Some("1")), ("b", Some("1"))]);
@@ -183,7 +183,7 @@ fn the_last_record_of_all_stays_even_as_a_tombstone_until_another_follows() {
 }
 
 #[test]
-fn a_batch_whose_records_are_all_superseded_leaves_a_gap_that_reading_passes_over() {
+fn reads_skip_the_gap_left_by_superseded_batches() {
     let mut partition = Partition::new();
     for round in 0..5 {
         partition.append(Compression::Lz4, round, &[("a", Some("x")), ("b", Some("y"))]);
@@ -200,7 +200,7 @@ fn a_batch_whose_records_are_all_superseded_leaves_a_gap_that_reading_passes_ove
 }
 
 #[test]
-fn records_without_a_key_from_before_stay() {
+fn keyless_records_are_kept() {
     let mut partition = Partition::new();
     partition.append(Compression::None, 1, &[("", Some("1")), ("a", Some("1")), ("", Some("2"))]);
     partition.append(Compression::None, 1, &[("a", Some("2"))]);
@@ -210,7 +210,7 @@ fn records_without_a_key_from_before_stay() {
 }
 
 #[test]
-fn a_map_of_few_keys_needs_more_passes_and_comes_to_the_same() {
+fn small_key_map_reaches_the_same_result_in_more_passes() {
     let mut partition = Partition::new();
     // 24 bytes a slot, three quarters of them used: six keys.
     partition.map_bytes_max = 8 * 24;
@@ -257,7 +257,7 @@ fn a_map_of_few_keys_needs_more_passes_and_comes_to_the_same() {
 }
 
 #[test]
-fn what_is_below_the_start_of_the_log_goes_once_it_is_half_of_all() {
+fn data_below_the_log_start_is_dropped_once_it_is_half_of_the_bytes() {
     let mut partition = Partition::new();
     for key in ["a", "b", "c", "d"] {
         partition.append(Compression::None, 1, &[(key, Some("1"))]);

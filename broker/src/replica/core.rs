@@ -416,7 +416,7 @@ impl Core {
                 .map_err(|error| format!("no room to append: {error}"))?;
         }
         let last = message.entries.last();
-        let asked = AppendedAsk {
+        let request = AppendedAsk {
             leader_term: message.term,
             index: last.map_or(message.index, |entry| entry.index),
             entry_term: last.map_or(message.log_term, |entry| entry.term),
@@ -425,7 +425,7 @@ impl Core {
             return Err(error.to_string());
         }
         if appends && wants_appended {
-            self.wants_appended = Some(asked);
+            self.wants_appended = Some(request);
         }
         self.received = received;
         self.settle(effects);

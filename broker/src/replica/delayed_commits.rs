@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_goes_with_the_next_entries_or_by_itself_after_a_moment() {
+    fn commit_is_sent_with_the_next_entries_or_after_the_delay() {
         let mut held = DelayedCommits::default();
         assert!(held.pass(1, append(2, 5, 0), Duration::ZERO).is_none());
         assert!(held.pass(1, append(3, 5, 0), Duration::ZERO).is_none());
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_somebody_waits_for_goes_at_once() {
+    fn awaited_messages_are_not_delayed() {
         let mut held = DelayedCommits::default();
         let mut heartbeat = Message::default();
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);

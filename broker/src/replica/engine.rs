@@ -120,7 +120,7 @@ pub(super) struct Inner {
     replicas: Ordered<RwLock<HashMap<u64, PartitionHandle>>>,
     /// How many times a replica was taken out of service.
     taken_out: AtomicU64,
-    pulses: Arc<PeerHeartbeats>,
+    heartbeats: Arc<PeerHeartbeats>,
     wall_clock: Arc<WallClock>,
     spares: RecycledFiles,
     open_sealed: OpenSealed,
@@ -128,8 +128,8 @@ pub(super) struct Inner {
     logger: slog::Logger,
     /// The disk that all replicas use.
     appends: JournaledDisk,
-    chores: FileTasks,
-    chores_threads: Mutex<Vec<JoinHandle<()>>>,
+    file_tasks: FileTasks,
+    file_threads: Mutex<Vec<JoinHandle<()>>>,
     scrubber: Background,
     compactor: Background,
     settler: Background,
@@ -155,19 +155,25 @@ impl Engine {
         remove_unfinished(&*config.disk, &config.dir.join("groups"))?;
         let (journal, _) = HardStateJournal::open(Arc::clone(&config.disk), &config.dir)?;
         let journal = Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal)));
-        let pulses = Arc::new(PeerHeartbeats::default());
+        let heartbeats = Arc::new(PeerHeartbeats::default());
         let wall_clock =
             Arc::new(WallClock::new(Arc::clone(&config.clock), Arc::clone(&config.metrics)));
-        let (chores, left) = FileTasks::new();
+        let (file_tasks, left) = FileTasks::new();
         let start = |left| {
             let (journal, fatal) = (Arc::clone(&journal), Arc::clone(&config.fatal));
             let body = move || file_tasks::run(&left, &journal, &*fatal);
             start_thread(&config, "chores".into(), body)
         };
-        let chores_threads = left.into_iter().map(start).collect::<Result<_, _>>()?;
+        let file_threads = left.into_iter().map(start).collect::<Result<_, _>>()?;
         let mut workers = Vec::new();
         for number in 0..config.workers.max(1) {
-            workers.push(start_worker(&config, &journal, (&pulses, &wall_clock), &chores, number)?);
+            workers.push(start_worker(
+                &config,
+                &journal,
+                (&heartbeats, &wall_clock),
+                &file_tasks,
+                number,
+            )?);
         }
         let inner = Inner {
             spares: RecycledFiles::new(config.spare_bytes),
@@ -180,12 +186,12 @@ impl Engine {
             journal,
             replicas: Ordered::new(Rank::Replicas, RwLock::default()),
             taken_out: AtomicU64::new(0),
-            pulses,
+            heartbeats,
             wall_clock,
             logger: super::logging::logger(),
             appends,
-            chores,
-            chores_threads: Mutex::new(chores_threads),
+            file_tasks,
+            file_threads: Mutex::new(file_threads),
             scrubber: Background::default(),
             compactor: Background::default(),
             settler: Background::default(),
@@ -450,8 +456,8 @@ impl Engine {
 
     /// Delivers a peer's messages to the local replicas. Malformed messages are logged and dropped.
     pub fn deliver(&self, node: u64, batch: PeerBatch) {
-        self.inner.pulses.heard(node, batch.beat);
-        self.inner.wall_clock.heard(node, batch.clock_ms);
+        self.inner.heartbeats.record_peer(node, batch.beat);
+        self.inner.wall_clock.record_peer(node, batch.clock_ms);
         let mut by_worker: Vec<Vec<Input>> =
             self.inner.workers.iter().map(|_| Vec::new()).collect();
         let workers = by_worker.len() as u64;
@@ -476,8 +482,8 @@ impl Engine {
         for ack in batch.appended {
             by_worker[slot(ack.group_id)].push(Input::PeerAppended { node, ack });
         }
-        for heard in batch.quiesces {
-            by_worker[slot(heard.group_id)].push(Input::Quiesce { node, heard });
+        for incoming in batch.quiesces {
+            by_worker[slot(incoming.group_id)].push(Input::Quiesce { node, incoming });
         }
         for (worker, inputs) in self.inner.workers.iter().zip(by_worker) {
             if inputs.is_empty() {
@@ -527,8 +533,8 @@ impl Engine {
                 }
             }
         }
-        self.inner.chores.stop();
-        for thread in self.inner.chores_threads.lock().drain(..) {
+        self.inner.file_tasks.stop();
+        for thread in self.inner.file_threads.lock().drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the engine panicked");
             }
@@ -574,8 +580,8 @@ fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageEr
 pub(super) fn new_worker(
     config: &EngineConfig,
     journal: &Arc<SharedJournal>,
-    (pulses, wall_clock): (&Arc<PeerHeartbeats>, &Arc<WallClock>),
-    chores: &FileTasks,
+    (heartbeats, wall_clock): (&Arc<PeerHeartbeats>, &Arc<WallClock>),
+    file_tasks: &FileTasks,
     inbox: Arc<dyn Queue>,
 ) -> Worker {
     let now = config.clock.monotonic();
@@ -585,10 +591,10 @@ pub(super) fn new_worker(
             Arc::clone(journal),
             Arc::clone(&config.clock),
             Arc::clone(&config.metrics),
-            chores.clone(),
+            file_tasks.clone(),
             Arc::clone(&config.fatal),
         )),
-        chores: chores.clone(),
+        file_tasks: file_tasks.clone(),
         journal: Arc::clone(journal),
         outbox: Arc::clone(&config.outbox),
         clock: Arc::clone(&config.clock),
@@ -608,7 +614,7 @@ pub(super) fn new_worker(
         to_retain: Vec::new(),
         awake: BTreeSet::new(),
         alarms: BTreeMap::new(),
-        pulses: Arc::clone(pulses),
+        heartbeats: Arc::clone(heartbeats),
         watch: Liveness::default(),
         election_ticks: config.election_ticks,
         feature_level: 1,
@@ -627,12 +633,12 @@ pub(super) fn new_worker(
 fn start_worker(
     config: &EngineConfig,
     journal: &Arc<SharedJournal>,
-    heard: (&Arc<PeerHeartbeats>, &Arc<WallClock>),
-    chores: &FileTasks,
+    peers: (&Arc<PeerHeartbeats>, &Arc<WallClock>),
+    file_tasks: &FileTasks,
     number: usize,
 ) -> Result<WorkerThread, StorageError> {
     let inbox = Arc::new(Inbox::default());
-    let worker = new_worker(config, journal, heard, chores, inbox.clone());
+    let worker = new_worker(config, journal, peers, file_tasks, inbox.clone());
     let syncer = Arc::clone(&worker.syncer);
     let (ticks, quarantines) = (Arc::clone(&worker.ticks_seen), Arc::clone(&worker.quarantines));
     inbox.begin(worker);

@@ -56,9 +56,9 @@ impl FileTasks {
     }
 
     /// Queues a task for a group. After shutdown the task is dropped, and the next start cleans up.
-    pub(crate) fn leave(&self, group: u64, chore: FileTask) {
+    pub(crate) fn leave(&self, group: u64, task: FileTask) {
         if let Some(thread) = usize::try_from(group).ok().and_then(|n| self.0.get(n % THREADS)) {
-            let _ = thread.send(chore);
+            let _ = thread.send(task);
         }
     }
 
@@ -71,12 +71,12 @@ impl FileTasks {
 /// Runs a file thread until it is stopped. Queued tasks are batched so that concurrent discards
 /// share their fsyncs. Otherwise a busy node would fall behind and its logs would grow.
 pub(crate) fn run(
-    chores: &Receiver<FileTask>,
+    tasks: &Receiver<FileTask>,
     journal: &SharedJournal,
     fatal: &(dyn Fn(String) + Send + Sync),
 ) {
-    while let Ok(first) = chores.recv() {
-        let together = std::iter::once(first).chain(chores.try_iter().take(TOGETHER_MAX));
+    while let Ok(first) = tasks.recv() {
+        let together = std::iter::once(first).chain(tasks.try_iter().take(TOGETHER_MAX));
         if !carry_out(together, journal, fatal) {
             return;
         }
@@ -85,13 +85,13 @@ pub(crate) fn run(
 
 /// Runs a batch of tasks. Returns false if the thread must stop.
 pub(super) fn carry_out(
-    chores: impl Iterator<Item = FileTask>,
+    tasks: impl Iterator<Item = FileTask>,
     journal: &SharedJournal,
     fatal: &(dyn Fn(String) + Send + Sync),
 ) -> bool {
     let mut discards = Discards::default();
-    for chore in chores {
-        match chore {
+    for task in tasks {
+        match task {
             FileTask::Checkpoint(files, log, checkpoint) => {
                 // A failure is harmless: recovery can use an older checkpoint and replay more of
                 // the log.
@@ -152,8 +152,8 @@ impl Discards {
     /// Stores all requests and sends the results to their workers.
     fn store(&mut self) {
         let split = |(group, worker, discard)| ((group, worker), discard);
-        let (asked, discards): (Vec<_>, _) = self.0.drain(..).map(split).unzip();
-        for ((group, worker), stored) in asked.into_iter().zip(Discard::store_all(discards)) {
+        let (requesters, discards): (Vec<_>, _) = self.0.drain(..).map(split).unzip();
+        for ((group, worker), stored) in requesters.into_iter().zip(Discard::store_all(discards)) {
             let stored = stored.map(Box::new);
             worker.push_and_work(Input::Discard { group, stored }, MaySync::No);
         }

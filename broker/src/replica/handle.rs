@@ -34,13 +34,13 @@ const SETTLED_MAX: Duration = Duration::from_secs(1);
 /// A future for the result of an append. Dropping it does not cancel the append.
 #[derive(Debug)]
 pub struct AppendTicket {
-    answer: oneshot::Receiver<Result<Answer, BrokerError>>,
+    response: oneshot::Receiver<Result<Answer, BrokerError>>,
 }
 
 impl AppendTicket {
     /// Returns whether the result is available.
     pub(crate) fn is_done(&self) -> bool {
-        !self.answer.is_empty()
+        !self.response.is_empty()
     }
 }
 
@@ -48,7 +48,7 @@ impl Future for AppendTicket {
     type Output = Result<Appended, BrokerError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.answer).poll(context).map(|answer| match answer {
+        Pin::new(&mut self.response).poll(context).map(|response| match response {
             Ok(Ok(Answer::Appended(appended))) => Ok(appended),
             Ok(Ok(other)) => {
                 Err(BrokerError::Internal(format!("unexpected response to an append: {other:?}")))
@@ -135,7 +135,7 @@ impl PartitionHandle {
         header: &BatchHeader,
         acks: v1::Acks,
         conditions: Conditions,
-        stay: MaySync,
+        may_sync: MaySync,
     ) -> Result<AppendTicket, BrokerError> {
         self.check_leads()?;
         let acks = match acks {
@@ -143,7 +143,7 @@ impl PartitionHandle {
             acks => acks,
         };
         let body = ProposalBody::Batch { batch, header: *header, acks, conditions };
-        Ok(AppendTicket { answer: self.propose(body, stay) })
+        Ok(AppendTicket { response: self.propose(body, may_sync) })
     }
 
     /// Appends a batch with `quorum-fsync`, only while this replica leads in `leader_epoch`. In any
@@ -169,12 +169,12 @@ impl PartitionHandle {
     fn propose(
         &self,
         body: ProposalBody,
-        stay: MaySync,
+        may_sync: MaySync,
     ) -> oneshot::Receiver<Result<Answer, BrokerError>> {
-        let (sender, answer) = oneshot::channel();
-        let input = Input::Propose { group: self.shared.group, body, answer: sender };
-        self.inbox.push_and_work(input, stay);
-        answer
+        let (sender, response) = oneshot::channel();
+        let input = Input::Propose { group: self.shared.group, body, response: sender };
+        self.inbox.push_and_work(input, may_sync);
+        response
     }
 
     fn check_leads(&self) -> Result<(), BrokerError> {
@@ -300,10 +300,10 @@ impl PartitionHandle {
     /// `NotLeader` if the replica was deposed.
     async fn prove_leadership(&self) -> Result<Visible, BrokerError> {
         self.check_leads()?;
-        let (sender, answer) = oneshot::channel();
-        let input = Input::Prove { group: self.shared.group, answer: sender };
+        let (sender, response) = oneshot::channel();
+        let input = Input::Prove { group: self.shared.group, response: sender };
         self.inbox.push_and_work(input, MaySync::No);
-        match tokio::time::timeout(PROOF_MAX, answer).await {
+        match tokio::time::timeout(PROOF_MAX, response).await {
             Ok(Ok(Ok(Answer::Leads(visible)))) => Ok(visible),
             Ok(Err(_)) => Err(BrokerError::NotLeader { leader: None }),
             Ok(other) => Err(unexpected(other)),
@@ -465,13 +465,13 @@ impl PartitionHandle {
         if from >= visible.high_watermark {
             return Ok(Stored { entries: Vec::new(), next_offset: from });
         }
-        let asked = wire(from);
+        let requested = wire(from);
         if from < visible.log_start_offset {
-            return Err(out_of_range(asked, visible));
+            return Err(out_of_range(requested, visible));
         }
         match self.shared.reader.read_offsets(from, visible.high_watermark, bytes_max) {
             Ok(stored) => Ok(stored),
-            Err(StorageError::Compacted { .. }) => Err(out_of_range(asked, visible)),
+            Err(StorageError::Compacted { .. }) => Err(out_of_range(requested, visible)),
             Err(error) => Err(self.unreadable(error)),
         }
     }
@@ -496,7 +496,7 @@ impl PartitionHandle {
         let visible = *self.shared.visible.borrow();
         let offset = match position.at {
             None | Some(At::Start(_)) => Some(visible.log_start_offset),
-            Some(At::Offset(asked)) => u64::try_from(asked).ok(),
+            Some(At::Offset(requested)) => u64::try_from(requested).ok(),
             Some(At::End(_) | At::TimestampMs(_)) => None,
         };
         let readable =
@@ -536,10 +536,11 @@ impl PartitionHandle {
         match position.at {
             None | Some(At::Start(_)) => Ok(visible.log_start_offset),
             Some(At::End(_)) => self.end_offset().await,
-            Some(At::Offset(asked)) => {
-                let offset = u64::try_from(asked).map_err(|_| out_of_range(asked, &visible))?;
+            Some(At::Offset(requested)) => {
+                let offset =
+                    u64::try_from(requested).map_err(|_| out_of_range(requested, &visible))?;
                 if offset < visible.log_start_offset {
-                    return Err(out_of_range(asked, &visible));
+                    return Err(out_of_range(requested, &visible));
                 }
                 self.check_within_end(offset, &visible).await?;
                 Ok(offset)
@@ -688,9 +689,9 @@ impl PartitionHandle {
         if to == Some(self.shared.replica) {
             return Ok(self.shared.node);
         }
-        let (sender, answer) = oneshot::channel();
-        self.inbox.push(Input::Transfer { group: self.shared.group, to, answer: sender });
-        let chosen = answer.await.ok().flatten();
+        let (sender, response) = oneshot::channel();
+        self.inbox.push(Input::Transfer { group: self.shared.group, to, response: sender });
+        let chosen = response.await.ok().flatten();
         chosen.and_then(|replica| self.members().nodes.get(&replica).copied()).ok_or(
             BrokerError::NotReady { why: "no other replica is fit to lead the partition".into() },
         )
@@ -698,18 +699,18 @@ impl PartitionHandle {
 
     /// Starts a leadership transfer to `replica`.
     pub(crate) async fn transfer_to(&self, replica: u64) {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let to = Some(replica);
-        self.inbox.push(Input::Transfer { group: self.shared.group, to, answer: sender });
+        self.inbox.push(Input::Transfer { group: self.shared.group, to, response: sender });
         // The caller learns the outcome from the next leader change.
-        let _ = answer.await;
+        let _ = response.await;
     }
 }
 
 fn unexpected(
-    answer: Result<Result<Answer, BrokerError>, oneshot::error::RecvError>,
+    response: Result<Result<Answer, BrokerError>, oneshot::error::RecvError>,
 ) -> BrokerError {
-    match answer {
+    match response {
         Ok(Ok(other)) => BrokerError::Internal(format!("unexpected response: {other:?}")),
         Ok(Err(error)) => error,
         Err(_) => BrokerError::OutcomeUnknown { why: "the replica stopped" },

@@ -99,13 +99,13 @@ impl Inbox {
 
     /// Runs the worker inline or wakes its thread. If the queue was not empty, an earlier caller
     /// has already arranged an iteration that has yet to drain it.
-    fn work_or_wake(&self, added: Added, stay: MaySync) {
+    fn work_or_wake(&self, added: Added, may_sync: MaySync) {
         if !added.is_first {
             return;
         }
         match self.worker.try_lock() {
             Some(mut worker) if added.is_little => {
-                let left = self.burst(&mut worker, stay, false);
+                let left = self.burst(&mut worker, may_sync, false);
                 drop(worker);
                 if let BurstResult::ToSync(here, points) = left
                     && here.sync(&points)
@@ -132,10 +132,10 @@ impl Inbox {
         }
     }
 
-    fn burst(&self, slot: &mut Option<Worker>, stay: MaySync, ticks: bool) -> BurstResult {
+    fn burst(&self, slot: &mut Option<Worker>, may_sync: MaySync, ticks: bool) -> BurstResult {
         let Some(worker) = slot else { return BurstResult::Nothing };
         // The worker's state cannot be trusted after a panic, and the node cannot run without it.
-        let outcome = catch_unwind(AssertUnwindSafe(|| worker.burst(stay, ticks)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| worker.burst(may_sync, ticks)));
         let left = outcome.unwrap_or_else(|_| {
             (worker.fatal)("the replica worker panicked; please report this bug".to_owned());
             BurstResult::Ended
@@ -172,9 +172,9 @@ impl Queue for Inbox {
         }
     }
 
-    fn push_and_work(&self, input: Input, stay: MaySync) {
+    fn push_and_work(&self, input: Input, may_sync: MaySync) {
         let added = self.add(input);
-        self.work_or_wake(added, stay);
+        self.work_or_wake(added, may_sync);
     }
 
     fn take(&self, into: &mut Vec<Input>) {

@@ -21,7 +21,7 @@ pub(crate) trait Queue: Debug + Send + Sync {
     /// Adds an input. Proposals are bounded by their callers' in-flight limits.
     fn push(&self, input: Input);
     /// Adds an input, and processes the queue on this thread if it is small and the worker is idle.
-    fn push_and_work(&self, input: Input, stay: MaySync);
+    fn push_and_work(&self, input: Input, may_sync: MaySync);
     /// Drains the queue.
     fn take(&self, into: &mut Vec<Input>);
     /// Wakes the worker's thread so that it recomputes its deadline.
@@ -56,12 +56,16 @@ pub(crate) enum Input {
         /// The node it came from.
         node: u64,
         /// The message.
-        heard: Quiesce,
+        incoming: Quiesce,
     },
     /// A proposal to append.
-    Propose { group: u64, body: ProposalBody, answer: oneshot::Sender<Result<Answer, BrokerError>> },
+    Propose {
+        group: u64,
+        body: ProposalBody,
+        response: oneshot::Sender<Result<Answer, BrokerError>>,
+    },
     /// Confirm leadership, and respond with the replica's state.
-    Prove { group: u64, answer: oneshot::Sender<Result<Answer, BrokerError>> },
+    Prove { group: u64, response: oneshot::Sender<Result<Answer, BrokerError>> },
     /// The syncer has made these durable.
     Synced(Vec<Synced>),
     /// The result of storing a discard request.
@@ -81,7 +85,7 @@ pub(crate) enum Input {
     /// The result of fetching a snapshot's compacted segments.
     Received { group: u64, message: Message, staged: Result<StagedCompaction, String> },
     /// Transfer leadership, and respond with the target replica.
-    Transfer { group: u64, to: Option<u64>, answer: oneshot::Sender<Option<u64>> },
+    Transfer { group: u64, to: Option<u64>, response: oneshot::Sender<Option<u64>> },
     /// Messages to this node are not being delivered.
     Unreachable { node: u64 },
     /// The connection to this node broke.

@@ -58,8 +58,8 @@ impl MeasuredGroup {
             if group.leader()?.visible().is_settled {
                 return Ok(group);
             }
-            let everybody: BTreeSet<u64> = (1..=replicas).collect();
-            group.call(LEADER, |core, effects| core.tick(&everybody, effects))?;
+            let all_nodes: BTreeSet<u64> = (1..=replicas).collect();
+            group.call(LEADER, |core, effects| core.tick(&all_nodes, effects))?;
         }
         Err("the first replica was not elected".into())
     }

@@ -136,7 +136,7 @@ impl Members {
         // A leader that is only in the outgoing half must transfer leadership first, or it would
         // lead a group that it has left.
         match self.voters.iter().find(|id| is_fit(id)) {
-            Some(heir) => Step::Transfer(*heir),
+            Some(successor) => Step::Transfer(*successor),
             None => Step::Wait(self.voters.iter().copied().collect()),
         }
     }
@@ -290,17 +290,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_to_go_hands_over_before_the_joint_configuration_is_left() {
+    fn departing_leader_transfers_before_leaving_the_joint_configuration() {
         let joint = members(&[11, 12], &[1, 2], &[]);
         let target = target(&[11, 12]);
-        let heirs = [follower(2, true), follower(11, false), follower(12, true)];
-        assert_eq!(joint.step_towards(&target, &BTreeMap::new(), 1, &heirs), Step::Transfer(12));
+        let successors = [follower(2, true), follower(11, false), follower(12, true)];
+        assert_eq!(
+            joint.step_towards(&target, &BTreeMap::new(), 1, &successors),
+            Step::Transfer(12)
+        );
         assert_eq!(joint.step_towards(&target, &BTreeMap::new(), 1, &[]), Step::Wait(vec![11, 12]));
         assert_eq!(changes(joint.step_towards(&target, &BTreeMap::new(), 12, &[])), (0, vec![]));
     }
 
     #[test]
-    fn votes_never_move_to_where_no_majority_lives() {
+    fn voters_never_change_to_a_set_without_a_live_majority() {
         let dead = |replica| Follower { is_active: false, ..follower(replica, true) };
         let group = members(&[1, 2, 3], &[], &[]);
         let none = target(&[]);
@@ -314,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_caught_up_takes_a_dead_voters_place_though_others_are_still_awaited() {
+    fn caught_up_learner_replaces_a_dead_voter_while_others_lag() {
         // 11 replaces 1 on the same node. That node waits until the group can spare 1, which
         // requires replacing 3 first.
         let group = members(&[1, 2, 3], &[], &[11, 14]);
@@ -357,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_that_are_to_stay_learners_are_added_and_left_alone_and_a_voter_becomes_one() {
+    fn permanent_learners_are_added_and_a_voter_is_demoted() {
         let (voters, following) = (target(&[1, 2]), target(&[3, 14]));
         let step = members(&[1, 2, 3], &[], &[]).step_towards(&voters, &following, 1, &[]);
         assert_eq!(changes(step), (0, vec![(2, 14)]));

@@ -32,7 +32,7 @@ impl PartitionReader {
         to: u64,
         bytes_max: u64,
     ) -> Result<Stored, StorageError> {
-        let mut looks = 0;
+        let mut attempts = 0;
         loop {
             let end = self.compacted.end_offset();
             if from < end {
@@ -44,12 +44,12 @@ impl PartitionReader {
                     return Ok(Stored { entries, next_offset: from });
                 }
             }
-            looks += 1;
+            attempts += 1;
             match self.log.read_offsets(from.max(end), to, bytes_max) {
                 Ok(entries) => return Ok(stored(entries, from.max(end))),
                 // A compaction moved the boundary in the meantime.
                 Err(StorageError::Compacted { .. })
-                    if looks < LOOKS_MAX && self.compacted.end_offset() > end => {}
+                    if attempts < LOOKS_MAX && self.compacted.end_offset() > end => {}
                 Err(error) => return Err(error),
             }
         }
@@ -63,17 +63,17 @@ impl PartitionReader {
         from: u64,
         to: u64,
     ) -> Result<Option<StoredEntry>, StorageError> {
-        let mut looks = 0;
+        let mut attempts = 0;
         loop {
             let end = self.compacted.end_offset();
             if let Some(entry) = self.compacted.entry_at_time_from(timestamp_ms, from)? {
                 return Ok((entry.end_offset() <= to).then_some(entry));
             }
-            looks += 1;
+            attempts += 1;
             let outcome = self.log.entry_at_time_from(timestamp_ms, from, to);
             // Retry if a compaction moved the boundary, because both lookups may have missed the
             // moved entries.
-            if self.compacted.end_offset() == end || looks == LOOKS_MAX {
+            if self.compacted.end_offset() == end || attempts == LOOKS_MAX {
                 return outcome;
             }
         }

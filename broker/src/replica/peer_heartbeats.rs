@@ -33,13 +33,13 @@ impl Default for PeerHeartbeats {
 impl PeerHeartbeats {
     /// Records a batch from `node`. `beat` identifies the sender's process, or is 0 if the batch
     /// has no heartbeat.
-    pub(super) fn heard(&self, node: u64, beat: u64) {
+    pub(super) fn record_peer(&self, node: u64, beat: u64) {
         let mut nodes = self.0.lock();
-        let heard = nodes.entry(node).or_default();
-        heard.batches += 1;
+        let counts = nodes.entry(node).or_default();
+        counts.batches += 1;
         if beat != 0 {
-            heard.beats += 1;
-            heard.start = beat;
+            counts.beats += 1;
+            counts.start = beat;
         }
     }
 }
@@ -70,7 +70,7 @@ pub(super) enum Change {
 /// A worker's view of the other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    pulses: LiteMap<u64, Pulse>,
+    peers: LiteMap<u64, Pulse>,
     live: BTreeSet<u64>,
 }
 
@@ -83,17 +83,17 @@ impl Liveness {
     /// Samples the counts and returns the changes. Call it once per tick.
     pub(super) fn tick(&mut self, nodes: &PeerHeartbeats, election_ticks: u32) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (node, heard) in nodes.0.lock().iter() {
-            let pulse = self.pulses.entry(*node).or_insert(NEVER);
+        for (node, counts) in nodes.0.lock().iter() {
+            let peer = self.peers.entry(*node).or_insert(NEVER);
             let count = |same: bool, ticks: u32| if same { ticks.saturating_add(1) } else { 0 };
-            let was_silent = pulse.ticks_without_beat >= election_ticks;
-            let has_restarted = !was_silent && pulse.last.start != heard.start;
-            pulse.ticks_without_batch =
-                count(pulse.last.batches == heard.batches, pulse.ticks_without_batch);
-            pulse.ticks_without_beat =
-                count(pulse.last.beats == heard.beats, pulse.ticks_without_beat);
-            pulse.last = *heard;
-            let is_silent = pulse.ticks_without_beat >= election_ticks;
+            let was_silent = peer.ticks_without_beat >= election_ticks;
+            let has_restarted = !was_silent && peer.last.start != counts.start;
+            peer.ticks_without_batch =
+                count(peer.last.batches == counts.batches, peer.ticks_without_batch);
+            peer.ticks_without_beat =
+                count(peer.last.beats == counts.beats, peer.ticks_without_beat);
+            peer.last = *counts;
+            let is_silent = peer.ticks_without_beat >= election_ticks;
             if has_restarted {
                 changes.extend([Change::Silent(*node), Change::Back(*node)]);
             }
@@ -102,7 +102,7 @@ impl Liveness {
                 (true, false) => changes.push(Change::Back(*node)),
                 _ => {}
             }
-            if pulse.ticks_without_batch < election_ticks {
+            if peer.ticks_without_batch < election_ticks {
                 self.live.insert(*node);
             } else {
                 self.live.remove(node);
@@ -117,15 +117,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_silent_after_a_timeout_without_a_beat_and_back_with_the_next() {
+    fn node_is_silent_after_a_timeout_and_back_with_the_next_heartbeat() {
         let (nodes, mut watch) = (PeerHeartbeats::default(), Liveness::default());
         assert_eq!(watch.tick(&nodes, 3), []);
-        nodes.heard(2, 7);
+        nodes.record_peer(2, 7);
         assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
         assert!(watch.live().contains(&2));
         // The node still sends batches, but one of its workers is stuck.
         for tick in 1..=5 {
-            nodes.heard(2, 0);
+            nodes.record_peer(2, 0);
             let expected = if tick == 3 { vec![Change::Silent(2)] } else { vec![] };
             assert_eq!(watch.tick(&nodes, 3), expected, "tick {tick}");
             assert!(watch.live().contains(&2));
@@ -134,13 +134,13 @@ mod tests {
             assert_eq!(watch.tick(&nodes, 3), []);
         }
         assert!(!watch.live().contains(&2));
-        nodes.heard(2, 7);
+        nodes.record_peer(2, 7);
         assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
         assert!(watch.live().contains(&2));
         // The node restarts within one timeout.
-        nodes.heard(2, 8);
+        nodes.record_peer(2, 8);
         assert_eq!(watch.tick(&nodes, 3), [Change::Silent(2), Change::Back(2)]);
-        nodes.heard(2, 8);
+        nodes.record_peer(2, 8);
         assert_eq!(watch.tick(&nodes, 3), []);
     }
 }

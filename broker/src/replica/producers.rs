@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn staged_batches_count_for_those_behind_them_until_they_are_unstaged() {
+    fn staged_batches_affect_later_checks_until_unstaged() {
         let mut producers = Producers::default();
         let first = header(7, 0, 0, 1);
         producers.stage(&first, Produced::of(&first, 10, 2, 0, 5));

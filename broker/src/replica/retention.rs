@@ -188,7 +188,7 @@ mod tests {
         panic!("no leader");
     }
 
-    fn look(
+    fn check_at(
         core: &mut Core,
         settings: &PartitionSettings,
         wall_ms: Option<i64>,
@@ -205,7 +205,7 @@ mod tests {
         persist.point.sync().unwrap();
         core.persisted(persist.number, &persist.point, &mut Effects::default());
         let settings = PartitionSettings { segment_ms: Some(1), ..PartitionSettings::default() };
-        let start = look(&mut core, &settings, Some(1_700_000_000_000), Duration::ZERO);
+        let start = check_at(&mut core, &settings, Some(1_700_000_000_000), Duration::ZERO);
         assert_eq!((start, core.reader().first_index(), core.reader().last_index()), (None, 6, 6));
     }
 
@@ -244,14 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn old_records_go_while_new_ones_come_more_often_than_segments_are_rolled() {
+    fn old_records_expire_under_continuous_writes() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut core = settled_leader(&disk);
         let mut start = 0;
         for step in 0..100 {
             let now_ms = START_MS + step * 200;
             publish(&mut core, now_ms);
-            let found = look(&mut core, &settings(2_000, 1_000), Some(now_ms), Duration::ZERO);
+            let found = check_at(&mut core, &settings(2_000, 1_000), Some(now_ms), Duration::ZERO);
             start = found.unwrap_or(start);
         }
         // About 15 events are at most two seconds old, or share a segment with one that is.
@@ -259,12 +259,13 @@ mod tests {
     }
 
     #[test]
-    fn records_of_a_quiet_topic_go_when_they_are_old_whatever_the_age_of_segments() {
+    fn idle_topic_expires_records_regardless_of_segment_ms() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut core = settled_leader(&disk);
         publish(&mut core, START_MS);
         let settings = settings(60_000, 7 * DAY_MS);
-        let mut at = |age: i64| look(&mut core, &settings, Some(START_MS + age), Duration::ZERO);
+        let mut at =
+            |age: i64| check_at(&mut core, &settings, Some(START_MS + age), Duration::ZERO);
         assert_eq!((at(60_000), at(60_001)), (None, Some(1)));
     }
 

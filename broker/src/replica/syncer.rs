@@ -85,7 +85,7 @@ pub(crate) struct Syncer {
     journal: Arc<SharedJournal>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    chores: FileTasks,
+    file_tasks: FileTasks,
     /// Called once, with the reason, when the node must stop.
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
@@ -95,7 +95,7 @@ impl Syncer {
         journal: Arc<SharedJournal>,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
-        chores: FileTasks,
+        file_tasks: FileTasks,
         fatal: Arc<dyn Fn(String) + Send + Sync>,
     ) -> Self {
         Self {
@@ -105,7 +105,7 @@ impl Syncer {
             journal,
             clock,
             metrics,
-            chores,
+            file_tasks,
             fatal,
         }
     }
@@ -170,11 +170,11 @@ impl Syncer {
         // Queue the checkpoints first, because the resulting commits may drop the segments that
         // they cover.
         for (group, checkpoint) in gathered.checkpoints {
-            self.chores.leave(group, checkpoint);
+            self.file_tasks.leave(group, checkpoint);
         }
         inbox.push_and_work(Input::Synced(synced), MaySync::No);
         for (group, done) in gathered.removed {
-            self.chores.leave(group, FileTask::Say(done));
+            self.file_tasks.leave(group, FileTask::Say(done));
         }
         if !gathered.stop {
             self.rest();
@@ -296,10 +296,10 @@ mod tests {
             max_timestamp_ms: 0,
         };
         log.append(&meta, &[b"entry"]).unwrap();
-        let (chores, _) = FileTasks::new();
+        let (file_tasks, _) = FileTasks::new();
         let journal = Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal)));
         let clock = Arc::new(SystemClock::new());
-        let syncer = Syncer::new(journal, clock, Arc::default(), chores, Arc::new(|_| {}));
+        let syncer = Syncer::new(journal, clock, Arc::default(), file_tasks, Arc::new(|_| {}));
         let syncer = Arc::new(syncer);
         let (end, ended) = mpsc::channel();
         let running = Arc::clone(&syncer);
@@ -313,7 +313,7 @@ mod tests {
 
     /// An embedded broker joins this thread on shutdown.
     #[test]
-    fn the_thread_ends_after_a_sync_on_another_one_that_failed_or_never_came() {
+    fn thread_exits_after_a_failed_or_abandoned_inline_sync() {
         for fails in [true, false] {
             let disk = SimDisk::new(1);
             let (syncer, ended, synced) = start(&disk);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn after_one_that_succeeded_the_thread_goes_on() {
+    fn thread_keeps_running_after_a_successful_inline_sync() {
         let (syncer, ended, synced) = start(&SimDisk::new(1));
         assert!(syncer.begin_here().unwrap().sync(&[synced]));
         syncer.stop();

@@ -46,7 +46,7 @@ impl WallClock {
     }
 
     /// Records a peer's clock reading. 0 means that it sent none.
-    pub(super) fn heard(&self, node: u64, wall_ms: i64) {
+    pub(super) fn record_peer(&self, node: u64, wall_ms: i64) {
         if wall_ms != 0 {
             let now = self.clock.monotonic();
             self.state.lock().others.insert(node, (now, ahead(wall_ms, now)));
@@ -59,18 +59,18 @@ impl WallClock {
     pub(super) fn now_ms(&self) -> Option<i64> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.wall_ms());
         let mut state = self.state.lock();
-        let is_believed = state.judge(now, ahead(wall_ms, now));
-        let was_believed = state.doubted.is_none();
-        if is_believed {
+        let is_trusted = state.judge(now, ahead(wall_ms, now));
+        let was_trusted = state.doubted.is_none();
+        if is_trusted {
             state.believed_ms = Some(ahead(wall_ms, now));
             state.doubted = None;
-        } else if was_believed {
+        } else if was_trusted {
             state.doubted = Some((now, ahead(wall_ms, now)));
         }
         drop(state);
-        if is_believed != was_believed {
-            self.metrics.clock_doubted(!is_believed);
-            match is_believed {
+        if is_trusted != was_trusted {
+            self.metrics.clock_doubted(!is_trusted);
+            match is_trusted {
                 true => {
                     tracing::info!("the clock is trusted again; deletion by age resumes")
                 }
@@ -79,13 +79,13 @@ impl WallClock {
                 ),
             }
         }
-        is_believed.then_some(wall_ms)
+        is_trusted.then_some(wall_ms)
     }
 }
 
 impl State {
     fn judge(&mut self, now: Duration, own: i64) -> bool {
-        self.others.retain(|_, (heard, _)| now.saturating_sub(*heard) <= HEARD_MAX);
+        self.others.retain(|_, (received_at, _)| now.saturating_sub(*received_at) <= HEARD_MAX);
         let is_far = |from: i64| own.saturating_sub(from) > DIFFERENCE_MAX_MS;
         if !self.others.is_empty() {
             let ahead_of = self.others.values().filter(|(_, other)| is_far(*other)).count();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_a_clock_that_jumps_ahead_is_believed_a_day_later_and_one_that_is_set_back_at_once() {
+    fn without_peers_a_forward_jump_is_trusted_after_a_day() {
         let (clock, wall) = new();
         assert!(wall.now_ms().is_some());
         clock.wrong_by_ms.store(HOUR_MS / 2, Relaxed);
@@ -170,20 +170,20 @@ mod tests {
     }
 
     #[test]
-    fn others_decide_where_there_are_any() {
+    fn peer_clocks_decide_when_available() {
         let (clock, wall) = new();
-        let tell = |wrong_by_ms: [i64; 2]| {
+        let report_peers = |wrong_by_ms: [i64; 2]| {
             let right = clock.wall_ms() - clock.wrong_by_ms.load(Relaxed);
-            (2..).zip(wrong_by_ms).for_each(|(node, wrong)| wall.heard(node, right + wrong));
+            (2..).zip(wrong_by_ms).for_each(|(node, wrong)| wall.record_peer(node, right + wrong));
         };
         // The clock is wrong from the start, before it is synchronized.
         clock.wrong_by_ms.store(YEAR_MS, Relaxed);
-        tell([0, 0]);
+        report_peers([0, 0]);
         assert_eq!(wall.now_ms(), None);
-        tell([YEAR_MS, 0]);
+        report_peers([YEAR_MS, 0]);
         assert_eq!(wall.now_ms(), None, "a tie is not enough");
         // All machines were suspended together.
-        tell([YEAR_MS, YEAR_MS]);
+        report_peers([YEAR_MS, YEAR_MS]);
         assert!(wall.now_ms().is_some());
         clock.wrong_by_ms.store(0, Relaxed);
         assert!(wall.now_ms().is_some(), "a clock that is behind is harmless");

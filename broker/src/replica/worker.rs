@@ -62,7 +62,7 @@ pub(crate) enum BurstResult {
 pub(crate) struct Worker {
     pub(crate) inbox: Arc<dyn Queue>,
     pub(crate) syncer: Arc<Syncer>,
-    pub(crate) chores: FileTasks,
+    pub(crate) file_tasks: FileTasks,
     pub(crate) journal: Arc<SharedJournal>,
     pub(crate) outbox: Arc<dyn PeerSender>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -88,7 +88,7 @@ pub(crate) struct Worker {
     pub(crate) awake: BTreeSet<u64>,
     /// Sleeping groups, by the tick of their next check. Some may have woken since.
     pub(crate) alarms: BTreeMap<u64, Vec<u64>>,
-    pub(super) pulses: Arc<PeerHeartbeats>,
+    pub(super) heartbeats: Arc<PeerHeartbeats>,
     pub(super) watch: Liveness,
     pub(crate) election_ticks: u32,
     pub(crate) feature_level: u32,
@@ -118,7 +118,7 @@ impl Worker {
 
     /// Runs one iteration over all queued inputs. On the worker's own thread (`ticks`), it also
     /// ticks and applies retention.
-    pub(crate) fn burst(&mut self, stay: MaySync, ticks: bool) -> BurstResult {
+    pub(crate) fn burst(&mut self, may_sync: MaySync, ticks: bool) -> BurstResult {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.take(&mut inputs);
         self.now = self.clock.monotonic();
@@ -146,7 +146,7 @@ impl Worker {
         }
         self.propose();
         let nothing_held = self.held.due_at().is_none();
-        let left = self.flush(stay);
+        let left = self.flush(may_sync);
         let begins_to_hold = nothing_held && self.held.due_at().is_some();
         if !ticks && (begins_to_hold || !self.to_retain.is_empty()) {
             self.inbox.wake();
@@ -160,34 +160,34 @@ impl Worker {
                 if let Some(message) = self.without_files(group, node, message) {
                     self.on(group, |core, effects| {
                         let from = message.from;
-                        let heard = core.check_sender_node(from, node);
+                        let checked = core.check_sender_node(from, node);
                         let outcome =
-                            heard.and_then(|()| core.step(message, wants_appended, effects));
+                            checked.and_then(|()| core.step(message, wants_appended, effects));
                         note_refusal(group, from, outcome);
                     });
                 }
             }
             Input::PeerAppended { node, ack } => {
                 self.on(ack.group_id, |core, effects| {
-                    let heard = core.check_sender_node(ack.from_replica, node);
-                    let outcome = heard.map(|()| core.peer_appended(&ack, effects));
+                    let checked = core.check_sender_node(ack.from_replica, node);
+                    let outcome = checked.map(|()| core.peer_appended(&ack, effects));
                     note_refusal(ack.group_id, ack.from_replica, outcome);
                 });
             }
-            Input::Quiesce { node, heard } => {
-                self.on(heard.group_id, |core, effects| {
-                    let outcome = core.check_sender_node(heard.from_replica, node);
-                    let outcome = outcome.map(|()| core.step_quiesce(&heard, effects));
-                    note_refusal(heard.group_id, heard.from_replica, outcome);
+            Input::Quiesce { node, incoming } => {
+                self.on(incoming.group_id, |core, effects| {
+                    let outcome = core.check_sender_node(incoming.from_replica, node);
+                    let outcome = outcome.map(|()| core.step_quiesce(&incoming, effects));
+                    note_refusal(incoming.group_id, incoming.from_replica, outcome);
                 });
             }
-            Input::Propose { group, body, answer } => {
-                if let Some((token, replica)) = self.expect_answer(group, answer) {
+            Input::Propose { group, body, response } => {
+                if let Some((token, replica)) = self.expect_answer(group, response) {
                     replica.proposals.push(Proposal { token, body });
                 }
             }
-            Input::Prove { group, answer } => {
-                if let Some((token, replica)) = self.expect_answer(group, answer) {
+            Input::Prove { group, response } => {
+                if let Some((token, replica)) = self.expect_answer(group, response) {
                     replica.proofs.push(token);
                 }
             }
@@ -248,10 +248,10 @@ impl Worker {
                     replica.settings = settings;
                 }
             }
-            Input::Transfer { group, to, answer } => {
+            Input::Transfer { group, to, response } => {
                 let mut chosen = None;
                 self.on(group, |core, effects| chosen = core.transfer_leadership(to, effects));
-                let _ = answer.send(chosen);
+                let _ = response.send(chosen);
             }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Broke { node } => {
@@ -265,15 +265,15 @@ impl Worker {
     fn expect_answer(
         &mut self,
         group: u64,
-        answer: oneshot::Sender<Result<Answer, BrokerError>>,
+        response: oneshot::Sender<Result<Answer, BrokerError>>,
     ) -> Option<(u64, &mut Replica)> {
         let token = self.next_token;
         self.next_token += 1;
         let Some(replica) = self.replicas.get_mut(&group) else {
-            let _ = answer.send(Err(BrokerError::NotLeader { leader: None }));
+            let _ = response.send(Err(BrokerError::NotLeader { leader: None }));
             return None;
         };
-        self.answers.insert(token, (answer, self.now));
+        self.answers.insert(token, (response, self.now));
         mark(&mut self.dirty, replica);
         Some((token, replica))
     }
@@ -300,17 +300,18 @@ impl Worker {
     /// Fails all pending requests of a removed replica.
     fn abandon(&mut self, mut replica: Box<Replica>) {
         replica.core.abandon(&mut replica.effects);
-        for said in std::mem::take(&mut replica.effects.quiesces) {
-            if let Some(node) = replica.core.node_of(said.to_replica) {
-                self.outbox.send(node, PeerBatch { quiesces: vec![said], ..PeerBatch::default() });
+        for quiesce in std::mem::take(&mut replica.effects.quiesces) {
+            if let Some(node) = replica.core.node_of(quiesce.to_replica) {
+                self.outbox
+                    .send(node, PeerBatch { quiesces: vec![quiesce], ..PeerBatch::default() });
             }
         }
         let proposals = replica.proposals.into_iter().map(|proposal| proposal.token);
         for token in proposals.chain(replica.proofs) {
-            let refusal = BrokerError::NotLeader { leader: None };
-            replica.effects.answers.push((token, Err(refusal)));
+            let rejection = BrokerError::NotLeader { leader: None };
+            replica.effects.answers.push((token, Err(rejection)));
         }
-        self.answer(replica.effects.answers);
+        self.respond(replica.effects.answers);
         // Wake the readers that wait for its records.
         replica.shared.visible.send_modify(|visible| {
             visible.is_leader = false;
@@ -341,7 +342,7 @@ impl Worker {
         self.ticks += 1;
         self.ticks_seen.store(self.ticks, Ordering::Relaxed);
         self.refill_reserve();
-        for change in self.watch.tick(&self.pulses, self.election_ticks) {
+        for change in self.watch.tick(&self.heartbeats, self.election_ticks) {
             match change {
                 Change::Silent(node) => {
                     self.on_all(|core, effects| core.node_is_silent(node, effects));
@@ -386,7 +387,7 @@ impl Worker {
             replica.moved
         });
         if !reached.is_empty() {
-            self.chores.leave(0, FileTask::Note(reached));
+            self.file_tasks.leave(0, FileTask::Note(reached));
         }
     }
 
@@ -493,7 +494,7 @@ impl Worker {
 
     /// Executes an iteration's effects. The sync starts first, and runs while messages and
     /// responses are sent.
-    fn flush(&mut self, stay: MaySync) -> BurstResult {
+    fn flush(&mut self, may_sync: MaySync) -> BurstResult {
         let mut request = SyncRequest::default();
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
         let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
@@ -513,16 +514,15 @@ impl Worker {
             }
             for checkpoint in effects.checkpoints {
                 let files = replica.core.files().clone();
-                let chore =
-                    FileTask::Checkpoint(files, replica.core.reader(), Box::new(checkpoint));
-                request.checkpoints.push((group, chore));
+                let task = FileTask::Checkpoint(files, replica.core.reader(), Box::new(checkpoint));
+                request.checkpoints.push((group, task));
             }
             if let Some(discard) = effects.discard {
                 let worker = Arc::clone(&self.inbox);
-                self.chores.leave(group, FileTask::Discard { group, discard, worker });
+                self.file_tasks.leave(group, FileTask::Discard { group, discard, worker });
             }
             for gone in effects.discarded {
-                self.chores.leave(group, FileTask::Remove(gone));
+                self.file_tasks.leave(group, FileTask::Remove(gone));
             }
             appended_bytes += effects.appended_bytes;
             if effects.appended_entries > 0 {
@@ -551,9 +551,9 @@ impl Worker {
                     batches.entry(node).or_default().appended.push(ack);
                 }
             }
-            for said in effects.quiesces {
-                if let Some(node) = replica.core.node_of(said.to_replica) {
-                    batches.entry(node).or_default().quiesces.push(said);
+            for quiesce in effects.quiesces {
+                if let Some(node) = replica.core.node_of(quiesce.to_replica) {
+                    batches.entry(node).or_default().quiesces.push(quiesce);
                 }
             }
             publish(replica, &self.metrics, &*self.leader_changed, &self.quarantines);
@@ -578,9 +578,9 @@ impl Worker {
             }
         }
         // Do not sync inline if that would delay outgoing messages or responses.
-        let has_news = !answers.is_empty() || !batches.is_empty();
-        let is_little = appended_bytes <= LITTLE_BYTES as u64;
-        let may_stay = self.may_stay && stay == MaySync::Yes && is_little && !has_news;
+        let has_output = !answers.is_empty() || !batches.is_empty();
+        let is_small = appended_bytes <= LITTLE_BYTES as u64;
+        let may_stay = self.may_stay && may_sync == MaySync::Yes && is_small && !has_output;
         let left = self.start_sync(request, &hard_states, may_stay);
         if matches!(left, BurstResult::Ended) {
             return left;
@@ -591,18 +591,18 @@ impl Worker {
                 send(&*self.outbox, &self.metrics, &*self.inbox, node, batch, size);
             }
         }
-        self.answer(answers);
+        self.respond(answers);
         left
     }
 
-    fn answer(&mut self, answers: Vec<(u64, Result<Answer, BrokerError>)>) {
+    fn respond(&mut self, answers: Vec<(u64, Result<Answer, BrokerError>)>) {
         let now = self.clock.monotonic();
-        for (token, answer) in answers {
+        for (token, response) in answers {
             if let Some((waiting, since)) = self.answers.remove(&token) {
-                if answer.as_ref().is_ok_and(|answer| !matches!(answer, Answer::Leads(_))) {
+                if response.as_ref().is_ok_and(|response| !matches!(response, Answer::Leads(_))) {
                     self.metrics.commit_latency(now.saturating_sub(since).as_secs_f64());
                 }
-                let _ = waiting.send(answer);
+                let _ = waiting.send(response);
             }
         }
     }

@@ -177,14 +177,14 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_an_entry_is_what_it_takes() {
+    fn computed_size_matches_the_encoded_size() {
         for entry in [entry(), Entry::default(), Entry { term: 5, ..Entry::default() }] {
             assert_eq!(entry.compute_size() as usize, entry.write_to_bytes().unwrap().len());
         }
     }
 
     #[test]
-    fn messages_come_back_from_their_bytes() {
+    fn messages_round_trip() {
         let mut read = Entry::default();
         read.merge_from_bytes(&entry().write_to_bytes().unwrap()).unwrap();
         assert_eq!(read, entry());
@@ -202,7 +202,7 @@ mod tests {
 
     /// The expected bytes are what rust-protobuf 2.28 writes for the same change.
     #[test]
-    fn a_change_has_the_bytes_that_it_always_had() {
+    fn conf_change_encoding_matches_rust_protobuf() {
         let change = ConfChangeV2 {
             transition: ConfChangeTransition::Explicit,
             changes: vec![

@@ -213,7 +213,7 @@ fn config(disk: &SimDisk, seed: u64, reserve_bytes: u64) -> (CoreConfig, Arc<Dis
 }
 
 #[test]
-fn a_burst_larger_than_a_segment_is_taken_in_part_and_the_rest_is_refused() {
+fn proposals_beyond_the_free_space_are_rejected() {
     let mut group = Group::new(1, RESERVE_BYTES);
     group.fill(1, 2 * SEGMENT_BYTES);
     let tokens = group.publish(1, 20, 20 << 10);
@@ -312,7 +312,7 @@ fn diverge(reserve_bytes: u64) -> Group {
 }
 
 #[test]
-fn a_diverged_replica_cuts_its_end_on_a_full_disk_and_catches_up_later() {
+fn diverged_replica_truncates_on_a_full_disk_and_catches_up_later() {
     let mut group = diverge(RESERVE_BYTES);
     group.assert_in_service();
     group.make_room(1);
@@ -324,7 +324,7 @@ fn a_diverged_replica_cuts_its_end_on_a_full_disk_and_catches_up_later() {
 
 /// Shows that the previous test can fail: without a reserve, the replica is quarantined.
 #[test]
-fn without_a_reserve_it_cannot() {
+fn diverged_replica_without_a_reserve_is_quarantined() {
     let group = diverge(0);
     assert!(group.core(1).broken().is_some());
 }

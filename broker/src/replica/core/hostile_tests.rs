@@ -19,11 +19,11 @@ const GROUPS: u64 = 400;
 const MESSAGES: usize = 60;
 
 /// Generates messages with terms and indexes near the replica's own, to hit boundary cases.
-struct Liar {
+struct MessageFuzzer {
     random: SmallRng,
 }
 
-impl Liar {
+impl MessageFuzzer {
     fn near(&mut self, numbers: &[u64]) -> u64 {
         let number = *numbers.choose(&mut self.random).unwrap();
         match self.random.random_range(0..40) {
@@ -65,12 +65,12 @@ impl Liar {
         let term = self.near(&terms);
         let log_term = self.near(&terms);
         let index = self.near(&indexes);
-        let entry = |liar: &mut Self, at: u64| RaftEntry {
-            entry_type: liar.random.random_range(0..4),
-            term: if liar.random.random() { term } else { liar.near(&terms) },
-            index: if liar.random.random_ratio(7, 8) { at } else { liar.near(&indexes) },
-            data: if liar.random.random() { Bytes::new() } else { liar.bytes() },
-            context: liar.bytes(),
+        let entry = |fuzzer: &mut Self, at: u64| RaftEntry {
+            entry_type: fuzzer.random.random_range(0..4),
+            term: if fuzzer.random.random() { term } else { fuzzer.near(&terms) },
+            index: if fuzzer.random.random_ratio(7, 8) { at } else { fuzzer.near(&indexes) },
+            data: if fuzzer.random.random() { Bytes::new() } else { fuzzer.bytes() },
+            context: fuzzer.bytes(),
         };
         // Most messages match their type, because mismatched ones are rejected before any other
         // check.
@@ -122,10 +122,10 @@ fn carry_out(member: &mut Member, mut effects: Effects) {
 }
 
 #[test]
-fn no_message_whatever_it_says_panics() {
+fn forged_messages_never_cause_a_panic() {
     let (mut refused, mut taken, mut quarantined) = (0, 0, 0);
     for seed in 0..GROUPS {
-        let mut liar = Liar { random: SmallRng::seed_from_u64(seed) };
+        let mut fuzzer = MessageFuzzer { random: SmallRng::seed_from_u64(seed) };
         let mut group = Group::new();
         for _ in 0..3 {
             group.publish(1, Acks::QuorumFsync);
@@ -133,13 +133,13 @@ fn no_message_whatever_it_says_panics() {
         let victim = group.members.get_mut(&(1 + seed % 3)).unwrap();
         for _ in 0..MESSAGES {
             let mut effects = Effects::default();
-            let message = liar.message(&victim.core);
+            let message = fuzzer.message(&victim.core);
             let Ok(message) = convert::from_wire(message) else {
                 refused += 1;
                 continue;
             };
             let _ = victim.core.check_sender_node(message.from, message.from);
-            match victim.core.step(message, liar.random.random(), &mut effects) {
+            match victim.core.step(message, fuzzer.random.random(), &mut effects) {
                 Ok(()) => taken += 1,
                 Err(_) => refused += 1,
             }

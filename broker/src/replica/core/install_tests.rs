@@ -105,7 +105,7 @@ fn is_new(core: &mut Core) -> bool {
 }
 
 #[test]
-fn an_installation_that_is_cut_short_leaves_the_old_replica_or_the_new_one() {
+fn interrupted_snapshot_installation_is_atomic() {
     let ops = [SimOp::Create, SimOp::Write, SimOp::Sync, SimOp::SyncDir, SimOp::Rename];
     let (mut old, mut new) = (0, 0);
     for (op, skip, crash) in
@@ -146,7 +146,7 @@ fn a_snapshot_is_not_stepped_before_its_files_are_here() {
 }
 
 #[test]
-fn a_manifest_that_does_not_end_where_the_snapshot_stands_is_refused() {
+fn manifest_that_does_not_end_at_the_snapshot_is_rejected() {
     let (_, mut core) = replica(&SimDisk::new(1));
     let (mut message, staged) = snapshot(&core);
     let mut checkpoint = super::decode_snapshot(message.get_snapshot()).unwrap();

@@ -169,7 +169,7 @@ impl Core {
     /// yet. Rejecting it could keep this replica from ever catching up, or deny the group a vote
     /// that it needs. Raft judges such messages by term and log, as it does for members.
     pub(super) fn check_sender(&self, message: &Message) -> Result<(), String> {
-        let may_be_heard = match message.get_msg_type() {
+        let is_allowed = match message.get_msg_type() {
             MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {
                 message.term >= self.raw.raft.term
             }
@@ -179,7 +179,7 @@ impl Core {
             }
             _ => false,
         };
-        if may_be_heard || self.raw.raft.prs().get(message.from).is_some() {
+        if is_allowed || self.raw.raft.prs().get(message.from).is_some() {
             return Ok(());
         }
         Err(format!("replica {} is not a member", message.from))

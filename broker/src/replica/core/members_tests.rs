@@ -195,7 +195,7 @@ fn another_leader_leaves_the_joint_configuration() {
 }
 
 #[test]
-fn a_removed_replica_is_not_heard_and_raises_no_term() {
+fn removed_replica_is_ignored_and_cannot_raise_the_term() {
     let mut group = Group::new();
     group.cut.insert(3);
     group.join(4);
@@ -220,7 +220,7 @@ fn a_removed_replica_is_not_heard_and_raises_no_term() {
 }
 
 #[test]
-fn a_member_that_was_away_follows_a_leader_it_has_never_heard_of() {
+fn lagging_member_follows_a_leader_that_it_does_not_know() {
     let mut group = Group::new();
     group.cut.insert(2);
     group.join(4);
@@ -242,7 +242,7 @@ fn a_member_that_was_away_follows_a_leader_it_has_never_heard_of() {
 }
 
 #[test]
-fn appended_by_a_majority_means_of_both_halves() {
+fn quorum_acks_need_both_halves_of_a_joint_configuration() {
     let mut group = Group::new();
     for replica in [4, 5] {
         group.join(replica);
@@ -260,7 +260,7 @@ fn appended_by_a_majority_means_of_both_halves() {
 }
 
 #[test]
-fn a_new_replica_catches_up_behind_a_trimmed_log() {
+fn new_replica_catches_up_after_the_log_was_trimmed() {
     let mut group = Group::new();
     for _ in 0..30 {
         group.publish(1, Acks::QuorumFsync);
@@ -279,7 +279,7 @@ fn a_new_replica_catches_up_behind_a_trimmed_log() {
 }
 
 #[test]
-fn changes_that_cannot_be_are_refused_and_change_nothing() {
+fn invalid_changes_are_rejected_without_effect() {
     let mut group = Group::new();
     let before = group.core(1).members();
     let leave = group.propose(1, ProposalBody::Members(Default::default()));
@@ -304,7 +304,7 @@ fn changes_that_cannot_be_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn a_lone_voter_tells_its_learners_nothing_of_a_term_that_is_not_durable() {
+fn sole_voter_sends_nothing_until_its_term_is_durable() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
     let birth = NewCore {
@@ -324,8 +324,8 @@ fn a_lone_voter_tells_its_learners_nothing_of_a_term_that_is_not_durable() {
         core.tick(&BTreeSet::new(), &mut effects);
     }
     (0..10).for_each(|_| core.tick(&BTreeSet::new(), &mut effects));
-    let told = effects.messages.iter().map(|out| (out.message.to, out.message.term));
-    assert_eq!(told.collect::<Vec<_>>(), [], "its vote for itself may be lost with the power");
+    let sent = effects.messages.iter().map(|out| (out.message.to, out.message.term));
+    assert_eq!(sent.collect::<Vec<_>>(), [], "its vote for itself may be lost with the power");
     let persist = effects.persist.take().unwrap();
     persist.point.sync().unwrap();
     core.persisted(persist.number, &persist.point, &mut effects);

@@ -107,14 +107,14 @@ pub(crate) enum OpenError {
 impl Core {
     /// Creates a replica. The `replica` file is written last, so a directory without it is
     /// incomplete and can be cleared.
-    pub(crate) fn create(config: CoreConfig, birth: NewCore) -> Result<Self, OpenError> {
-        let preferred = birth.preferred;
-        Self::write_files(&config, birth)?;
+    pub(crate) fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
+        let preferred = new.preferred;
+        Self::write_files(&config, new)?;
         Self::open_new(config, preferred)
     }
 
     /// Puts the files of a new replica into its directory.
-    pub(crate) fn write_files(config: &CoreConfig, birth: NewCore) -> Result<(), OpenError> {
+    pub(crate) fn write_files(config: &CoreConfig, new: NewCore) -> Result<(), OpenError> {
         let disk = Arc::clone(&config.disk);
         let io = |operation: &'static str| {
             let path = config.dir.clone();
@@ -128,11 +128,11 @@ impl Core {
             disk.sync_dir(parent).map_err(io("sync the parent of"))?;
         }
         let members = ConfState {
-            voters: birth.voters.keys().copied().collect(),
-            learners: birth.learners.keys().copied().collect(),
+            voters: new.voters.keys().copied().collect(),
+            learners: new.learners.keys().copied().collect(),
             ..ConfState::default()
         };
-        let nodes: BTreeMap<u64, u64> = birth.voters.into_iter().chain(birth.learners).into_map();
+        let nodes: BTreeMap<u64, u64> = new.voters.into_iter().chain(new.learners).into_map();
         // A replica without members joins an existing group. Its log is behind all others, so the
         // leader sends it a snapshot, which includes the membership.
         let joined = nodes.is_empty();
@@ -146,15 +146,15 @@ impl Core {
             index: initial_index,
             term: initial_term,
             applied_index: initial_index,
-            state_machine: birth.image,
+            state_machine: new.image,
             members: Some(convert::members_to_wire(&members)),
             ..ReplicaCheckpoint::default()
         })?;
         files.store_state(&ReplicaState {
-            group_id: birth.group,
-            replica_id: birth.replica,
-            topic_id: birth.topic_id,
-            partition: birth.partition,
+            group_id: new.group,
+            replica_id: new.replica,
+            topic_id: new.topic_id,
+            partition: new.partition,
             members: Some(convert::members_to_wire(&members)),
             log_start_offset: 0,
             applied_index: initial_index,

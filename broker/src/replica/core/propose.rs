@@ -24,9 +24,9 @@ impl Core {
     /// Proposes entries in order. Each gets a response once it reaches the requested durability.
     /// `now_ms` is the wall-clock time.
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, now_ms: i64, effects: &mut Effects) {
-        if let Some(refusal) = self.refusal() {
+        if let Some(admission_error) = self.admission_error() {
             for proposal in proposals {
-                effects.answers.push((proposal.token, Err(refusal())));
+                effects.answers.push((proposal.token, Err(admission_error())));
             }
             return;
         }
@@ -67,7 +67,7 @@ impl Core {
     }
 
     /// Returns a constructor for the error if proposals cannot be accepted right now.
-    fn refusal(&self) -> Option<Box<dyn Fn() -> BrokerError + '_>> {
+    fn admission_error(&self) -> Option<Box<dyn Fn() -> BrokerError + '_>> {
         if let Some(Quarantine { why, .. }) = &self.broken {
             return Some(Box::new(move || BrokerError::Quarantined { why: why.clone() }));
         }

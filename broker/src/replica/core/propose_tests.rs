@@ -18,7 +18,7 @@ impl Group {
 }
 
 #[test]
-fn acks_of_the_leader_come_at_once_until_too_much_is_uncommitted_and_then_with_the_commit() {
+fn leader_acks_wait_for_the_commit_once_too_much_is_uncommitted() {
     let mut group = Group::new();
     group.cut.extend([2, 3]);
     let ahead = AHEAD_BYTES_MAX / BATCH_BYTES as u64;
@@ -34,7 +34,7 @@ fn acks_of_the_leader_come_at_once_until_too_much_is_uncommitted_and_then_with_t
 }
 
 #[test]
-fn what_some_node_would_not_understand_is_refused() {
+fn proposal_above_the_feature_level_is_rejected() {
     let mut group = Group::new();
     let leader = |group: &mut Group, level| {
         let leader = group.members.get_mut(&1).unwrap();

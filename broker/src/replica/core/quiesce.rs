@@ -215,8 +215,8 @@ impl Core {
         self.quiescence.round += 1;
         let (waiting, absent): (BTreeSet<u64>, BTreeSet<u64>) =
             self.others().partition(|id| self.is_there(*id, live));
-        let questions = waiting.iter().map(|id| self.quiesce(*id, QuiesceKind::Ask));
-        effects.quiesces.extend(questions);
+        let requests = waiting.iter().map(|id| self.quiesce(*id, QuiesceKind::Ask));
+        effects.quiesces.extend(requests);
         if waiting.is_empty() {
             self.fall_asleep(absent);
         } else {
@@ -239,33 +239,33 @@ impl Core {
     }
 
     /// Handles a quiescence message from another replica.
-    pub(crate) fn step_quiesce(&mut self, heard: &Quiesce, effects: &mut Effects) {
-        if self.broken.is_some() || heard.to_replica != self.replica {
+    pub(crate) fn step_quiesce(&mut self, incoming: &Quiesce, effects: &mut Effects) {
+        if self.broken.is_some() || incoming.to_replica != self.replica {
             return;
         }
         let raft = &self.raw.raft;
-        let is_current = heard.term == raft.term;
-        let from_leader = is_current && raft.leader_id == heard.from_replica;
-        match heard.kind() {
+        let is_current = incoming.term == raft.term;
+        let from_leader = is_current && raft.leader_id == incoming.from_replica;
+        match incoming.kind() {
             QuiesceKind::Ask => {
                 let agrees = from_leader
                     && raft.state == StateRole::Follower
-                    && heard.index == self.log.last_index()
+                    && incoming.index == self.log.last_index()
                     && self.is_level();
                 if agrees {
                     self.quiescence.rest = Rest::Following;
                     self.quiescence.rests += 1;
-                    let agreed = self.quiesce(heard.from_replica, QuiesceKind::Agreed);
-                    effects.quiesces.push(Quiesce { round: heard.round, ..agreed });
+                    let agreed = self.quiesce(incoming.from_replica, QuiesceKind::Agreed);
+                    effects.quiesces.push(Quiesce { round: incoming.round, ..agreed });
                 }
             }
             QuiesceKind::Agreed => {
                 let round = self.quiescence.round;
                 if let Rest::Asking { waiting, absent, .. } = &mut self.quiescence.rest
                     && is_current
-                    && heard.round == round
+                    && incoming.round == round
                 {
-                    waiting.remove(&heard.from_replica);
+                    waiting.remove(&incoming.from_replica);
                     if waiting.is_empty() {
                         let absent = std::mem::take(absent);
                         self.fall_asleep(absent);

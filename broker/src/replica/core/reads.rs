@@ -107,11 +107,11 @@ impl Core {
     /// Fails all pending requests.
     pub(super) fn refuse_reads(&mut self, effects: &mut Effects) {
         for token in self.reads.take_all() {
-            let refusal = match &self.broken {
+            let rejection = match &self.broken {
                 Some(quarantine) => BrokerError::Quarantined { why: quarantine.why.clone() },
                 None => BrokerError::NotLeader { leader: self.leader_node() },
             };
-            effects.answers.push((token, Err(refusal)));
+            effects.answers.push((token, Err(rejection)));
         }
     }
 }

@@ -11,10 +11,10 @@ use crate::error::BrokerError;
 
 impl Group {
     /// Submits several ReadIndex requests together and returns their tokens.
-    fn ask(&mut self, replica: u64, questions: u64) -> Vec<u64> {
-        let tokens: Vec<u64> = (0..questions).map(|_| self.next_token()).collect();
-        let asked = tokens.clone();
-        self.call(replica, |core, effects| core.prove_leadership(asked, effects));
+    fn read_index(&mut self, replica: u64, count: u64) -> Vec<u64> {
+        let tokens: Vec<u64> = (0..count).map(|_| self.next_token()).collect();
+        let submitted = tokens.clone();
+        self.call(replica, |core, effects| core.prove_leadership(submitted, effects));
         tokens
     }
 
@@ -35,22 +35,22 @@ impl Group {
 }
 
 #[test]
-fn a_leader_answers_after_a_majority_has_replied_and_many_questions_share_a_round() {
+fn concurrent_reads_share_one_heartbeat_round() {
     let mut group = Group::new();
     group.publish(1, Acks::QuorumFsync);
     let before = group.heartbeats();
-    let tokens = group.ask(1, 100);
+    let tokens = group.read_index(1, 100);
     assert!(tokens.iter().all(|token| group.end(*token) == Some(1)));
     assert_eq!(group.heartbeats() - before, 2, "one to each follower");
 }
 
 #[test]
-fn questions_that_come_while_a_round_is_on_its_way_wait_for_the_next_one() {
+fn reads_during_a_round_wait_for_the_next_one() {
     let mut group = Group::new();
     group.cut.extend([2, 3]);
-    let first = group.ask(1, 1)[0];
+    let first = group.read_index(1, 1)[0];
     let before = group.heartbeats();
-    let later = group.ask(1, 50);
+    let later = group.read_index(1, 50);
     assert_eq!(group.heartbeats(), before, "no round was begun");
     assert_eq!(group.end(first), None);
     group.cut.clear();
@@ -62,7 +62,7 @@ fn questions_that_come_while_a_round_is_on_its_way_wait_for_the_next_one() {
 }
 
 #[test]
-fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_not_lead() {
+fn stale_leader_holds_reads_and_then_rejects_them() {
     let mut group = Group::new();
     group.publish(1, Acks::QuorumFsync);
     group.cut.insert(1);
@@ -77,8 +77,8 @@ fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_
     let token = group.publish(new, Acks::QuorumFsync);
     assert!(matches!(group.answers[&token], Ok(Answer::Appended(_))));
     assert!(group.core(1).visible().is_settled, "it still considers itself the leader");
-    let stale = group.ask(1, 1)[0];
-    let fresh = group.ask(new, 1)[0];
+    let stale = group.read_index(1, 1)[0];
+    let fresh = group.read_index(new, 1)[0];
     assert_eq!((group.end(stale), group.end(fresh)), (None, Some(2)));
     // The isolated leader steps down and fails the pending request.
     group.ticks(25);
@@ -86,7 +86,7 @@ fn a_deposed_leader_that_does_not_know_it_answers_nothing_and_then_that_it_does_
 }
 
 #[test]
-fn a_new_leader_answers_once_it_has_committed_in_its_own_term() {
+fn new_leader_serves_reads_after_committing_in_its_term() {
     let mut group = Group::new();
     group.publish(1, Acks::QuorumFsync);
     group.cut.insert(1);
@@ -95,7 +95,7 @@ fn a_new_leader_answers_once_it_has_committed_in_its_own_term() {
     group.run(|group| [2, 3].iter().any(|id| group.core(*id).visible().is_leader));
     let new = [2, 3].into_iter().find(|id| group.core(*id).visible().is_leader).unwrap();
     assert!(!group.core(new).visible().is_settled);
-    let token = group.ask(new, 1)[0];
+    let token = group.read_index(new, 1)[0];
     group.ticks(4);
     assert_eq!(group.end(token), None, "what was committed before may not be known to it");
     group.lose = None;
@@ -104,18 +104,18 @@ fn a_new_leader_answers_once_it_has_committed_in_its_own_term() {
 }
 
 #[test]
-fn a_group_that_sleeps_wakes_to_answer_and_sleeps_again() {
+fn sleeping_group_wakes_for_a_read_and_sleeps_again() {
     let mut group = Group::of(3, 4);
     group.publish(1, Acks::QuorumFsync);
     let sleeps = |group: &Group| (1..=3).all(|id| group.core(id).is_asleep());
     group.run(sleeps);
-    let token = group.ask(1, 1)[0];
+    let token = group.read_index(1, 1)[0];
     assert_eq!(group.end(token), Some(1));
     assert!(!sleeps(&group));
     group.run(sleeps);
     // A leader that is cut off while asleep does not respond from its stale state either.
     group.cut.insert(1);
-    let stale = group.ask(1, 1)[0];
+    let stale = group.read_index(1, 1)[0];
     assert!(!group.core(1).is_asleep());
     assert_eq!(group.end(stale), None);
     group.ticks(25);
@@ -123,36 +123,36 @@ fn a_group_that_sleeps_wakes_to_answer_and_sleeps_again() {
 }
 
 #[test]
-fn the_only_voter_answers_at_once_and_a_follower_not_at_all() {
+fn sole_voter_serves_reads_immediately_and_a_follower_rejects_them() {
     let mut alone = Group::of(1, 0);
     alone.publish(1, Acks::QuorumFsync);
-    let token = alone.ask(1, 1)[0];
+    let token = alone.read_index(1, 1)[0];
     assert_eq!(alone.end(token), Some(1));
     assert_eq!(alone.heartbeats(), 0);
 
     let mut group = Group::new();
-    let token = group.ask(2, 1)[0];
+    let token = group.read_index(2, 1)[0];
     let refused = matches!(group.answers[&token], Err(BrokerError::NotLeader { leader: Some(1) }));
     assert!(refused, "{:?}", group.answers[&token]);
 }
 
 #[test]
-fn whoever_asks_a_replica_that_is_removed_or_damaged_is_told() {
+fn reads_fail_on_a_removed_or_corrupt_replica() {
     let mut group = Group::new();
     group.cut.extend([2, 3]);
-    let token = group.ask(1, 1)[0];
+    let token = group.read_index(1, 1)[0];
     group.call(1, |core, effects| core.abandon(effects));
     assert!(group.is_refused(token));
 
     let mut group = Group::new();
     group.cut.extend([2, 3]);
-    let waiting = group.ask(1, 1)[0];
+    let waiting = group.read_index(1, 1)[0];
     let mut effects = Effects::default();
     let core = &mut group.members.get_mut(&1).unwrap().core;
     core.damaged("a bit has flipped".into(), &mut effects);
     core.prove_leadership(vec![7], &mut effects);
-    let told: HashMap<_, _> = effects.answers.into_iter().collect();
+    let responses: HashMap<_, _> = effects.answers.into_iter().collect();
     for token in [waiting, 7] {
-        assert!(matches!(told[&token], Err(BrokerError::Quarantined { .. })), "{told:?}");
+        assert!(matches!(responses[&token], Err(BrokerError::Quarantined { .. })), "{responses:?}");
     }
 }

@@ -86,7 +86,7 @@ impl Core {
         }
         let number = ready.number();
         let must_sync = ready.must_sync();
-        let (unhurried, mut messages): (Vec<Message>, Vec<Message>) = ready
+        let (heartbeat_responses, mut messages): (Vec<Message>, Vec<Message>) = ready
             .take_persisted_messages()
             .into_iter()
             .partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
@@ -94,7 +94,7 @@ impl Core {
         // would cost a healthy leader its quorum. It may be sent before its term is durable: it is
         // not a vote, and only shows that this replica followed the leader at that moment, which a
         // power loss does not change. Leader leases are not used.
-        self.send(unhurried, false, effects);
+        self.send(heartbeat_responses, false, effects);
         messages.append(&mut leader_messages);
         let committed = ready.take_committed_entries();
         // The raft node must not be modified between `ready()` and this call.
@@ -353,16 +353,16 @@ impl Core {
 
     /// Acknowledges appended entries before their fsync, if the leader requested it.
     fn report_appended(&mut self, effects: &mut Effects) {
-        let Some(asked) = self.wants_appended.take() else { return };
+        let Some(request) = self.wants_appended.take() else { return };
         let raft = &self.raw.raft;
-        let holds = self.log.reader().term(asked.index) == Some(asked.entry_term);
-        if raft.term == asked.leader_term && raft.leader_id != 0 && holds {
+        let holds = self.log.reader().term(request.index) == Some(request.entry_term);
+        if raft.term == request.leader_term && raft.leader_id != 0 && holds {
             effects.appended.push(AppendedAck {
                 group_id: self.group,
                 from_replica: self.replica,
                 to_replica: raft.leader_id,
-                term: asked.leader_term,
-                index: asked.index,
+                term: request.leader_term,
+                index: request.index,
             });
         }
     }

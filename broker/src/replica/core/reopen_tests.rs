@@ -53,7 +53,7 @@ fn carry_out(core: &mut Core, mut effects: Effects) {
 /// The dropped segment held only a new leader's empty entry, and was checkpointed before that was
 /// applied. Neither the checkpoint nor the `replica` file records it as applied.
 #[test]
-fn a_log_that_begins_behind_what_its_checkpoint_had_applied_opens() {
+fn log_that_starts_after_its_recorded_applied_index_opens() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
     let mut core = Core::create(config(&disk), NewCore::alone()).unwrap();
@@ -97,7 +97,7 @@ fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, Discard) {
 }
 
 #[test]
-fn partitions_that_discard_together_open_again_whatever_fails_and_when_the_power_does() {
+fn batched_discard_survives_io_errors_and_power_loss() {
     const DIRS: [&str; 3] = ["/data/groups/7", "/data/groups/8", "/data/groups/9"];
     for op in [SimOp::Create, SimOp::Write, SimOp::Sync, SimOp::Rename, SimOp::SyncDir] {
         for skip in 0..12 {
@@ -129,7 +129,7 @@ fn partitions_that_discard_together_open_again_whatever_fails_and_when_the_power
 }
 
 #[test]
-fn a_checkpoint_of_a_newer_release_is_refused_by_name_and_is_no_damage() {
+fn checkpoint_from_a_newer_release_is_a_version_error_not_corruption() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
     drop(Core::create(config(&disk), NewCore::alone()).unwrap());

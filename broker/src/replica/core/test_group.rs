@@ -140,7 +140,7 @@ impl Group {
                     let message = convert::from_wire(convert::to_wire(*message)).unwrap();
                     let _ = member.core.step(message, false, &mut effects);
                 }
-                Packet::Quiesce(heard) => member.core.step_quiesce(&heard, &mut effects),
+                Packet::Quiesce(incoming) => member.core.step_quiesce(&incoming, &mut effects),
             }
             packets.extend(self.carry_out(to, effects));
         }
@@ -172,7 +172,9 @@ impl Group {
             }
         }
         let quiesces = effects.quiesces.into_iter();
-        packets.extend(quiesces.map(|said| (replica, said.to_replica, Packet::Quiesce(said))));
+        packets.extend(
+            quiesces.map(|quiesce| (replica, quiesce.to_replica, Packet::Quiesce(quiesce))),
+        );
         packets
     }
 

@@ -42,10 +42,10 @@ impl World {
     /// leader.
     pub(super) fn ask_for_ends(&mut self) {
         let Self { ends, machines, .. } = self;
-        ends.open.retain(|_, question| {
+        ends.open.retain(|_, request| {
             // A request is lost when its node's process exits.
-            let machine = &machines[&question.node];
-            machine.running.is_some() && machine.boots == question.boots
+            let machine = &machines[&request.node];
+            machine.running.is_some() && machine.boots == request.boots
         });
         if self.ends.next_at > self.now || self.clients.quiet {
             return;
@@ -54,9 +54,8 @@ impl World {
         if self.setting.kind == Kind::Machine {
             return;
         }
-        let asks_anybody = self.random.random_range(0..10) == 0;
-        let takes =
-            |machine: &&Machine| machine.running.is_some() && (asks_anybody || machine.leads());
+        let any_node = self.random.random_range(0..10) == 0;
+        let takes = |machine: &&Machine| machine.running.is_some() && (any_node || machine.leads());
         let able: Vec<u64> = self.machines.values().filter(takes).map(|m| m.node).collect();
         if able.is_empty() {
             return;
@@ -82,8 +81,8 @@ impl World {
 
     /// Checks a response with the oracle. Returns false if `token` is not an end offset request.
     pub(super) fn told_end(&mut self, token: u64, answer: &Result<Answer, BrokerError>) -> bool {
-        let Some(question) = self.ends.open.remove(&token) else { return false };
-        let Question { node, acknowledged, .. } = question;
+        let Some(request) = self.ends.open.remove(&token) else { return false };
+        let Question { node, acknowledged, .. } = request;
         match answer {
             Ok(Answer::Leads(Visible { high_watermark, .. })) => {
                 self.oracle.told_end(node, *high_watermark, acknowledged);

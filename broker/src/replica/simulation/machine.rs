@@ -202,17 +202,17 @@ impl Running {
         token: u64,
         input: impl FnOnce(oneshot::Sender<Result<Answer, BrokerError>>) -> Input,
     ) {
-        let (answer, waiting) = oneshot::channel();
+        let (response, waiting) = oneshot::channel();
         self.waiting.push((token, waiting));
-        self.worker.inbox.push(input(answer));
+        self.worker.inbox.push(input(response));
     }
 
     /// Completes the disk operations that are due, and starts the queued ones.
-    fn work_on_disk(&mut self, now: u64, is_slow: bool, lies: bool, random: &mut SmallRng) {
+    fn work_on_disk(&mut self, now: u64, is_slow: bool, skips_sync: bool, random: &mut SmallRng) {
         let Self { worker, syncing, files, .. } = self;
         if let Some((_, mut gathered)) = syncing.take_if(|(due, _)| *due <= now) {
             let synced = gathered.take_points();
-            if lies || worker.syncer.try_sync(gathered.journal, &synced) {
+            if skips_sync || worker.syncer.try_sync(gathered.journal, &synced) {
                 worker.syncer.tell(synced, gathered, &*worker.inbox);
             }
         }
@@ -244,8 +244,8 @@ impl Running {
 
     /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
     /// inline.
-    fn work(&mut self, stay: MaySync) {
-        let left = self.worker.burst(stay, stay == MaySync::No);
+    fn work(&mut self, may_sync: MaySync) {
+        let left = self.worker.burst(may_sync, may_sync == MaySync::No);
         if let BurstResult::ToSync(here, points) = left
             && here.sync(&points)
         {
@@ -381,7 +381,7 @@ impl Machine {
         clock.set(now, self.wall_ms(now));
         let (sent, fault) = (Arc::new(Sent::default()), Arc::<Mutex<Option<String>>>::default());
         let (pulls, _pulls) = mpsc::unbounded_channel();
-        let told = Arc::clone(&fault);
+        let fatal_reason = Arc::clone(&fault);
         let config = EngineConfig {
             dir: DATA_DIR.into(),
             node: self.node,
@@ -401,16 +401,16 @@ impl Machine {
             clock: clock.clone(),
             metrics: Arc::clone(&METRICS),
             outbox: sent.clone(),
-            fatal: Arc::new(move |why: String| _ = told.lock().get_or_insert(why)),
+            fatal: Arc::new(move |why: String| _ = fatal_reason.lock().get_or_insert(why)),
             leader_changed: Arc::new(|_, _, _| {}),
         };
         let (files, left) = FileTasks::new();
         let wall_clock = WallClock::new(Arc::clone(&config.clock), Arc::clone(&METRICS));
-        let heard = (&Arc::default(), &Arc::new(wall_clock));
+        let peers = (&Arc::default(), &Arc::new(wall_clock));
         let mut worker = new_worker(
             &config,
             &Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal))),
-            heard,
+            peers,
             &files,
             Arc::<Inbox>::default(),
         );
@@ -503,8 +503,8 @@ impl Machine {
         let wall_ms = self.wall_ms(now);
         let running = self.running.as_mut().filter(|_| self.paused_until <= now)?;
         running.clock.set(now, wall_ms);
-        let lies = setting.plant == Some(Plant::SkipSync);
-        running.work_on_disk(now, self.slow_until > now, lies, random);
+        let skips_sync = setting.plant == Some(Plant::SkipSync);
+        running.work_on_disk(now, self.slow_until > now, skips_sync, random);
         let begins = running.worker.replicas.is_empty();
         let mut outcome = Outcome::default();
         if setting.plant == Some(Plant::AnswerUnproved)
@@ -531,19 +531,19 @@ impl Machine {
         if setting.plant == Some(Plant::SleepOn) {
             // Injected bug: all nodes appear alive, and sleep timers never fire.
             let nodes = 1..=setting.nodes + SPARE_MACHINES;
-            nodes.for_each(|node| running.worker.pulses.heard(node, 1));
+            nodes.for_each(|node| running.worker.heartbeats.record_peer(node, 1));
             running.worker.alarms.clear();
         }
         let transfer = self.transfer.take().map(|to| {
-            let (answer, chosen) = oneshot::channel();
-            running.worker.inbox.push(Input::Transfer { group: GROUP, to, answer });
+            let (response, chosen) = oneshot::channel();
+            running.worker.inbox.push(Input::Transfer { group: GROUP, to, response });
             chosen
         });
         for Proposal { token, body } in self.proposals.drain(..) {
-            running.ask(token, |answer| Input::Propose { group: GROUP, body, answer });
+            running.ask(token, |response| Input::Propose { group: GROUP, body, response });
         }
         for token in self.questions.drain(..) {
-            running.ask(token, |answer| Input::Prove { group: GROUP, answer });
+            running.ask(token, |response| Input::Prove { group: GROUP, response });
         }
         // Retention runs only on the worker's own thread, which other threads wake for it.
         let is_due = running.worker.until_due().is_zero() || !running.worker.to_retain.is_empty();
@@ -553,8 +553,11 @@ impl Machine {
         let before = (!begins).then(|| Before::of(running, setting.plant));
         let ticks = running.worker.ticks;
         // A submitting thread may sync inline. The worker's own thread never does.
-        let may_stay =
-            !is_due && !begins && !lies && self.slow_until <= now && random.random_range(0..2) == 0;
+        let may_stay = !is_due
+            && !begins
+            && !skips_sync
+            && self.slow_until <= now
+            && random.random_range(0..2) == 0;
         running.work(if may_stay { MaySync::Yes } else { MaySync::No });
         if let Some(before) = before {
             before.compare(running.core_mut(), &snapshots, &mut outcome, tally);
@@ -569,8 +572,8 @@ impl Machine {
         let beats = running.worker.ticks / u64::from(HEARTBEAT_TICKS);
         outcome.beats = beats != ticks / u64::from(HEARTBEAT_TICKS);
         running.waiting.retain_mut(|(token, waiting)| match waiting.try_recv() {
-            Ok(answer) => {
-                outcome.answers.push((*token, answer));
+            Ok(response) => {
+                outcome.answers.push((*token, response));
                 false
             }
             Err(error) => error == oneshot::error::TryRecvError::Empty,
@@ -621,19 +624,21 @@ impl Running {
         let worker = &self.worker;
         let input = match packet {
             Packet::Raft { message, from_node: node, wants_appended } => {
-                worker.pulses.heard(node, 0);
+                worker.heartbeats.record_peer(node, 0);
                 let snapshot = message.snapshot.as_ref().and_then(|it| it.metadata.as_ref());
                 snapshots.extend(snapshot.map(|metadata| metadata.index));
                 let message = convert::from_wire(*message).expect("peers send what is valid");
                 Input::Step { group: GROUP, node, message, wants_appended }
             }
             Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
-            Packet::Quiesce { heard, from_node: node } => Input::Quiesce { node, heard },
+            Packet::Quiesce { incoming, from_node: node } => Input::Quiesce { node, incoming },
             Packet::Clock { from_node, clock_ms } => {
-                return worker.wall_clock.heard(from_node, clock_ms);
+                return worker.wall_clock.record_peer(from_node, clock_ms);
             }
             Packet::Beat { .. } if plant == Some(Plant::SleepOn) => return,
-            Packet::Beat { from_node, boots } => return worker.pulses.heard(from_node, boots),
+            Packet::Beat { from_node, boots } => {
+                return worker.heartbeats.record_peer(from_node, boots);
+            }
         };
         worker.inbox.push(input);
     }
@@ -647,7 +652,8 @@ fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
         Packet::Raft { message, from_node, wants_appended: sent.wants_appended }
     });
     let appended = appended.into_iter().map(move |ack| Packet::Appended { ack, from_node });
-    let quiesces = quiesces.into_iter().map(move |heard| Packet::Quiesce { heard, from_node });
+    let quiesces =
+        quiesces.into_iter().map(move |incoming| Packet::Quiesce { incoming, from_node });
     let clock = (clock_ms != 0).then_some(Packet::Clock { from_node, clock_ms });
     raft.chain(appended).chain(quiesces).chain(clock)
 }

@@ -21,7 +21,7 @@ pub(super) enum Packet {
         from_node: u64,
     },
     Quiesce {
-        heard: Quiesce,
+        incoming: Quiesce,
         from_node: u64,
     },
     /// The sender's wall-clock time.

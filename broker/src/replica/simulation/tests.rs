@@ -50,7 +50,7 @@ fn a_group_that_sleeps_on_without_its_leader_is_found() {
 }
 
 #[test]
-fn an_end_told_by_a_deposed_leader_is_found() {
+fn stale_end_offset_from_a_deposed_leader_is_found() {
     // The paused leader resumes after a new election, and gets a request before it learns of that.
     PARTITION.finds_planted(Plant::AnswerUnproved, Some(Accident::Pause), 20);
 }

@@ -693,7 +693,9 @@ impl PartitionHandle {
         self.inbox.push(Input::Transfer { group: self.shared.group, to, response: sender });
         let chosen = response.await.ok().flatten();
         chosen.and_then(|replica| self.members().nodes.get(&replica).copied()).ok_or(
-            BrokerError::NotReady { why: "no other replica is fit to lead the partition".into() },
+            BrokerError::NotReady {
+                why: "no other replica is eligible to lead the partition".into(),
+            },
         )
     }
 

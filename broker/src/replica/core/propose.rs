@@ -156,7 +156,7 @@ impl Core {
                 self.check_members_change(&change)?;
                 if draft.entries.iter().any(|entry| entry.entry_type != EntryType::EntryNormal) {
                     return Err(BrokerError::NotReady {
-                        why: "another membership change of the partition is on its way".into(),
+                        why: "another membership change of the partition is in progress".into(),
                     });
                 }
                 (EntryKind::Members, change.encode_to_vec().into(), Acks::QuorumFsync)

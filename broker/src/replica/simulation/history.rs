@@ -44,7 +44,7 @@ impl History {
         let mut machine = subject.machine();
         machine
             .restore(Core::FOUNDED_AT, &subject.founding_image())
-            .expect("the founding image is one");
+            .expect("the bootstrap snapshot is valid");
         let states = BTreeMap::from([(Core::FOUNDED_AT, digest(&machine.image()))]);
         Self { subject, machine, last: Core::FOUNDED_AT, states, outcomes: HashMap::new() }
     }
@@ -78,7 +78,7 @@ impl History {
         let known = self.outcomes.get(command);
         assert!(
             known.is_some_and(|outcomes| outcomes.contains(outcome)),
-            "a user was told {outcome:?}, and the history says {known:?}"
+            "a client received {outcome:?}, but the history has {known:?}"
         );
     }
 }

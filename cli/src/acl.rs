@@ -167,7 +167,7 @@ pub(crate) fn failure(error: AdminError) -> Failure {
 /// Returns the error for a broker that predates the ACL service.
 pub(crate) fn unsupported() -> Failure {
     Failure::error("the broker's version does not support managing individual ACL rules")
-        .mend("upgrade every node, or use Kafka's tools")
+        .hint("upgrade every node, or use Kafka's tools")
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) tls: Tls,
     #[command(flatten)]
-    pub(crate) proof: Proof,
+    pub(crate) proof: Credentials,
     /// How long to wait for the cluster, for example 500ms, 5s, 2m.
     #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) timeout: Duration,
@@ -81,7 +81,7 @@ pub(crate) struct Tls {
 /// The credentials that the CLI presents to brokers.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct Proof {
+pub(crate) struct Credentials {
     /// File containing an API key. Defaults to the key in HIGHWATER_API_KEY.
     #[arg(long, global = true, value_name = "FILE", value_parser = file())]
     pub(crate) api_key_file: Option<PathBuf>,
@@ -102,7 +102,7 @@ fn file() -> impl TypedValueParser<Value = PathBuf> {
 
 /// The `-o` option after a subcommand.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Out {
+pub(crate) struct OutputArgs {
     /// Output format.
     #[arg(short = 'o', long = "output", value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
@@ -156,7 +156,7 @@ pub(crate) enum Command {
     /// Print the version.
     Version {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }
 
@@ -172,7 +172,7 @@ pub(crate) struct Apply {
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -182,14 +182,14 @@ pub(crate) enum Service {
         /// Only instances of this service.
         service: Option<String>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show one service's instances; fails if there are none.
     Describe {
         /// Service name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Send a request to a service and print the response.
     Ask(Ask),
@@ -201,7 +201,7 @@ pub(crate) enum Service {
         #[arg(short = 'n', long)]
         count: Option<u64>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }
 
@@ -218,7 +218,7 @@ pub(crate) struct Ask {
     #[arg(long)]
     pub(crate) idempotent: bool,
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -237,7 +237,7 @@ pub(crate) enum Topic {
         #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair)]
         config: Vec<(String, String)>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List the topics.
     List {
@@ -245,14 +245,14 @@ pub(crate) enum Topic {
         #[arg(long)]
         internal: bool,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show a topic, its partitions and its configuration.
     Describe {
         /// Topic name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Change a topic's configuration, or add partitions.
     Alter {
@@ -269,7 +269,7 @@ pub(crate) enum Topic {
         #[arg(short = 'p', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: Option<u32>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Delete a topic and its data.
     Delete {
@@ -287,12 +287,12 @@ pub(crate) enum Topic {
         #[arg(long, value_name = "OFFSET|@TIME")]
         to: Position,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List every configuration key with its default and bounds.
     Options {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }
 
@@ -301,7 +301,7 @@ pub(crate) enum Group {
     /// List the consumer groups.
     List {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show a group's members and partitions and, for each partition that is not being read, the
     /// reason.
@@ -309,14 +309,14 @@ pub(crate) enum Group {
         /// Group name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show a group's lag, in records and in time.
     Lag {
         /// Group name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Preview a reset of a group's committed offsets, or apply it with --execute. The group must
     /// have no members.
@@ -352,7 +352,7 @@ pub(crate) struct Reset {
     #[arg(long)]
     pub(crate) wait: bool,
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 /// The format of standard input.
@@ -397,7 +397,7 @@ pub(crate) struct Produce {
     pub(crate) compression: Compression,
     /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 /// A value of `consume -o`, which accepts both start positions and output formats.
@@ -478,7 +478,7 @@ pub(crate) enum Profile {
     /// List the profiles.
     List {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Delete a profile.
     Delete {
@@ -504,12 +504,12 @@ pub(crate) fn config_file() -> Option<PathBuf> {
 
 /// Returns the value of an environment variable, or `None` if it is unset or empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().and_then(said)
+    std::env::var(name).ok().and_then(clean_value)
 }
 
 /// Strips surrounding whitespace and the quotes that `docker --env-file` leaves in a value. Returns
 /// `None` if the result is empty.
-pub(crate) fn said(value: String) -> Option<String> {
+pub(crate) fn clean_value(value: String) -> Option<String> {
     let text = value.trim();
     let inside = ['"', '\''].into_iter().find_map(|quote| {
         text.strip_prefix(quote)?.strip_suffix(quote).filter(|inside| !inside.contains(quote))
@@ -542,12 +542,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_definition_is_consistent() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn a_verbs_own_options_stand_apart_from_the_global_ones() {
+    fn help_lists_global_options_separately() {
         let mut cli = Cli::command();
         cli.build();
         let consume = cli.find_subcommand_mut("consume").expect("a subcommand");
@@ -561,17 +561,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_and_empty_or_in_quotes_is_understood() {
-        let said = |text: &str| said(text.to_owned());
-        assert_eq!(said(""), None);
-        assert_eq!(said("\"\""), None);
-        assert_eq!(said("\"prod\"\r").as_deref(), Some("prod"));
+    fn empty_and_quoted_values_are_normalized() {
+        let clean = |text: &str| clean_value(text.to_owned());
+        assert_eq!(clean(""), None);
+        assert_eq!(clean("\"\""), None);
+        assert_eq!(clean("\"prod\"\r").as_deref(), Some("prod"));
         let cli = Cli::parse_from(["broker-cli", "--ca-file", "", "version"]);
         assert_eq!(cli.global.tls.ca_file, Some(PathBuf::new()));
     }
 
     #[test]
-    fn output_format_may_stand_before_and_behind_the_verb() {
+    fn output_format_is_accepted_before_and_after_the_subcommand() {
         let cli = Cli::parse_from(["broker-cli", "-o", "json", "topic", "list"]);
         assert_eq!(cli.output, Some(Format::Json));
         let cli = Cli::parse_from(["broker-cli", "topic", "list", "-o", "yaml"]);
@@ -580,7 +580,7 @@ mod tests {
     }
 
     #[test]
-    fn o_behind_consume_is_a_position_or_a_format_or_both() {
+    fn consume_o_accepts_a_position_and_a_format() {
         let cli = Cli::parse_from(["broker-cli", "consume", "t", "-o", "end", "-o", "json"]);
         let Command::Consume(consume) = cli.command else { panic!("not a consume") };
         let expected =

@@ -6,12 +6,12 @@ mod apply;
 mod backup;
 pub(crate) mod cluster;
 mod consume;
+mod diagnosis;
 mod export;
 mod group;
 mod health;
 mod missing;
 mod nodes;
-mod obstacles;
 mod produce;
 pub(crate) mod profile;
 mod recover;
@@ -25,19 +25,19 @@ use highwater_client::{
     Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, SERVERS_VARIABLE, reason,
 };
 
-use crate::args::{Cluster, Command, Global, Out, said, variable};
+use crate::args::{Cluster, Command, Global, OutputArgs, clean_value, variable};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::profile::{self as profiles, Profile, Profiles, secret};
-use crate::shapes::VersionShape;
+use crate::views::VersionView;
 
 /// The backoff between attempts in [`Session::change_with_retry`].
-const CHANGE_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A likely misspelling of [`SERVERS_VARIABLE`], since the flag is `--server`. Ignoring it silently
 /// would send commands to the wrong cluster.
-const MISTYPED: &str = "HIGHWATER_SERVER";
+const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
 
 /// The connection settings and global options of one invocation.
 #[derive(Debug)]
@@ -57,14 +57,14 @@ pub(crate) struct Session {
 impl Session {
     /// Resolves the connection settings without connecting.
     pub(crate) fn new(global: Global, output: Option<Format>) -> Result<Self, Failure> {
-        if variable(MISTYPED).is_some() && variable(SERVERS_VARIABLE).is_none() {
+        if variable(MISSPELLED_VARIABLE).is_some() && variable(SERVERS_VARIABLE).is_none() {
             output::notice(&format!(
-                "the variable {MISTYPED} is ignored; did you mean {SERVERS_VARIABLE}?"
+                "the variable {MISSPELLED_VARIABLE} is ignored; did you mean {SERVERS_VARIABLE}?"
             ));
         }
         let profile = profiles::servers(
-            global.server.and_then(said),
-            global.profile.and_then(said).as_deref(),
+            global.server.and_then(clean_value),
+            global.profile.and_then(clean_value).as_deref(),
             variable(SERVERS_VARIABLE),
             || match crate::args::config_file() {
                 Some(path) => Profiles::load(&path),
@@ -78,7 +78,7 @@ impl Session {
             (None, None) => proof.password_file.take(),
             _ => None,
         };
-        let profile = profile.with_proof(proof);
+        let profile = profile.with_credentials(proof);
         Ok(Self { profile, new_password_file, timeout: global.timeout, yes: global.yes, output })
     }
 
@@ -89,7 +89,7 @@ impl Session {
 
     /// Connects to the cluster within the timeout.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
-        self.builder()?.connect().await.map_err(|error| self.not_connected(error))
+        self.builder()?.connect().await.map_err(|error| self.connect_failure(error))
     }
 
     fn builder(&self) -> Result<ClientBuilder, Failure> {
@@ -97,12 +97,12 @@ impl Session {
         Ok(builder.connect_timeout(self.timeout).request_timeout(self.timeout))
     }
 
-    fn not_connected(&self, error: ConnectError) -> Failure {
+    fn connect_failure(&self, error: ConnectError) -> Failure {
         let failure = Failure::from(error);
         // A broker that requires a client certificate closes the connection without giving a
         // reason.
-        match self.profile.shows_no_certificate() && failure.is(reason::CONNECTION) {
-            true => failure.and_mend(
+        match self.profile.lacks_client_certificate() && failure.is(reason::CONNECTION) {
+            true => failure.and_hint(
                 "if the brokers require a client certificate (tls.client_ca_file), pass it with --cert-file and --key-file",
             ),
             false => failure,
@@ -111,9 +111,9 @@ impl Session {
 
     /// Makes a change that may hit a broker limit. Retries until the timeout, unless the broker
     /// marks the error as not retriable or the change may have been applied.
-    pub(crate) async fn change<T>(
+    pub(crate) async fn change_with_retry<T>(
         &self,
-        doing: &str,
+        context: &str,
         change: impl AsyncFn(Admin) -> Result<T, AdminError>,
     ) -> Result<T, Failure> {
         let deadline = env::now() + self.timeout;
@@ -122,26 +122,29 @@ impl Session {
         // to one attempt.
         let once = RetryPolicy { backoff_first: self.timeout * 2, backoff_max: self.timeout * 2 };
         let client = self.builder()?.retry_policy(once).connect().await;
-        let client = client.map_err(|error| self.not_connected(error))?;
+        let client = client.map_err(|error| self.connect_failure(error))?;
         loop {
             let error = match self
-                .within(doing, async { Ok::<_, Failure>(change(client.admin()).await) })
+                .with_timeout(context, async { Ok::<_, Failure>(change(client.admin()).await) })
                 .await?
             {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
-            let said = error.refusal().and_then(|refusal| refusal.metadata.get("retriable"));
-            let may_pass = error.is_retriable() && said.is_none_or(|said| said == "true");
-            if !may_pass || error.may_have_been_written() || env::now() + CHANGE_PAUSE >= deadline {
-                return Err(Failure::from(error).context(doing));
+            let retriable = error.refusal().and_then(|refusal| refusal.metadata.get("retriable"));
+            let is_transient = error.is_retriable() && retriable.is_none_or(|flag| flag == "true");
+            if !is_transient
+                || error.may_have_been_written()
+                || env::now() + RETRY_BACKOFF >= deadline
+            {
+                return Err(Failure::from(error).context(context));
             }
-            tokio::time::sleep(CHANGE_PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// Returns the output format. `-o` after the subcommand overrides `-o` before it.
-    pub(crate) fn format(&self, out: Out) -> Format {
+    pub(crate) fn format(&self, out: OutputArgs) -> Format {
         out.format.or(self.output).unwrap_or_default()
     }
 
@@ -151,19 +154,19 @@ impl Session {
     }
 
     /// Awaits `request` with the session's timeout, and prefixes any error with `context`.
-    pub(crate) async fn within<T, E: Into<Failure>>(
+    pub(crate) async fn with_timeout<T, E: Into<Failure>>(
         &self,
-        doing: &str,
-        answer: impl Future<Output = Result<T, E>>,
+        context: &str,
+        request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
         // The client has the same timeout and a more specific error, so let it time out first.
-        let patience = self.timeout + Duration::from_millis(500);
-        match tokio::time::timeout(patience, answer).await {
-            Ok(answer) => answer.map_err(|error| error.into().context(doing)),
+        let timeout = self.timeout + Duration::from_millis(500);
+        match tokio::time::timeout(timeout, request).await {
+            Ok(result) => result.map_err(|error| error.into().context(context)),
             Err(_elapsed) => {
-                let what = format!("{doing}: no response within {:?}", self.timeout);
-                Err(Failure::new(Exit::TimedOut, what)
-                    .mend("check 'broker-cli cluster health', or try a longer --timeout"))
+                let message = format!("{context}: no response within {:?}", self.timeout);
+                Err(Failure::new(Exit::TimedOut, message)
+                    .hint("check 'broker-cli cluster health', or try a longer --timeout"))
             }
         }
     }
@@ -172,27 +175,27 @@ impl Session {
 /// Runs a subcommand that needs a cluster.
 pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failure> {
     match command {
-        Command::Topic(verb) => topic::run(&session, verb).await,
+        Command::Topic(subcommand) => topic::run(&session, subcommand).await,
         Command::Produce(produce) => produce::run(&session, produce).await,
         Command::Consume(consume) => consume::run(&session, consume).await,
-        Command::Cluster(verb) => run_cluster(&session, verb).await,
-        Command::Group(verb) => group::run(&session, verb).await,
-        Command::Auth(verb) => access::run_auth(&session, verb).await,
-        Command::User(verb) => access::run_user(&session, verb).await,
-        Command::Acl(verb) => acl::run(&session, verb).await,
-        Command::Quota(verb) => access::run_quota(&session, verb).await,
-        Command::Service(verb) => service::run(&session, verb).await,
-        Command::Apply(verb) => apply::run(&session, verb).await,
+        Command::Cluster(subcommand) => run_cluster(&session, subcommand).await,
+        Command::Group(subcommand) => group::run(&session, subcommand).await,
+        Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,
+        Command::User(subcommand) => access::run_user(&session, subcommand).await,
+        Command::Acl(subcommand) => acl::run(&session, subcommand).await,
+        Command::Quota(subcommand) => access::run_quota(&session, subcommand).await,
+        Command::Service(subcommand) => service::run(&session, subcommand).await,
+        Command::Apply(subcommand) => apply::run(&session, subcommand).await,
         Command::Export => export::run(&session).await,
-        Command::Backup(verb) => backup::run(&session, verb).await,
+        Command::Backup(subcommand) => backup::run(&session, subcommand).await,
         Command::Version { out } => version(session.format(out)),
         // `main` handles these before it creates a session.
         Command::Completion { .. } | Command::Profile(_) => Ok(()),
     }
 }
 
-async fn run_cluster(session: &Session, verb: Cluster) -> Result<(), Failure> {
-    match verb {
+async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failure> {
+    match subcommand {
         Cluster::Info { out } => cluster::info(session, out).await,
         Cluster::Health { readyz: Some(address), .. } => cluster::ready(session, &address).await,
         Cluster::Health { wait, without: Some(node), out, .. } => {
@@ -221,6 +224,6 @@ async fn run_cluster(session: &Session, verb: Cluster) -> Result<(), Failure> {
 
 /// Prints the CLI's version.
 pub(crate) fn version(format: Format) -> Result<(), Failure> {
-    let shape = VersionShape { version: env!("CARGO_PKG_VERSION") };
-    output::show(format, &shape, |shape| format!("broker-cli {}\n", shape.version))
+    let view = VersionView { version: env!("CARGO_PKG_VERSION") };
+    output::show(format, &view, |view| format!("broker-cli {}\n", view.version))
 }

@@ -30,31 +30,31 @@ pub(crate) enum Exit {
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
-    what: String,
+    message: String,
     /// The reason code from the broker or the client library; empty for the CLI's own errors.
     reason: String,
-    mend: Option<String>,
+    hint: Option<String>,
 }
 
 impl Failure {
     /// Creates a failure with the given exit code.
-    pub(crate) fn new(exit: Exit, what: impl Into<String>) -> Self {
-        Self { exit, what: what.into(), reason: String::new(), mend: None }
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+        Self { exit, message: message.into(), reason: String::new(), hint: None }
     }
 
     /// Creates a failure with [`Exit::Error`].
-    pub(crate) fn error(what: impl Into<String>) -> Self {
-        Self::new(Exit::Error, what)
+    pub(crate) fn error(message: impl Into<String>) -> Self {
+        Self::new(Exit::Error, message)
     }
 
     /// Creates a failure with [`Exit::Usage`].
-    pub(crate) fn usage(what: impl Into<String>) -> Self {
-        Self::new(Exit::Usage, what)
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
+        Self::new(Exit::Usage, message)
     }
 
     /// Sets the hint, which suggests a fix.
-    pub(crate) fn mend(mut self, mend: impl Into<String>) -> Self {
-        self.mend = Some(mend.into());
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
+        self.hint = Some(hint.into());
         self
     }
 
@@ -64,26 +64,26 @@ impl Failure {
     }
 
     /// Sets the hint if the failure has this reason code.
-    pub(crate) fn mend_if(self, reason: &str, mend: &str) -> Self {
-        if self.is(reason) { self.mend(mend) } else { self }
+    pub(crate) fn hint_if(self, reason: &str, hint: &str) -> Self {
+        if self.is(reason) { self.hint(hint) } else { self }
     }
 
     /// Appends to the hint.
-    pub(crate) fn and_mend(self, mend: impl Into<String>) -> Self {
-        let mend = mend.into();
-        let both = self.mend.as_ref().map(|first| format!("{first}; {mend}"));
-        self.mend(both.unwrap_or(mend))
+    pub(crate) fn and_hint(self, hint: impl Into<String>) -> Self {
+        let hint = hint.into();
+        let both = self.hint.as_ref().map(|first| format!("{first}; {hint}"));
+        self.hint(both.unwrap_or(hint))
     }
 
     /// Appends a cause to the message.
     pub(crate) fn because(mut self, why: &str) -> Self {
-        self.what = format!("{}: {why}", self.what);
+        self.message = format!("{}: {why}", self.message);
         self
     }
 
     /// Prefixes the message with the operation that failed.
-    pub(crate) fn context(mut self, doing: &str) -> Self {
-        self.what = format!("{doing}: {}", self.what);
+    pub(crate) fn context(mut self, context: &str) -> Self {
+        self.message = format!("{context}: {}", self.message);
         self
     }
 
@@ -95,30 +95,30 @@ impl Failure {
     /// Prints the message and the hint to standard error. An empty message is not printed.
     pub(crate) fn report(&self) {
         let mut stderr = io::stderr().lock();
-        if !self.what.is_empty() {
+        if !self.message.is_empty() {
             // If standard error is closed, there is nowhere to report that.
-            let _ = writeln!(stderr, "error: {}", self.what);
+            let _ = writeln!(stderr, "error: {}", self.message);
         }
-        if let Some(mend) = &self.mend {
-            let _ = writeln!(stderr, "  hint: {mend}");
+        if let Some(hint) = &self.hint {
+            let _ = writeln!(stderr, "  hint: {hint}");
         }
     }
 
-    fn by_reason(reason: &str, mut what: String) -> Self {
-        let (exit, mend) = judge(reason);
+    fn by_reason(reason: &str, mut message: String) -> Self {
+        let (exit, hint) = exit_and_hint(reason);
         // Drop the broker's advice to create the topic, which is wrong for commands such as
         // `delete`.
         if let Some((missing, _)) =
-            what.split_once("; create it with").filter(|_| reason == reason::UNKNOWN_TOPIC)
+            message.split_once("; create it with").filter(|_| reason == reason::UNKNOWN_TOPIC)
         {
-            what = missing.to_owned();
+            message = missing.to_owned();
         }
-        Self { exit, what, reason: reason.to_owned(), mend: mend.map(str::to_owned) }
+        Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
     }
 }
 
 /// Returns the exit code and default hint for a reason code.
-fn judge(word: &str) -> (Exit, Option<&'static str>) {
+fn exit_and_hint(word: &str) -> (Exit, Option<&'static str>) {
     match word {
         reason::UNKNOWN_TOPIC => (Exit::NotFound, Some("'broker-cli topic list' shows the topics")),
         reason::UNKNOWN_PARTITION => {
@@ -253,14 +253,14 @@ mod tests {
         let said =
             "topic 'x' does not exist; create it with 'broker-cli topic create x' (UNKNOWN_TOPIC)";
         let failure = Failure::by_reason(reason::UNKNOWN_TOPIC, said.to_owned());
-        assert_eq!(failure.what, "topic 'x' does not exist");
+        assert_eq!(failure.message, "topic 'x' does not exist");
     }
 
     #[test]
-    fn a_hint_fits_what_was_asked() {
+    fn hint_if_applies_only_to_the_given_reason() {
         let failure = || Failure::by_reason(reason::OFFSET_OUT_OF_RANGE, String::new());
-        let fitting = failure().mend_if(reason::OFFSET_OUT_OF_RANGE, "this one");
-        assert_eq!(fitting.mend.as_deref(), Some("this one"));
-        assert_eq!(failure().mend_if(reason::TIMEOUT, "another one").mend, None);
+        let fitting = failure().hint_if(reason::OFFSET_OUT_OF_RANGE, "this one");
+        assert_eq!(fitting.hint.as_deref(), Some("this one"));
+        assert_eq!(failure().hint_if(reason::TIMEOUT, "another one").hint, None);
     }
 }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 /// The maximum line length. The client enforces the topic's own size limit.
 const LINE_BYTES_MAX: usize = 8 << 20;
 /// The UTF-8 byte order mark, which many Windows programs write.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// The input's encoding, detected from its byte order mark.
 #[derive(Clone, Copy, Debug)]
@@ -32,8 +32,8 @@ pub(crate) struct Lines<R> {
     at: usize,
     line: Vec<u8>,
     number: u64,
-    marks_within: u64,
-    has_only_returns: bool,
+    embedded_boms: u64,
+    has_cr_line_endings: bool,
 }
 
 impl<R: AsyncBufRead + Unpin> Lines<R> {
@@ -46,8 +46,8 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
             at: 0,
             line: Vec::new(),
             number: 0,
-            marks_within: 0,
-            has_only_returns: false,
+            embedded_boms: 0,
+            has_cr_line_endings: false,
         }
     }
 
@@ -58,14 +58,14 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
 
     /// Returns how many lines after the first start with a byte order mark, as happens when files
     /// are concatenated. These marks are kept, since they may be intentional.
-    pub(crate) fn marks_within(&self) -> u64 {
-        self.marks_within
+    pub(crate) fn embedded_boms(&self) -> u64 {
+        self.embedded_boms
     }
 
     /// Whether the whole input was one unterminated line containing carriage returns, which
     /// suggests classic Mac OS line endings. It is not split, since they may be intentional.
-    pub(crate) fn has_only_returns(&self) -> bool {
-        self.has_only_returns
+    pub(crate) fn has_cr_line_endings(&self) -> bool {
+        self.has_cr_line_endings
     }
 
     /// Returns the next line without its terminator, or `None` at the end of the input. Cancel
@@ -90,13 +90,13 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
             }
             self.text.clear();
             self.at = 0;
-            if !self.read_on().await? {
+            if !self.read_more().await? {
                 let is_over = self.line.is_empty() && self.text.is_empty();
                 if is_over {
                     return Ok(None);
                 }
                 if self.text.is_empty() {
-                    self.has_only_returns = self.number == 0 && self.line.contains(&b'\r');
+                    self.has_cr_line_endings = self.number == 0 && self.line.contains(&b'\r');
                     return Ok(Some(self.take_line()));
                 }
             }
@@ -105,13 +105,13 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
 
     fn take_line(&mut self) -> Vec<u8> {
         self.number += 1;
-        self.marks_within += u64::from(self.number > 1 && self.line.starts_with(MARK));
+        self.embedded_boms += u64::from(self.number > 1 && self.line.starts_with(UTF8_BOM));
         std::mem::take(&mut self.line)
     }
 
     /// Reads and decodes more input. At the end of the input, decodes the remaining bytes and
     /// returns false.
-    async fn read_on(&mut self) -> io::Result<bool> {
+    async fn read_more(&mut self) -> io::Result<bool> {
         let read = self.input.fill_buf().await?;
         let (length, is_end) = (read.len(), read.is_empty());
         self.raw.extend_from_slice(read);
@@ -119,7 +119,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         let encoding = match self.encoding {
             Some(encoding) => encoding,
             // Three bytes are enough to distinguish all byte order marks.
-            None if self.raw.len() < MARK.len() && !is_end => return Ok(true),
+            None if self.raw.len() < UTF8_BOM.len() && !is_end => return Ok(true),
             None => *self.encoding.insert(encoding(&mut self.raw)),
         };
         let decoded = match encoding {
@@ -146,13 +146,13 @@ pub(crate) fn text(mut raw: Vec<u8>) -> io::Result<String> {
 
 /// Detects the encoding and strips the byte order mark, if any.
 fn encoding(raw: &mut Vec<u8>) -> Encoding {
-    let (mark, encoding) = match raw[..] {
+    let (bom_bytes, encoding) = match raw[..] {
         [0xff, 0xfe, ..] => (2, Encoding::Utf16(u16::from_le_bytes)),
         [0xfe, 0xff, ..] => (2, Encoding::Utf16(u16::from_be_bytes)),
-        [0xef, 0xbb, 0xbf, ..] => (MARK.len(), Encoding::Bytes),
+        [0xef, 0xbb, 0xbf, ..] => (UTF8_BOM.len(), Encoding::Bytes),
         _ => (0, Encoding::Bytes),
     };
-    raw.drain(..mark);
+    raw.drain(..bom_bytes);
     encoding
 }
 
@@ -176,9 +176,9 @@ fn decode(
     if is_end && !odd.is_empty() {
         return Err(broken());
     }
-    for letter in char::decode_utf16(units.iter().copied()) {
-        let letter = letter.map_err(|_| broken())?;
-        text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+    for character in char::decode_utf16(units.iter().copied()) {
+        let character = character.map_err(|_| broken())?;
+        text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
     }
     raw.drain(..units.len() * 2);
     Ok(())
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_are_the_same_however_the_file_was_saved() {
+    async fn encodings_and_line_endings_yield_the_same_lines() {
         let text = "k\u{fc}:one\r\n\r\n\u{1f30a}:three";
         let marked = format!("\u{feff}{text}");
         let utf16 = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_that_are_no_text_pass_as_they_are() {
+    async fn binary_input_passes_through_unchanged() {
         let mut lines = Lines::new(&b"\xff\x00\x01\n\xfe\n"[..]);
         assert_eq!(lines.next().await.unwrap().unwrap(), b"\xff\x00\x01");
         assert_eq!(lines.next().await.unwrap().unwrap(), b"\xfe");
@@ -233,26 +233,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn marks_between_joined_files_are_counted_and_kept() {
+    async fn embedded_boms_are_counted_and_kept() {
         let mut input = Lines::new("\u{feff}a\n\u{feff}b\n".as_bytes());
         assert_eq!(input.next().await.unwrap().unwrap(), b"a");
         assert_eq!(input.next().await.unwrap().unwrap(), "\u{feff}b".as_bytes());
-        assert_eq!(input.marks_within(), 1);
+        assert_eq!(input.embedded_boms(), 1);
     }
 
     #[tokio::test]
-    async fn an_input_whose_lines_end_as_on_old_macs_is_told_apart() {
-        for (text, is_so) in
+    async fn cr_only_line_endings_are_detected() {
+        for (text, expected) in
             [("a\rb\r", true), ("a\rb\n", false), ("a\r\nb\rc", false), ("a", false)]
         {
             let mut input = Lines::new(text.as_bytes());
             while input.next().await.unwrap().is_some() {}
-            assert_eq!(input.has_only_returns(), is_so, "{text:?}");
+            assert_eq!(input.has_cr_line_endings(), expected, "{text:?}");
         }
     }
 
     #[tokio::test]
-    async fn what_cannot_be_read_is_an_error_of_its_line() {
+    async fn oversized_or_undecodable_line_is_an_error() {
         let endless = vec![b'x'; LINE_BYTES_MAX + 1];
         let mut input = Lines::new(&endless[..]);
         assert!(input.next().await.is_err());

@@ -16,9 +16,9 @@ mod output;
 mod plan;
 mod position;
 mod profile;
-mod shapes;
 mod shell;
 mod template;
+mod views;
 
 use std::process::ExitCode;
 
@@ -46,7 +46,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         // These need no cluster, hence no runtime.
         Command::Completion { shell } => output::print(&completion(shell)),
         Command::Version { out } => commands::version(out.format.or(output).unwrap_or_default()),
-        Command::Profile(verb) => commands::profile::run(verb, global, output),
+        Command::Profile(subcommand) => commands::profile::run(subcommand, global, output),
         command => {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(2)

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::input;
 
 /// The extensions of the files that are read from a directory.
-const ENDS: [&str; 3] = ["yaml", "yml", "json"];
+const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// The size limit of one file, in MiB: enough for tens of thousands of topics.
 const FILE_MIB_MAX: u32 = 8;
@@ -193,7 +193,7 @@ impl Serialize for RightText {
 /// Whether any pattern matches `name`. A pattern is a literal name, or a prefix followed by `*`.
 pub(crate) fn covers(patterns: &[String], name: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
-        Some(beginning) => name.starts_with(beginning),
+        Some(prefix) => name.starts_with(prefix),
         None => pattern == name,
     })
 }
@@ -201,42 +201,42 @@ pub(crate) fn covers(patterns: &[String], name: &str) -> bool {
 impl Manifest {
     /// Reads and merges the given files, and the files in the given directories.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
-        let mut whole = Self::default();
+        let mut merged = Self::default();
         // The file that first declared each resource.
-        let mut said = BTreeMap::new();
+        let mut declared_in = BTreeMap::new();
         for path in files(paths)? {
-            let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
+            let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
             let raw = match path.as_os_str() == STANDARD_INPUT {
                 true => bounded::read(io::stdin(), FILE_MIB_MAX),
                 false => File::open(&path).and_then(|file| bounded::read(file, FILE_MIB_MAX)),
             };
-            let raw = raw.map_err(|error| wrong(error.to_string()))?;
-            let text = input::text(raw).map_err(|error| wrong(error.to_string()))?;
-            let read = Self::parse(&text).map_err(wrong)?;
+            let raw = raw.map_err(|error| invalid(error.to_string()))?;
+            let text = input::text(raw).map_err(|error| invalid(error.to_string()))?;
+            let read = Self::parse(&text).map_err(invalid)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             for name in names.chain(read.users.keys().map(|name| format!("user '{name}'"))) {
-                if let Some(first) = said.insert(name.clone(), path.clone()) {
-                    return Err(wrong(format!(
+                if let Some(first) = declared_in.insert(name.clone(), path.clone()) {
+                    return Err(invalid(format!(
                         "{name} is already declared in {}",
                         first.display()
                     )));
                 }
             }
-            whole.topics.extend(read.topics);
+            merged.topics.extend(read.topics);
             for (name, mut user) in read.users {
                 // Resolve the password file relative to the manifest.
                 let folder = path.parent().unwrap_or(Path::new(""));
                 user.password_file = user.password_file.map(|file| folder.join(file));
-                whole.users.insert(name, user);
+                merged.users.insert(name, user);
             }
-            whole.acls.extend(read.acls);
-            whole.auth = whole.auth.or(read.auth);
-            whole.prune.acls.extend(read.prune.acls);
-            whole.prune.topics.extend(read.prune.topics);
-            whole.prune.users.extend(read.prune.users);
+            merged.acls.extend(read.acls);
+            merged.auth = merged.auth.or(read.auth);
+            merged.prune.acls.extend(read.prune.acls);
+            merged.prune.topics.extend(read.prune.topics);
+            merged.prune.users.extend(read.prune.users);
         }
-        Ok(whole)
+        Ok(merged)
     }
 
     /// Fails if [`Self::read`] would reject a file with this text for its size.
@@ -264,20 +264,21 @@ fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
             files.push(path.clone());
             continue;
         }
-        let wrong =
+        let invalid =
             |why: &dyn std::fmt::Display| Failure::usage(format!("{}: {why}", path.display()));
         let entries = fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let entries = entries.map_err(|error| wrong(&error))?;
-        let is_ours = |path: &PathBuf| {
-            path.extension().is_some_and(|end| ENDS.iter().any(|known| end == *known))
+        let entries = entries.map_err(|error| invalid(&error))?;
+        let is_manifest = |path: &PathBuf| {
+            path.extension()
+                .is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known))
         };
-        let mut within: Vec<PathBuf> =
-            entries.into_iter().map(|entry| entry.path()).filter(is_ours).collect();
-        if within.is_empty() {
-            return Err(wrong(&"contains no .yaml, .yml or .json file"));
+        let mut contained: Vec<PathBuf> =
+            entries.into_iter().map(|entry| entry.path()).filter(is_manifest).collect();
+        if contained.is_empty() {
+            return Err(invalid(&"contains no .yaml, .yml or .json file"));
         }
-        within.sort();
-        files.extend(within);
+        contained.sort();
+        files.extend(contained);
     }
     Ok(files)
 }
@@ -287,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_taken_however_they_are_written() {
+    fn settings_accept_numbers_strings_lists_and_null() {
         let text = "topics:\n  bare:\n  orders:\n    partitions: 12\n    config: {retention.ms: 7d, cleanup.policy: [compact, delete], segment.ms: 60000, max.message.bytes: null}\nusers:\n  billing: {may: [publish topic bills]}\n";
         let read = Manifest::parse(text).unwrap();
         let orders = &read.topics["orders"];
@@ -307,8 +308,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_place() {
-        for (text, said) in [
+    fn errors_identify_the_invalid_field_or_line() {
+        for (text, expected) in [
             ("topics: {a: {partition: 3}}", "unknown field `partition`"),
             ("topics:\n  a: {}\n  a: {}", "duplicate"),
             ("users: {a: {may: [write topic b]}}", "publish|consume"),
@@ -317,12 +318,12 @@ mod tests {
             ("a: [", "line 2"),
         ] {
             let error = Manifest::parse(text).unwrap_err();
-            assert!(error.contains(said), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 
     #[test]
-    fn files_and_folders_are_one_and_a_name_counts_once() {
+    fn files_are_merged_and_duplicate_names_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             fs::write(folder.path().join(name), text).unwrap();
@@ -331,16 +332,16 @@ mod tests {
         write("a.yaml", "\u{feff}topics: {a: {}}\r\nprune: {topics: ['a*']}\r\n");
         write("b.json", r#"{"users": {"b": {"password-file": "b.txt"}}}"#);
         write("notes.txt", "no manifest");
-        let whole = Manifest::read(&[folder.path().to_owned()]).unwrap();
-        assert!(whole.topics.contains_key("a") && covers(&whole.prune.topics, "all"));
-        assert!(!covers(&whole.prune.topics, "b"));
-        assert_eq!(whole.users["b"].password_file, Some(folder.path().join("b.txt")));
+        let merged = Manifest::read(&[folder.path().to_owned()]).unwrap();
+        assert!(merged.topics.contains_key("a") && covers(&merged.prune.topics, "all"));
+        assert!(!covers(&merged.prune.topics, "b"));
+        assert_eq!(merged.users["b"].password_file, Some(folder.path().join("b.txt")));
         let again = write("c.yml", "topics: {a: {}}");
         let failure = Manifest::read(&[folder.path().to_owned()]).unwrap_err();
-        let said = format!("{failure:?}");
+        let message = format!("{failure:?}");
         assert!(
-            said.contains("topic 'a' is already declared in") && said.contains("c.yml"),
-            "{said}"
+            message.contains("topic 'a' is already declared in") && message.contains("c.yml"),
+            "{message}"
         );
         fs::remove_file(again).unwrap();
     }

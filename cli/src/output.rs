@@ -34,11 +34,11 @@ impl FromStr for Format {
 /// message.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
-    quiet_when_closed(stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()))
+    quiet_on_broken_pipe(stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()))
 }
 
 /// Converts a broken pipe into a failure without a message.
-pub(crate) fn quiet_when_closed(written: io::Result<()>) -> Result<(), Failure> {
+pub(crate) fn quiet_on_broken_pipe(written: io::Result<()>) -> Result<(), Failure> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Failure::error("")),
         written => Ok(written?),
@@ -100,7 +100,7 @@ where
     let before: usize = (0..headings.len().saturating_sub(1)).map(|at| width(at) + 2).sum();
     let left = columns.saturating_sub(before).max(LAST_COLUMN_MIN);
     for last in rows.iter_mut().filter_map(|row| row.last_mut()) {
-        *last = folded(last, left).join("\n");
+        *last = wrap_words(last, left).join("\n");
     }
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(headings.iter().map(|text| text.to_uppercase()));
@@ -119,7 +119,7 @@ where
 }
 
 /// Word-wraps `text` to `columns`. A longer word gets its own line.
-pub(crate) fn folded(text: &str, columns: usize) -> Vec<String> {
+pub(crate) fn wrap_words(text: &str, columns: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut width = 0;
     for word in text.split(' ') {
@@ -210,10 +210,14 @@ pub(crate) fn human_setting(key: &str, value: &str) -> String {
 
 /// Parses a duration such as `500ms`, `5s`, `2m`, `1h` or `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("'{text}' is not a valid duration: write 500ms, 5s, 2m, 1h or 7d");
+    let invalid = || format!("'{text}' is not a valid duration: write 500ms, 5s, 2m, 1h or 7d");
     let Some(digits) = text.find(|c: char| !c.is_ascii_digit()) else {
         let is_bare = !text.is_empty();
-        return Err(if is_bare { format!("'{text}' has no unit: write {text}s") } else { wrong() });
+        return Err(if is_bare {
+            format!("'{text}' has no unit: write {text}s")
+        } else {
+            invalid()
+        });
     };
     let (number, unit) = text.split_at(digits);
     let unit_ms: u64 = match unit {
@@ -222,10 +226,10 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         "m" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
     let ms = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_ms));
-    ms.map(Duration::from_millis).ok_or_else(wrong)
+    ms.map(Duration::from_millis).ok_or_else(invalid)
 }
 
 /// Parses a size in bytes, such as `500`, `64KiB` or `10MB`.
@@ -258,17 +262,17 @@ pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
         return Ok(());
     }
     if !is_interactive() {
-        let what = format!(
+        let message = format!(
             "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
         );
-        return Err(Failure::usage(what).mend("add --yes to confirm"));
+        return Err(Failure::usage(message).hint("add --yes to confirm"));
     }
     let mut stderr = io::stderr();
     write!(stderr, "This {loss}. Continue? [y/N] ")?;
     stderr.flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    match answer.trim() {
+    let mut reply = String::new();
+    io::stdin().lock().read_line(&mut reply)?;
+    match reply.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::error("nothing was done")),
     }
@@ -279,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_as_people_write_them() {
+    fn sizes_parse_with_decimal_and_binary_units() {
         for (text, bytes) in [
             ("0", 0),
             ("500", 500),
@@ -296,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_and_durations_read_well() {
+    fn sizes_and_durations_are_formatted_with_units() {
         assert_eq!(human_bytes(0), "0 B");
         assert_eq!(human_bytes(1536), "1.5 KiB");
         assert_eq!(human_bytes(64 << 20), "64.0 MiB");
@@ -307,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_say_what_they_mean() {
+    fn settings_include_a_human_readable_value() {
         assert_eq!(human_setting("retention.ms", "604800000"), "604800000 (7d)");
         assert_eq!(human_setting("segment.bytes", "67108864"), "67108864 (64.0 MiB)");
         assert_eq!(human_setting("retention.bytes", "-1"), "-1 (no limit)");
@@ -330,19 +334,19 @@ mod tests {
     }
 
     #[test]
-    fn a_table_on_a_terminal_is_folded_between_words() {
+    fn last_column_is_word_wrapped_on_a_terminal() {
         let text = "How long tombstones are kept in compacted topics, which is a day unless it is set otherwise.";
         let rows = || [["delete.retention.ms".to_owned(), text.to_owned()]];
-        let shown = table_within(80, &["key", "description"], rows());
-        assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");
-        let words: Vec<&str> = shown.split_whitespace().skip(3).collect();
+        let rendered = table_within(80, &["key", "description"], rows());
+        assert!(rendered.lines().all(|line| line.chars().count() <= 80), "{rendered}");
+        let words: Vec<&str> = rendered.split_whitespace().skip(3).collect();
         assert_eq!(words, text.split(' ').collect::<Vec<_>>());
         assert_eq!(table_within(usize::MAX, &["key", "description"], rows()).lines().count(), 2);
     }
 
     #[test]
-    fn a_word_that_is_too_long_is_not_cut() {
-        assert_eq!(folded("a bb ccccc d", 4), ["a bb", "ccccc", "d"]);
-        assert_eq!(folded("", 4), [""]);
+    fn wrapping_does_not_split_long_words() {
+        assert_eq!(wrap_words("a bb ccccc d", 4), ["a bb", "ccccc", "d"]);
+        assert_eq!(wrap_words("", 4), [""]);
     }
 }

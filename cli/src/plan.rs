@@ -36,12 +36,12 @@ pub(crate) struct Step {
     #[serde(flatten)]
     pub(crate) loss: Option<Loss>,
     #[serde(skip)]
-    pub(crate) act: Act,
+    pub(crate) act: Action,
 }
 
 /// The request that executes a step.
 #[derive(Debug)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     CreateTopic(NewTopic),
     AlterTopic {
         name: String,
@@ -90,7 +90,7 @@ pub(crate) enum Phase {
 }
 
 impl Step {
-    fn new(change: Change, what: String, how: String, act: Act) -> Self {
+    fn new(change: Change, what: String, how: String, act: Action) -> Self {
         Self { change, what, how, loss: None, act }
     }
 
@@ -112,7 +112,12 @@ impl Step {
             replication_factor: planned.replication_factor,
             config: planned.config,
         };
-        Self::new(Change::Add, format!("topic {}", new.name), how.join(", "), Act::CreateTopic(new))
+        Self::new(
+            Change::Add,
+            format!("topic {}", new.name),
+            how.join(", "),
+            Action::CreateTopic(new),
+        )
     }
 
     /// Returns the step that changes a topic from `now` to `planned`, or `None` if they are equal.
@@ -121,7 +126,7 @@ impl Step {
         planned: &TopicListing,
         deletion: Option<&Deletion>,
     ) -> Option<Self> {
-        let shown = |key: &str, listing: &TopicListing| {
+        let format_value = |key: &str, listing: &TopicListing| {
             let value = listing.config.get(key);
             value.map_or_else(|| "the default".to_owned(), |value| human_setting(key, value))
         };
@@ -138,7 +143,11 @@ impl Step {
                 Some(value) => _ = set.insert(key.clone(), value.clone()),
                 None => unset.push(key.clone()),
             }
-            how.push(format!("{key}: {} -> {}", shown(key, now), shown(key, planned)));
+            how.push(format!(
+                "{key}: {} -> {}",
+                format_value(key, now),
+                format_value(key, planned)
+            ));
         }
         let name = now.name.clone();
         let what = format!("topic {name}");
@@ -150,7 +159,7 @@ impl Step {
         if let Some(loss) = &loss {
             how += &format!("; {}", loss.summary);
         }
-        let act = Act::AlterTopic { name, set, unset, partitions };
+        let act = Action::AlterTopic { name, set, unset, partitions };
         Some(Self { loss, ..Self::new(Change::Alter, what, how, act) })
     }
 
@@ -167,24 +176,24 @@ impl Step {
         });
         Self {
             loss,
-            ..Self::new(Change::Remove, format!("topic {name}"), how, Act::DeleteTopic(name))
+            ..Self::new(Change::Remove, format!("topic {name}"), how, Action::DeleteTopic(name))
         }
     }
 
     /// Returns the rules that the step adds or removes through the ACL service.
     pub(crate) fn acls(&self) -> &[Acl] {
         match &self.act {
-            Act::CreateAcls(acls) | Act::DeleteAcls(acls) => acls,
+            Action::CreateAcls(acls) | Action::DeleteAcls(acls) => acls,
             _ => &[],
         }
     }
 
     pub(crate) fn phase(&self) -> Phase {
         match &self.act {
-            Act::CreateAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::AddDenials,
-            Act::DeleteAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::RemoveDenials,
-            Act::RemoveUser { drops_denials: true, .. } => Phase::RemoveDenials,
-            Act::SetAuth { .. } => Phase::SetAuth,
+            Action::CreateAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::AddDenials,
+            Action::DeleteAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::RemoveDenials,
+            Action::RemoveUser { drops_denials: true, .. } => Phase::RemoveDenials,
+            Action::SetAuth { .. } => Phase::SetAuth,
             _ if self.change == Change::Remove => Phase::Remove,
             _ => Phase::AddAndAlter,
         }
@@ -206,7 +215,7 @@ impl Step {
             changes.map(|(name, (old, new))| format!("{name}: {old} -> {new}")).collect();
         let what = format!("user {}", printable(&wanted.user));
         let is_same = now.unwrap_or(&none) == &wanted;
-        (!is_same).then(|| Self::new(Change::Alter, what, how.join(", "), Act::SetQuota(wanted)))
+        (!is_same).then(|| Self::new(Change::Alter, what, how.join(", "), Action::SetQuota(wanted)))
     }
 
     /// Formats the step as one line, padding the resource name to `width` characters.
@@ -229,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_is_altered() {
+    fn alter_step_contains_only_the_differences() {
         let listing = |partitions, config: &[(&str, &str)]| {
             let new = NewTopic::new("orders").partitions(partitions);
             let new = config.iter().fold(new, |new, (key, value)| new.config(*key, *value));
@@ -246,7 +255,7 @@ mod tests {
         assert!(Step::alter_topic(&now, &now, None).is_none());
         let step = Step::alter_topic(&now, &planned, Some(&Deletion::default())).unwrap();
         insta::assert_snapshot!(step.line(15), @"~ topic orders     partitions: 3 -> 6, max.message.bytes: the default -> 9 (9 B), retention.ms: 604800000 (7d) -> 2592000000 (30d), segment.ms: 1000 (1s) -> the default");
-        let Act::AlterTopic { set, unset, partitions, .. } = step.act else { panic!() };
+        let Action::AlterTopic { set, unset, partitions, .. } = step.act else { panic!() };
         assert_eq!((set.len(), unset, partitions), (2, vec!["segment.ms".to_owned()], 6));
     }
 }

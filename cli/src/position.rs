@@ -34,18 +34,18 @@ impl Position {
             Self::Offset(offset) => Ok(Start::Offset(offset)),
             Self::TimeMs(timestamp_ms) => Ok(Start::Timestamp(timestamp_ms)),
             Self::BeforeEnd(count) => {
-                let what = format!(
+                let message = format!(
                     "-{count} is relative to the end, which only 'consume' without a group supports"
                 );
-                Err(Failure::usage(what)
-                    .mend("use an absolute offset: 'topic describe' shows where partitions end"))
+                Err(Failure::usage(message)
+                    .hint("use an absolute offset: 'topic describe' shows where partitions end"))
             }
         }
     }
 }
 
 /// The accepted time formats, for error messages.
-const TIMES: &str =
+const TIME_FORMATS: &str =
     "write @2026-01-31, @2026-01-31T12:00:00Z, @-15m, or seconds or milliseconds since 1970";
 
 impl FromStr for Position {
@@ -84,15 +84,15 @@ pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
 /// Parses a time into milliseconds since the Unix epoch. Accepts a duration before now (`-15m`), a
 /// number, a date, or a date and time in UTC or with an offset.
 fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
-    let unreadable = || format!("'{text}' is not a valid time: {TIMES}");
+    let invalid = || format!("'{text}' is not a valid time: {TIME_FORMATS}");
     if let Some(ago) = text.strip_prefix('-') {
         let ago_ms = parse_duration(ago).ok().and_then(|ago| i64::try_from(ago.as_millis()).ok());
-        return ago_ms.and_then(|ago_ms| now_ms.checked_sub(ago_ms)).ok_or_else(unreadable);
+        return ago_ms.and_then(|ago_ms| now_ms.checked_sub(ago_ms)).ok_or_else(invalid);
     }
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return parse_moment(text);
+        return parse_numeric_time(text);
     }
-    parse_date(text).ok_or_else(unreadable)
+    parse_date(text).ok_or_else(invalid)
 }
 
 const YEAR_1971_MS: i64 = 31_536_000_000;
@@ -103,9 +103,10 @@ const YEAR_10000_MS: i64 = 253_402_300_800_000;
 /// Parses seconds, milliseconds, microseconds or nanoseconds since the Unix epoch, or a date
 /// without dashes. The magnitude determines the unit. Times in 1970 are rejected as likely
 /// mistakes, except for 0.
-fn parse_moment(digits: &str) -> Result<i64, String> {
-    let number: i64 =
-        digits.parse().map_err(|_| format!("'{digits}' is too large for a time: {TIMES}"))?;
+fn parse_numeric_time(digits: &str) -> Result<i64, String> {
+    let number: i64 = digits
+        .parse()
+        .map_err(|_| format!("'{digits}' is too large for a time: {TIME_FORMATS}"))?;
     let since_2000 = |per_second: i64| {
         (YEAR_2000_S.saturating_mul(per_second)..YEAR_2100_S.saturating_mul(per_second))
             .contains(&number)
@@ -121,7 +122,7 @@ fn parse_moment(digits: &str) -> Result<i64, String> {
     } else if let Some(days) = days_since_epoch_undashed(digits) {
         Ok(days * 86_400_000)
     } else {
-        Err(format!("'{digits}' would be a time in {}: {TIMES}", nearest_year(number)))
+        Err(format!("'{digits}' would be a time in {}: {TIME_FORMATS}", nearest_year(number)))
     }
 }
 
@@ -148,9 +149,9 @@ fn parse_date(text: &str) -> Option<i64> {
 
 /// Displays milliseconds since the Unix epoch as `2026-01-31T12:00:00.250Z`, which [`parse_time`]
 /// accepts.
-pub(crate) struct Moment(pub(crate) i64);
+pub(crate) struct Timestamp(pub(crate) i64);
 
-impl fmt::Display for Moment {
+impl fmt::Display for Timestamp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, ms) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000));
         // Years start in March here, as in `days_since_epoch`, and repeat in 400-year cycles.
@@ -234,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_dates_moments_and_distances() {
+    fn dates_and_relative_times_are_parsed() {
         let now_ms = 1_000_000;
         for (text, expected) in [
             ("1970-01-01", 0),
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_what_the_clock_it_came_from_means_by_it() {
+    fn unit_of_a_numeric_time_is_inferred_from_its_magnitude() {
         for (text, expected) in [
             ("0", 0),
             // Milliseconds.
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_not_a_time() {
+    fn invalid_times_are_rejected() {
         for text in [
             "",
             "yesterday",
@@ -286,19 +287,19 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_shown_as_they_can_be_read() {
-        assert_eq!(Moment(1_357_034_400_250).to_string(), "2013-01-01T10:00:00.250Z");
-        assert_eq!(Moment(-1).to_string(), "1969-12-31T23:59:59.999Z");
+    fn formatted_timestamps_round_trip() {
+        assert_eq!(Timestamp(1_357_034_400_250).to_string(), "2013-01-01T10:00:00.250Z");
+        assert_eq!(Timestamp(-1).to_string(), "1969-12-31T23:59:59.999Z");
         // Days around month ends, year ends and leap days.
         for day in [0, 58, 59, 60, 364, 365, 10_956, 11_015, 11_016, 11_017, 11_323, 47_540, 47_541]
         {
             let ms = day * 86_400_000 + 1;
-            assert_eq!(parse_date(&Moment(ms).to_string()), Some(ms), "{day}");
+            assert_eq!(parse_date(&Timestamp(ms).to_string()), Some(ms), "{day}");
         }
     }
 
     #[test]
-    fn positions_are_words_offsets_distances_or_times() {
+    fn positions_parse_from_keywords_offsets_and_times() {
         for (text, position) in [
             ("start", Position::Start),
             ("end", Position::End),

@@ -63,8 +63,8 @@ impl Profile {
 
     /// Overrides the credentials with those given on the command line. An API key or a user
     /// replaces all of the profile's credentials.
-    pub(crate) fn with_proof(self, proof: args::Proof) -> Self {
-        let args::Proof { api_key_file, as_user, password_file } = proof;
+    pub(crate) fn with_credentials(self, credentials: args::Credentials) -> Self {
+        let args::Credentials { api_key_file, as_user, password_file } = credentials;
         if api_key_file.is_some() || as_user.is_some() {
             return Self { api_key_file, user: as_user, password_file, ..self };
         }
@@ -72,7 +72,7 @@ impl Profile {
     }
 
     /// Whether the profile uses TLS without a client certificate.
-    pub(crate) fn shows_no_certificate(&self) -> bool {
+    pub(crate) fn lacks_client_certificate(&self) -> bool {
         let servers = self.servers.trim_start().to_ascii_lowercase();
         self.cert_file.is_none() && (self.ca_file.is_some() || servers.starts_with("https://"))
     }
@@ -89,7 +89,7 @@ impl Profile {
             (None, Some(user), Some(path)) => builder.user(user, secret(path)?),
             (None, Some(_), None) => {
                 return Err(Failure::usage("--user requires a password")
-                    .mend("pass it with --password-file FILE"));
+                    .hint("pass it with --password-file FILE"));
             }
             (None, None, _) => match variable {
                 Some(key) => builder.api_key(key),
@@ -106,7 +106,7 @@ impl Profile {
                 Exit::Usage,
                 "a client certificate and its key must be given together",
             )
-            .mend("pass both --cert-file and --key-file, or neither")),
+            .hint("pass both --cert-file and --key-file, or neither")),
         }
     }
 }
@@ -132,7 +132,7 @@ impl Profiles {
             // Windows editors may add a byte order mark.
             Ok(text) => toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
                 Failure::error(format!("{}: {}", path.display(), error.message()))
-                    .mend("correct the file, or delete it and create the profiles again")
+                    .hint("correct the file, or delete it and create the profiles again")
             }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(Failure::error(format!("{}: {error}", path.display()))),
@@ -155,7 +155,7 @@ impl Profiles {
     pub(crate) fn get(&self, name: &str) -> Result<&Profile, Failure> {
         self.profiles.get(name).ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("profile '{name}' does not exist"))
-                .mend("'broker-cli profile list' shows the profiles")
+                .hint("'broker-cli profile list' shows the profiles")
         })
     }
 }
@@ -176,7 +176,7 @@ pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
 pub(crate) fn file() -> Result<PathBuf, Failure> {
     args::config_file().ok_or_else(|| {
         Failure::error("cannot locate the profile file: HOME is not set")
-            .mend("set HIGHWATER_CLI_CONFIG to its path")
+            .hint("set HIGHWATER_CLI_CONFIG to its path")
     })
 }
 
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn flag_beats_profile_beats_environment_beats_profile_in_use_beats_default() {
+    fn servers_are_resolved_in_order_of_precedence() {
         let chosen = |server: Option<&str>, profile, variable: Option<&str>| {
             servers(server.map(str::to_owned), profile, variable.map(str::to_owned), || Ok(two()))
                 .unwrap()
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn files_named_on_the_command_line_win_over_those_of_the_profile() {
+    fn command_line_tls_files_override_the_profile() {
         let profile = Profile { ca_file: Some("a.pem".into()), ..Profile::from("h".to_owned()) };
         let tls = args::Tls { cert_file: Some("c.pem".into()), ..args::Tls::default() };
         let profile = profile.with_tls(tls);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn profiles_survive_the_file() {
+    fn profile_file_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("deep").join("cli.toml");
         assert_eq!(Profiles::load(&path).unwrap(), Profiles::default());

@@ -29,11 +29,11 @@ impl Template {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut plain = String::new();
-        let mut letters = text.chars();
-        while let Some(letter) = letters.next() {
-            let part = match letter {
+        let mut characters = text.chars();
+        while let Some(character) = characters.next() {
+            let part = match character {
                 '\\' => {
-                    plain.push(match letters.next() {
+                    plain.push(match characters.next() {
                         Some('n') => '\n',
                         Some('t') => '\t',
                         Some('r') => '\r',
@@ -43,7 +43,7 @@ impl Template {
                     });
                     continue;
                 }
-                '%' => match letters.next() {
+                '%' => match characters.next() {
                     Some('%') => {
                         plain.push('%');
                         continue;
@@ -57,8 +57,8 @@ impl Template {
                     Some('T') => Part::TimestampMs,
                     other => return Err(unknown('%', other)),
                 },
-                letter => {
-                    plain.push(letter);
+                character => {
+                    plain.push(character);
                     continue;
                 }
             };
@@ -96,8 +96,9 @@ impl Template {
     }
 }
 
-fn unknown(sign: char, letter: Option<char>) -> String {
-    let found = letter.map_or_else(|| sign.to_string(), |letter| format!("{sign}{letter}"));
+fn unknown(sign: char, character: Option<char>) -> String {
+    let found =
+        character.map_or_else(|| sign.to_string(), |character| format!("{sign}{character}"));
     format!(
         "'{found}' is not valid in a template; use %t %p %o %k %v %h %T %% \\n \\t \\r \\0 \\\\"
     )
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_escapes_are_refused() {
+    fn unknown_escapes_are_rejected() {
         for bad in ["%x", "%", "\\", "\\q"] {
             assert!(Template::parse(bad).is_err(), "{bad}");
         }

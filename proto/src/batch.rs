@@ -35,7 +35,7 @@ mod compact;
 mod excerpt;
 mod header;
 mod record;
-mod returned;
+mod restore;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,7 @@ pub use builder::BatchBuilder;
 pub use compact::{CompactRecord, Compacted};
 pub use header::{BatchHeader, restamp_producer, sequence_add, stamped_checksum, stamped_prefix};
 pub use record::RecordView;
-pub use returned::{check_stored, gap, take_back};
+pub use restore::{check_stored, gap, take_back};
 pub use split::BatchPart;
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};

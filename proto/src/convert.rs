@@ -67,7 +67,7 @@ mod tests {
     use crate::batch::BatchView;
 
     #[test]
-    fn a_record_survives_the_way_through_a_batch() {
+    fn record_round_trips_through_a_batch() {
         let record = v1::Record {
             key: None,
             value: Some(Bytes::from_static(b"v")),

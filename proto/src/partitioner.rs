@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_hash_loses_its_sign_bit_and_not_its_sign() {
+    fn negative_hash_is_masked_rather_than_negated() {
         assert_eq!(partition_for_key(b"21", 6), (-973_932_308_i32).cast_unsigned() % (1 << 31) % 6);
         assert_eq!(partition_for_key(b"abc", 1000), 479_470_107 % 1000);
         assert_eq!(partition_for_key(b"", 1), 0);

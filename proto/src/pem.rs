@@ -36,7 +36,7 @@ const END: &[u8] = b"-----END ";
 /// The maximum label length. A longer label indicates a damaged file.
 const LABEL_BYTES_MAX: usize = 40;
 /// Elliptic curves that the TLS library does not support, by their DER-encoded object identifiers.
-const MISSING_CURVES: [(&[u8], &str); 3] = [
+const UNSUPPORTED_CURVES: [(&[u8], &str); 3] = [
     (&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23], "P-521"),
     (&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a], "secp256k1"),
     (&[0x06, 0x03, 0x2b, 0x65, 0x71], "Ed448"),
@@ -50,12 +50,12 @@ pub fn blocks(content: &[u8]) -> Result<Vec<Block>, String> {
     let mut found = Vec::new();
     while let Some(at) = find(rest, BEGIN) {
         let number = found.len() + 1;
-        no_stray_end(&rest[..at], number)?;
-        let (block, behind) = block(&rest[at + BEGIN.len()..], number)?;
+        reject_stray_end(&rest[..at], number)?;
+        let (block, remainder) = block(&rest[at + BEGIN.len()..], number)?;
         found.push(block);
-        rest = behind;
+        rest = remainder;
     }
-    no_stray_end(rest, found.len() + 1)?;
+    reject_stray_end(rest, found.len() + 1)?;
     Ok(found)
 }
 
@@ -68,7 +68,7 @@ pub fn certificates(content: &[u8]) -> Result<Vec<Block>, String> {
         match block.label.as_str() {
             "CERTIFICATE" | "X509 CERTIFICATE" => {
                 "CERTIFICATE".clone_into(&mut block.label);
-                if !is_whole(&block.der) {
+                if !is_complete_der(&block.der) {
                     return Err(format!(
                         "contains a truncated or damaged certificate (block {number}): copy it again"
                     ));
@@ -97,7 +97,7 @@ pub fn certificates(content: &[u8]) -> Result<Vec<Block>, String> {
     match (found.is_empty(), has_key) {
         (false, _) => Ok(found),
         (true, true) => Err("contains no certificate, only a key".to_owned()),
-        (true, false) => Err(no_pem(content, "certificate", "x509")),
+        (true, false) => Err(missing_block_error(content, "certificate", "x509")),
     }
 }
 
@@ -113,13 +113,13 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
                 ENCRYPTED.to_owned()
             }
             Some(_) => "contains no private key in a supported format: use PEM (PKCS#8, PKCS#1 or SEC1) without a passphrase".to_owned(),
-            None => no_pem(content, "private key", "pkey"),
+            None => missing_block_error(content, "private key", "pkey"),
         });
     };
-    if !is_whole(&key.der) {
+    if !is_complete_der(&key.der) {
         return Err("contains a truncated or damaged private key: copy it again".to_owned());
     }
-    for (identifier, curve) in MISSING_CURVES {
+    for (identifier, curve) in UNSUPPORTED_CURVES {
         if find(&key.der, identifier).is_some() {
             return Err(format!(
                 "contains a {curve} key, which is not supported: create a P-256, P-384, Ed25519 or RSA key, and a certificate for it"
@@ -132,7 +132,7 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
 const ENCRYPTED: &str = "contains a private key with a passphrase, which is not supported: remove the passphrase with 'openssl pkey -in FILE -out NEW'";
 
 /// Returns the error for a file without any PEM block.
-fn no_pem(content: &[u8], what: &str, tool: &str) -> String {
+fn missing_block_error(content: &[u8], what: &str, tool: &str) -> String {
     match content.first() {
         None => "is empty".to_owned(),
         // DER files start with a SEQUENCE tag.
@@ -168,17 +168,17 @@ fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
                 "is truncated or damaged: block {number} ({label}) has no '-----END {label}-----'"
             )
         })?;
-    let (body, behind) = (&body[..length], &body[length + end.len()..]);
+    let (body, remainder) = (&body[..length], &body[length + end.len()..]);
     if find(body, b"ENCRYPTED").is_some() && body.contains(&b':') {
         return Err(ENCRYPTED.to_owned());
     }
     let damaged = || format!("is damaged: block {number} ({label}) contains invalid characters");
     let base64 = letters(body).ok_or_else(damaged)?;
     let der = decode(&base64).ok_or_else(damaged)?;
-    Ok((Block { label: label.to_owned(), der, base64 }, behind))
+    Ok((Block { label: label.to_owned(), der, base64 }, remainder))
 }
 
-fn no_stray_end(text: &[u8], number: usize) -> Result<(), String> {
+fn reject_stray_end(text: &[u8], number: usize) -> Result<(), String> {
     match find(text, END) {
         None => Ok(()),
         Some(_) => {
@@ -231,7 +231,7 @@ fn decode(letters: &str) -> Option<Vec<u8>> {
 }
 
 /// Whether `der` is exactly one complete DER sequence.
-fn is_whole(der: &[u8]) -> bool {
+fn is_complete_der(der: &[u8]) -> bool {
     let [0x30, first, rest @ ..] = der else { return false };
     match usize::from(*first) {
         length @ 0..=0x7f => rest.len() == length,
@@ -261,7 +261,7 @@ mod tests {
         found.len()
     }
 
-    fn refused(content: impl AsRef<[u8]>) -> String {
+    fn error_for(content: impl AsRef<[u8]>) -> String {
         certificates(content.as_ref()).unwrap_err()
     }
 
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_certificate_counts_however_the_file_was_saved() {
+    fn certificates_are_found_in_any_encoding_and_layout() {
         let two = format!("{CERTIFICATE}\n{CERTIFICATE}\n");
         let joined = format!("{CERTIFICATE}{CERTIFICATE}");
         for same in [
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_count_is_named() {
+    fn invalid_certificate_files_get_specific_errors() {
         for (content, why) in [
             (String::new(), "is empty"),
             ("hello".to_owned(), "contains no certificate"),
@@ -310,14 +310,14 @@ mod tests {
             (CERTIFICATE.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), "openssl x509"),
             (format!("{CERTIFICATE}{}", CERTIFICATE.replace("CERTIFICATE", "X509 CRL")), "block 2"),
         ] {
-            let said = refused(&content);
-            assert!(said.contains(why), "{content}: {said}");
+            let error = error_for(&content);
+            assert!(error.contains(why), "{content}: {error}");
         }
-        assert!(refused(DER).contains("-inform der"));
+        assert!(error_for(DER).contains("-inform der"));
     }
 
     #[test]
-    fn the_first_private_key_is_taken_and_one_that_is_of_no_use_says_why() {
+    fn first_private_key_is_returned_and_unusable_keys_get_specific_errors() {
         let key = |content: &str| private_key(content.as_bytes());
         assert_eq!(key(&format!("{CERTIFICATE}{KEY}")).unwrap().to_pem(), KEY);
         assert!(key(CERTIFICATE).unwrap_err().contains("no private key"));
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_file_is_repeated() {
+    fn errors_never_quote_the_contents() {
         let secret = "c2VjcmV0c2VjcmV0";
         let key = KEY.replace("MAMCAQc=", secret);
         for damaged in [
@@ -343,8 +343,8 @@ mod tests {
             secret.to_owned(),
         ] {
             let key = format!("{:?}", private_key(damaged.as_bytes()));
-            let said = format!("{key} {:?}", certificates(damaged.as_bytes()));
-            assert!(!said.contains(&secret[..8]), "{said}");
+            let error = format!("{key} {:?}", certificates(damaged.as_bytes()));
+            assert!(!error.contains(&secret[..8]), "{error}");
         }
     }
 }

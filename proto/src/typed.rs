@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_and_line_ends_are_no_part_of_a_value() {
+    fn quotes_and_whitespace_are_stripped() {
         for same in ["a b", " a b\r\n", "\"a b\"", "'a b'\r"] {
             assert_eq!(value(same), "a b", "{same:?}");
         }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_what_a_shell_would_make_of_it() {
+    fn paths_expand_home_and_reject_other_shell_syntax() {
         let home = Some(OsStr::new("/home/ann"));
         for (text, expected) in [
             ("data", "data"),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_read_as_editors_on_any_system_save_it() {
+    fn utf8_and_utf16_files_are_decoded() {
         let words = "data_dir = \"M\u{fc}ll\"\n";
         let marked = format!("\u{feff}{words}");
         let as_utf16 =
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_cut_and_stays_in_one_line() {
+    fn excerpt_is_truncated_to_one_line() {
         assert_eq!(excerpt("a\nb"), "a?b");
         let long = excerpt(&"\u{e4}".repeat(20_000));
         assert!(long.len() <= EXCERPT_BYTES_MAX + 3 && long.ends_with("..."), "{long}");

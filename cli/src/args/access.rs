@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use highwater_client::Right;
 
-use super::{Out, parse_pair};
+use super::{OutputArgs, parse_pair};
 use crate::output::parse_duration;
 use crate::position::parse_since;
 
@@ -16,7 +16,7 @@ pub(crate) enum Auth {
     /// Show the authorization state and the user that you are authenticated as.
     Status {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Turn authorization off: every client that can connect has full access.
     Open,
@@ -33,7 +33,7 @@ pub(crate) enum Auth {
         #[arg(long, value_name = "TIME", value_parser = parse_since)]
         since: Option<i64>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Check whether a user has a permission, and show the rule that decides.
     ///
@@ -47,7 +47,7 @@ pub(crate) enum Auth {
         #[arg(long, value_name = "ADDRESS")]
         host: Option<IpAddr>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }
 
@@ -69,14 +69,14 @@ pub(crate) enum User {
     /// List the users.
     List {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show a user's API keys and permissions.
     Describe {
         /// User name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Change a user's password.
     Password {
@@ -121,14 +121,14 @@ pub(crate) enum Key {
         #[arg(long, value_name = "TIME", value_parser = parse_duration)]
         expires: Option<Duration>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List a user's API keys.
     List {
         /// User name.
         name: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Revoke an API key.
     Revoke {
@@ -153,7 +153,7 @@ pub(crate) enum Quota {
     /// List the quotas.
     List {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Remove a user's quota.
     Unset {

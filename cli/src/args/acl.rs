@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand};
 use highwater_client::{self as client, AclOperation, AclResourceType};
 
-use super::Out;
+use super::OutputArgs;
 use crate::acl::{WILDCARD, principal};
 
 #[derive(Debug, Subcommand)]
@@ -13,7 +13,7 @@ pub(crate) enum Acl {
         #[command(flatten)]
         rules: Rules,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List rules, including those created by 'user may' and by Kafka's tools.
     List {
@@ -24,14 +24,14 @@ pub(crate) enum Acl {
         #[command(flatten)]
         resource: Resource,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Remove rules that match exactly.
     Remove {
         #[command(flatten)]
         rules: Rules,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }
 

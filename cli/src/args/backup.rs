@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{Out, parse_pair};
+use super::{OutputArgs, parse_pair};
 use crate::output::parse_duration;
 
 #[derive(Debug, Subcommand)]
@@ -19,14 +19,14 @@ pub(crate) enum Backup {
         #[arg(long = "topics", value_name = "NAME")]
         topics: Vec<String>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List the runs in a backup directory.
     List {
         /// Backup directory.
         folder: PathBuf,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Check every file of a backup and list the damaged ones.
     Verify {
@@ -36,7 +36,7 @@ pub(crate) enum Backup {
         #[arg(long)]
         run: Option<RunChoice>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Create topics from a backup and restore committed offsets; repeat it to resume.
     Restore(Restore),
@@ -71,7 +71,7 @@ pub(crate) struct Restore {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 #[derive(Debug, Args)]
@@ -92,7 +92,7 @@ pub(crate) struct Prune {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) out: Out,
+    pub(crate) out: OutputArgs,
 }
 
 /// The value of `--run`.

@@ -2,14 +2,14 @@
 
 use clap::Subcommand;
 
-use super::Out;
+use super::OutputArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
     /// Show the cluster's ID, version and size.
     Info {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Check the cluster's health. Exits with 10 if it is unhealthy.
     Health {
@@ -25,12 +25,12 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["wait", "without"])]
         readyz: Option<String>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// List the nodes.
     Members {
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Transfer the leadership of a partition to another replica.
     TransferLeader {
@@ -43,7 +43,7 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Reassign a partition to other nodes. Its data moves in the background.
     Move {
@@ -98,7 +98,7 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "NODE")]
         from: Option<u64>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
     /// Show the moves that would spread replicas and leaders evenly.
     Rebalance {
@@ -106,6 +106,6 @@ pub(crate) enum Cluster {
         #[arg(long)]
         execute: bool,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
 }

@@ -56,8 +56,8 @@ impl Folder {
         let has_no_index = text.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
         let index = match text.map(|text| manifest::decode_index(&text)) {
             Ok(Err(DecodeError::NewerFormat(format))) => {
-                let what = format!("{} has format {format}", index_path.display());
-                return Err(Failure::error(what).mend("use a newer broker-cli"));
+                let message = format!("{} has format {format}", index_path.display());
+                return Err(Failure::error(message).hint("use a newer broker-cli"));
             }
             Ok(Err(DecodeError::Corrupt(problem))) => Err(Damage::new(&index_path, problem)),
             Ok(Ok(index)) => Ok(index),
@@ -75,7 +75,7 @@ impl Folder {
         }
         match &folder.index {
             Err(damage) if !has_no_index || !entries(&path.join(TOPICS))?.is_empty() => {
-                Err(Failure::from(damage.clone()).mend(
+                Err(Failure::from(damage.clone()).hint(
                     "nothing was changed; restore a copy of that file, or use another directory",
                 ))
             }
@@ -113,11 +113,11 @@ impl Folder {
             RunChoice::Number(number) => self.runs.get(&number),
         };
         number.copied().ok_or_else(|| {
-            let what = match choice {
+            let message = match choice {
                 RunChoice::Latest => format!("{} has no runs", self.path.display()),
                 RunChoice::Number(number) => format!("{} has no run {number}", self.path.display()),
             };
-            Failure::new(Exit::NotFound, what).mend("'broker-cli backup list' shows the runs")
+            Failure::new(Exit::NotFound, message).hint("'broker-cli backup list' shows the runs")
         })
     }
 

@@ -9,29 +9,29 @@ use crate::acl::user_of;
 use crate::args::{Auth, Key, Quota, RightArgs, User};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, or_dash, table};
-use crate::position::Moment;
-use crate::shapes::{AuthShape, ExplanationShape, KeyShape, NewKeyShape, QuotaShape, UserShape};
+use crate::position::Timestamp;
+use crate::views::{AuthView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView};
 
-pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failure> {
+pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let state = match verb {
+    let state = match subcommand {
         Auth::Status { out } => {
             let (auth, principal) =
-                session.within("reading the authorization state", admin.auth()).await?;
-            let shape = AuthShape::new(auth, principal);
-            return output::show(session.format(out), &shape, |it| {
+                session.with_timeout("reading the authorization state", admin.auth()).await?;
+            let view = AuthView::new(auth, principal);
+            return output::show(session.format(out), &view, |it| {
                 format!("{}: {}\nyou are {}\n", it.state, it.meaning(), it.principal)
             });
         }
         Auth::Missing { since, out } => return missing::run(session, &admin, since, out).await,
         Auth::Explain { principal, right, host, out } => {
             let user = user_of(&principal);
-            let shape = match (right.read(), host) {
+            let view = match (right.read(), host) {
                 // Every broker version supports this form.
                 (Ok(right), None) => {
                     let explained = admin.explain(Some(user), &right);
-                    ExplanationShape::from(
-                        session.within("checking a permission", explained).await?,
+                    ExplanationView::from(
+                        session.with_timeout("checking a permission", explained).await?,
                     )
                 }
                 _ => {
@@ -39,7 +39,7 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
                     acl::explain(session, &admin, user, &right, host).await?
                 }
             };
-            return output::show(session.format(out), &shape, |it| {
+            return output::show(session.format(out), &view, |it| {
                 format!("{}: {}\n", if it.is_allowed { "yes" } else { "no" }, it.why)
             });
         }
@@ -47,47 +47,47 @@ pub(crate) async fn run_auth(session: &Session, verb: Auth) -> Result<(), Failur
         Auth::Observe => client::Auth::Observe,
         Auth::On => client::Auth::On,
     };
-    session.within("changing the authorization state", admin.set_auth(state)).await
+    session.with_timeout("changing the authorization state", admin.set_auth(state)).await
 }
 
 fn read(right: &RightArgs) -> Result<client::Right, Failure> {
     right.read().map_err(Failure::usage)
 }
 
-pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failure> {
+pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    match verb {
+    match subcommand {
         User::Add { name, new_password_file, may } => {
             let password = session.new_password(new_password_file)?;
             let added = admin.add_user(&name, password.as_deref(), &may);
-            session.within("adding a user", added).await
+            session.with_timeout("adding a user", added).await
         }
         User::Password { name, new_password_file } => {
             let password = session
                 .new_password(new_password_file)?
                 .ok_or_else(|| Failure::usage("no new password: pass --new-password-file FILE"))?;
-            session.within("changing a password", admin.set_password(&name, &password)).await
+            session.with_timeout("changing a password", admin.set_password(&name, &password)).await
         }
         User::List { out } => {
             let users = users(session, &admin).await?;
             output::show(session.format(out), &users, |users| {
-                let row = |user: &UserShape| {
+                let row = |user: &UserView| {
                     let rights = user.rights.iter().chain(&user.other_rights);
                     let rights: Vec<String> = rights.cloned().collect();
-                    vec![user.name.clone(), user.shows(), rights.join(", ")]
+                    vec![user.name.clone(), user.credentials(), rights.join(", ")]
                 };
                 table(&["user", "credentials", "permissions"], users.iter().map(row))
             })
         }
         User::Describe { name, out } => {
-            let user = one(session, &admin, &name).await?;
+            let user = find_user(session, &admin, &name).await?;
             output::show(session.format(out), &user, |user| {
                 let rights = user.rights.iter().chain(&user.other_rights);
                 let rights: String = rights.map(|right| format!("  {right}\n")).collect();
                 format!(
                     "{} ({})\npermissions:\n{rights}{}",
                     user.name,
-                    user.shows(),
+                    user.credentials(),
                     keys(&user.keys)
                 )
             })
@@ -97,39 +97,42 @@ pub(crate) async fn run_user(session: &Session, verb: User) -> Result<(), Failur
                 session.yes,
                 &format!("removes user '{name}' with its API keys and permissions"),
             )?;
-            session.within("removing a user", admin.remove_user(&name)).await
+            session.with_timeout("removing a user", admin.remove_user(&name)).await
         }
         User::May { name, right } => {
-            session.within("granting a permission", admin.grant(&name, &read(&right)?)).await
+            session.with_timeout("granting a permission", admin.grant(&name, &read(&right)?)).await
         }
         User::MayNot { name, right } => {
-            session.within("revoking a permission", admin.withdraw(&name, &read(&right)?)).await
+            session
+                .with_timeout("revoking a permission", admin.withdraw(&name, &read(&right)?))
+                .await
         }
-        User::Key(verb) => run_key(session, &admin, verb).await,
+        User::Key(subcommand) => run_key(session, &admin, subcommand).await,
     }
 }
 
-async fn run_key(session: &Session, admin: &client::Admin, verb: Key) -> Result<(), Failure> {
-    match verb {
+async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> Result<(), Failure> {
+    match subcommand {
         Key::Add { name, expires, out } => {
-            let new = session.within("creating a key", admin.create_key(&name, expires)).await?;
-            let shape = NewKeyShape { id: new.id, key: new.key };
-            output::show(session.format(out), &shape, |it| format!("{}\n", it.key))
+            let new =
+                session.with_timeout("creating a key", admin.create_key(&name, expires)).await?;
+            let view = NewKeyView { id: new.id, key: new.key };
+            output::show(session.format(out), &view, |it| format!("{}\n", it.key))
         }
         Key::List { name, out } => {
-            let user = one(session, admin, &name).await?;
+            let user = find_user(session, admin, &name).await?;
             output::show(session.format(out), &user.keys, |it| keys(it))
         }
         Key::Revoke { name, id } => {
-            session.within("revoking a key", admin.revoke_key(&name, &id)).await
+            session.with_timeout("revoking a key", admin.revoke_key(&name, &id)).await
         }
     }
 }
 
-pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Failure> {
+pub(crate) async fn run_quota(session: &Session, subcommand: Quota) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let listed = session.within("listing quotas", admin.quotas()).await?;
-    match verb {
+    let listed = session.with_timeout("listing quotas", admin.quotas()).await?;
+    match subcommand {
         Quota::Set { user, limits } => {
             let known = listed.into_iter().find(|quota| quota.user == user);
             let mut quota = known.unwrap_or_else(|| client::Quota::new(user));
@@ -137,29 +140,29 @@ pub(crate) async fn run_quota(session: &Session, verb: Quota) -> Result<(), Fail
                 set_limit(&mut quota, limit, value)?;
             }
             let names: Vec<&str> = limits.iter().map(|(limit, _)| limit.as_str()).collect();
-            session.within("setting a quota", admin.set_quota_limits(&quota, &names)).await
+            session.with_timeout("setting a quota", admin.set_quota_limits(&quota, &names)).await
         }
         Quota::Unset { user } => {
             if !listed.iter().any(|quota| quota.user == user) {
-                let what = format!("'{user}' has no quota");
-                return Err(Failure::new(Exit::NotFound, what)
-                    .mend("'broker-cli quota list' shows the quotas"));
+                let message = format!("'{user}' has no quota");
+                return Err(Failure::new(Exit::NotFound, message)
+                    .hint("'broker-cli quota list' shows the quotas"));
             }
             let none = client::Quota::new(user);
-            session.within("removing a quota", admin.set_quota(&none)).await
+            session.with_timeout("removing a quota", admin.set_quota(&none)).await
         }
         Quota::List { out } => {
-            let quotas: Vec<QuotaShape> = listed.into_iter().map(QuotaShape::from).collect();
+            let quotas: Vec<QuotaView> = listed.into_iter().map(QuotaView::from).collect();
             output::show(session.format(out), &quotas, |quotas| {
                 let bytes = |it: Option<u64>| or_dash(it.map(output::human_bytes));
-                let row = |it: &QuotaShape| {
+                let row = |it: &QuotaView| {
                     let (publish, consume) = (it.publish_bytes_per_s, it.consume_bytes_per_s);
-                    let (calls, connections) =
+                    let (requests, connections) =
                         (or_dash(it.requests_per_s), or_dash(it.connections));
-                    [it.user.clone(), bytes(publish), bytes(consume), calls, connections]
+                    [it.user.clone(), bytes(publish), bytes(consume), requests, connections]
                 };
-                let heads = ["user", "publish/s", "consume/s", "requests/s", "connections"];
-                table(&heads, quotas.iter().map(row))
+                let headings = ["user", "publish/s", "consume/s", "requests/s", "connections"];
+                table(&headings, quotas.iter().map(row))
             })
         }
     }
@@ -177,39 +180,43 @@ pub(super) fn set_limit(
         }
         _ => output::parse_size(value),
     };
-    let place = match limit {
+    let slot = match limit {
         "publish_bytes_per_s" => &mut quota.publish_bytes_per_s,
         "consume_bytes_per_s" => &mut quota.consume_bytes_per_s,
         "requests_per_s" => &mut quota.requests_per_s,
         "connections" => &mut quota.connections,
         _ => {
-            let mend =
+            let hint =
                 "use publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections";
-            return Err(Failure::usage(format!("unknown limit '{limit}'")).mend(mend));
+            return Err(Failure::usage(format!("unknown limit '{limit}'")).hint(hint));
         }
     };
-    *place = Some(number.map_err(Failure::usage)?).filter(|number| *number > 0);
+    *slot = Some(number.map_err(Failure::usage)?).filter(|number| *number > 0);
     Ok(())
 }
 
-async fn users(session: &Session, admin: &client::Admin) -> Result<Vec<UserShape>, Failure> {
-    let users = session.within("listing users", admin.users()).await?;
-    Ok(users.into_iter().map(UserShape::from).collect())
+async fn users(session: &Session, admin: &client::Admin) -> Result<Vec<UserView>, Failure> {
+    let users = session.with_timeout("listing users", admin.users()).await?;
+    Ok(users.into_iter().map(UserView::from).collect())
 }
 
-async fn one(session: &Session, admin: &client::Admin, name: &str) -> Result<UserShape, Failure> {
+async fn find_user(
+    session: &Session,
+    admin: &client::Admin,
+    name: &str,
+) -> Result<UserView, Failure> {
     let found = users(session, admin).await?.into_iter().find(|user| user.name == name);
     found.ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("user '{name}' does not exist"))
-            .mend("'broker-cli user list' shows the users")
+            .hint("'broker-cli user list' shows the users")
     })
 }
 
-fn keys(keys: &[KeyShape]) -> String {
-    let row = |key: &KeyShape| {
-        let ends =
-            key.expires_at_ms.map_or_else(|| "never".to_owned(), |at| Moment(at).to_string());
-        vec![key.id.clone(), Moment(key.created_at_ms).to_string(), ends]
+fn keys(keys: &[KeyView]) -> String {
+    let row = |key: &KeyView| {
+        let expires =
+            key.expires_at_ms.map_or_else(|| "never".to_owned(), |at| Timestamp(at).to_string());
+        vec![key.id.clone(), Timestamp(key.created_at_ms).to_string(), expires]
     };
     match keys.is_empty() {
         true => String::new(),

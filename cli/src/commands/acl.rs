@@ -4,19 +4,19 @@ use highwater_client::{self as client, AclCheck, AclOperation, AclResourceType, 
 
 use super::Session;
 use crate::acl::{self, AclEntry};
-use crate::args::{Acl, Out, RightArgs};
+use crate::args::{Acl, OutputArgs, RightArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, table};
-use crate::shapes::ExplanationShape;
 use crate::shell::printable;
+use crate::views::ExplanationView;
 
-pub(crate) async fn run(session: &Session, verb: Acl) -> Result<(), Failure> {
+pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    match verb {
+    match subcommand {
         Acl::Add { rules, out } => {
             let acls = rules.to_acls();
             let created = async { admin.create_acls(&acls).await.map_err(acl::failure) };
-            session.within("adding rules", created).await?;
+            session.with_timeout("adding rules", created).await?;
             show(session, out, acls)
         }
         Acl::List { principal, resource, out } => {
@@ -34,10 +34,10 @@ pub(crate) async fn run(session: &Session, verb: Acl) -> Result<(), Failure> {
                 let (principal, rule) = (printable(&absent.principal), acl::describe(absent));
                 let what = format!("{principal} has no rule \"{rule}\"; nothing was removed");
                 return Err(Failure::new(Exit::NotFound, what)
-                    .mend("'broker-cli acl list' shows the rules"));
+                    .hint("'broker-cli acl list' shows the rules"));
             }
             let deleted = async { admin.delete_acls(&acls).await.map_err(acl::failure) };
-            session.within("removing rules", deleted).await?;
+            session.with_timeout("removing rules", deleted).await?;
             show(session, out, acls)
         }
     }
@@ -59,10 +59,10 @@ pub(super) async fn list_if_supported(
             listed => listed.map(Some),
         }
     };
-    session.within("listing rules", listed).await
+    session.with_timeout("listing rules", listed).await
 }
 
-fn show(session: &Session, out: Out, acls: Vec<client::Acl>) -> Result<(), Failure> {
+fn show(session: &Session, out: OutputArgs, acls: Vec<client::Acl>) -> Result<(), Failure> {
     let entries: Vec<AclEntry> = acls.into_iter().map(AclEntry).collect();
     output::show(session.format(out), &entries, |entries| {
         let row = |AclEntry(acl): &AclEntry| {
@@ -92,14 +92,14 @@ pub(super) async fn explain(
     user: &str,
     right: &RightArgs,
     host: Option<String>,
-) -> Result<ExplanationShape, Failure> {
+) -> Result<ExplanationView, Failure> {
     let operation = match right.word.as_str() {
         "see" => AclOperation::Describe,
         "publish" => AclOperation::Write,
         "consume" => AclOperation::Read,
         "admin" => AclOperation::Alter,
         word => word.parse().map_err(|why: String| {
-            Failure::usage(why).mend("see, publish, consume and admin are accepted too")
+            Failure::usage(why).hint("see, publish, consume and admin are accepted too")
         })?,
     };
     let (resource_type, name) = match (right.kind.as_str(), right.what.as_deref()) {
@@ -112,7 +112,7 @@ pub(super) async fn explain(
     check.host = host;
     let checks = [check];
     let checked = async { admin.check_acls(&checks).await.map_err(acl::failure) };
-    let decision = session.within("evaluating the rules", checked).await?.remove(0);
+    let decision = session.with_timeout("evaluating the rules", checked).await?.remove(0);
     let rule = |acl: &client::Acl| format!("{}: {}", printable(&acl.principal), acl::describe(acl));
     let why = match (&decision.allowed_by, decision.denied_by.as_slice()) {
         (Some(allowing), []) => rule(allowing),
@@ -121,5 +121,5 @@ pub(super) async fn explain(
         }
         (_, denying) => denying.iter().map(rule).collect::<Vec<_>>().join("; "),
     };
-    Ok(ExplanationShape { is_allowed: decision.is_allowed(), why })
+    Ok(ExplanationView { is_allowed: decision.is_allowed(), why })
 }

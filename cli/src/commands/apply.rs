@@ -16,19 +16,19 @@ use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
 use crate::manifest::{AuthSetting, Manifest, Setting, TopicEntry, covers};
 use crate::output::{self, Format, confirm, notice};
-use crate::plan::{AccessState, Act, Change, Step};
+use crate::plan::{AccessState, Action, Change, Step};
 use crate::profile::secret;
 
 /// The maximum number of consecutive rule changes in one request.
 const RULE_STEPS_MAX: usize = 500;
 
 pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> {
-    let Apply { plan: is_dry, prune, files, out } = apply;
+    let Apply { plan: is_dry_run, prune, files, out } = apply;
     let manifest = Manifest::read(&files)?;
     let admin = session.connect().await?.admin();
-    let mut steps = plan(session, &admin, &manifest, is_dry || prune).await?;
+    let mut steps = plan(session, &admin, &manifest, is_dry_run || prune).await?;
     let format = session.format(out);
-    if is_dry {
+    if is_dry_run {
         let is_due = |step: &Step| prune || step.change != Change::Remove;
         let due = steps.iter().filter(|step| is_due(step)).count();
         output::show(format, &steps, |steps| {
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     if !prune {
         steps.retain(|step| step.change != Change::Remove);
     }
-    if let Some(step) = steps.iter().find(|step| matches!(step.act, Act::Unsupported)) {
+    if let Some(step) = steps.iter().find(|step| matches!(step.act, Action::Unsupported)) {
         return Err(acl::unsupported().context(&format!("removing {}", step.what)));
     }
     let width = width(&steps);
@@ -58,9 +58,9 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     }
     let batches = steps.chunk_by(can_share_request).flat_map(|it| it.chunks(RULE_STEPS_MAX));
     for (done, batch) in batches.enumerate() {
-        take(session, &admin, batch).await.map_err(|failure| match done {
+        execute(session, &admin, batch).await.map_err(|failure| match done {
             0 => failure,
-            _ => failure.and_mend(
+            _ => failure.and_hint(
                 "the steps printed above were applied; run the command again to apply the rest",
             ),
         })?;
@@ -79,7 +79,8 @@ fn can_share_request(first: &Step, second: &Step) -> bool {
     first.phase() == second.phase()
         && matches!(
             acts,
-            (Act::CreateAcls(_), Act::CreateAcls(_)) | (Act::DeleteAcls(_), Act::DeleteAcls(_))
+            (Action::CreateAcls(_), Action::CreateAcls(_))
+                | (Action::DeleteAcls(_), Action::DeleteAcls(_))
         )
 }
 
@@ -97,7 +98,7 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     });
     let mut losses: Vec<String> = deletions.collect();
     let weakening =
-        steps.iter().find(|it| matches!(it.act, Act::SetAuth { from, to } if to < from));
+        steps.iter().find(|it| matches!(it.act, Action::SetAuth { from, to } if to < from));
     losses.extend(weakening.map(|step| format!("weakens authorization ({})", step.how)));
     if removals.is_empty() && weakening.is_none() {
         return match losses.is_empty() {
@@ -125,23 +126,24 @@ async fn plan(
     manifest: &Manifest,
     with_topic_removals: bool,
 ) -> Result<Vec<Step>, Failure> {
-    let listed = session.within("listing topics", admin.list_topics(false)).await?;
-    let there: BTreeMap<&str, &TopicListing> =
+    let listed = session.with_timeout("listing topics", admin.list_topics(false)).await?;
+    let existing: BTreeMap<&str, &TopicListing> =
         listed.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let mut steps = Vec::new();
     for (name, entry) in &manifest.topics {
-        steps.extend(plan_topic(session, admin, name, entry, there.get(name.as_str())).await?);
+        steps.extend(plan_topic(session, admin, name, entry, existing.get(name.as_str())).await?);
     }
     let names_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
     if names_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
         steps.extend(Step::access(manifest, &access_state(session, admin).await?)?);
     }
     if let Some(wanted) = manifest.auth {
-        let (now, _) = session.within("reading the authorization state", admin.auth()).await?;
+        let (now, _) =
+            session.with_timeout("reading the authorization state", admin.auth()).await?;
         steps.extend(Step::auth(now, wanted));
     }
     if manifest.users.values().any(|user| !user.quota.is_empty()) {
-        let quotas = session.within("listing quotas", admin.quotas()).await?;
+        let quotas = session.with_timeout("listing quotas", admin.quotas()).await?;
         for (name, user) in manifest.users.iter().filter(|(_, user)| !user.quota.is_empty()) {
             let now = quotas.iter().find(|quota| quota.user == *name);
             let mut wanted = now.cloned().unwrap_or_else(|| Quota::new(name));
@@ -151,7 +153,7 @@ async fn plan(
             steps.extend(Step::quota(now, wanted));
         }
     }
-    for name in there.keys().filter(|name| !manifest.topics.contains_key(**name)) {
+    for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {
         if with_topic_removals && covers(&manifest.prune.topics, name) {
             steps.push(plan_removal(session, admin, name).await?);
         }
@@ -163,7 +165,7 @@ async fn plan(
 /// Reads the cluster's users and rules.
 pub(super) async fn access_state(session: &Session, admin: &Admin) -> Result<AccessState, Failure> {
     let acls = list_if_supported(session, admin).await?;
-    Ok(AccessState::new(session.within("listing users", admin.users()).await?, acls))
+    Ok(AccessState::new(session.with_timeout("listing users", admin.users()).await?, acls))
 }
 
 async fn plan_topic(
@@ -173,7 +175,7 @@ async fn plan_topic(
     entry: &TopicEntry,
     now: Option<&&TopicListing>,
 ) -> Result<Option<Step>, Failure> {
-    let doing = format!("planning topic '{name}'");
+    let context = format!("planning topic '{name}'");
     let value = |(key, value): (&String, &Setting)| Some((key.clone(), value.0.clone()?));
     let set: BTreeMap<String, String> = entry.config.iter().filter_map(value).collect();
     for (key, value) in &set {
@@ -188,31 +190,32 @@ async fn plan_topic(
             replication_factor: entry.replication_factor.unwrap_or(0),
             config: set,
         };
-        let planned = session.within(&doing, admin.plan_topic(new)).await?;
+        let planned = session.with_timeout(&context, admin.plan_topic(new)).await?;
         return Ok(Some(Step::create_topic(planned)));
     };
     if let Some(wanted) = entry.replication_factor.filter(|it| *it != now.replication_factor) {
         let has = now.replication_factor;
-        let what = format!("{doing}: cannot change the replication factor from {has} to {wanted}");
+        let what =
+            format!("{context}: cannot change the replication factor from {has} to {wanted}");
         return Err(Failure::usage(what)
-            .mend(format!("set 'replication-factor: {has}', or remove that line")));
+            .hint(format!("set 'replication-factor: {has}', or remove that line")));
     }
     let unset = entry.config.iter().filter(|(_, value)| value.0.is_none());
     let unset = unset.map(|(key, _)| key.clone());
     let planned = admin.preview_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
-    let planned = session.within(&doing, planned).await?;
+    let planned = session.with_timeout(&context, planned).await?;
     Ok(Step::alter_topic(now, &planned.topic, planned.deletion.as_ref()))
 }
 
 /// Plans the deletion of a topic, reporting its record count and the groups that read it.
 async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<Step, Failure> {
-    let doing = format!("counting the records of '{name}'");
-    let topic = session.within(&doing, admin.get_complete_topic(name)).await?;
+    let context = format!("counting the records of '{name}'");
+    let topic = session.with_timeout(&context, admin.get_complete_topic(name)).await?;
     let records = topic.records().expect("a complete topic has the offsets of every partition");
     let mut readers = Vec::new();
-    for group in session.within("listing groups", admin.list_groups()).await? {
+    for group in session.with_timeout("listing groups", admin.list_groups()).await? {
         let offsets =
-            session.within("reading committed offsets", admin.group_offsets(&group.group));
+            session.with_timeout("reading committed offsets", admin.group_offsets(&group.group));
         if offsets.await?.iter().any(|offset| offset.topic == name) {
             readers.push(format!("group '{}'", group.group));
         }
@@ -221,55 +224,61 @@ async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<St
 }
 
 /// Executes one step, or several for which [`can_share_request`] holds.
-async fn take(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Failure> {
+async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Failure> {
     let Some((step, others)) = batch.split_first() else { return Ok(()) };
-    let mut doing = format!("{} ({})", step.what, step.how);
+    let mut context = format!("{} ({})", step.what, step.how);
     if !others.is_empty() {
-        doing += &format!(" and {} more rules", others.len());
+        context += &format!(" and {} more rules", others.len());
     }
     let acls: Vec<Acl> = batch.iter().flat_map(Step::acls).cloned().collect();
     match &step.act {
-        Act::CreateTopic(new) => {
+        Action::CreateTopic(new) => {
             let create = async |admin: Admin| admin.create_topic(new.clone()).await;
-            session.change(&doing, create).await.map(drop)
+            session.change_with_retry(&context, create).await.map(drop)
         }
-        Act::AlterTopic { name, set, unset, partitions } => {
+        Action::AlterTopic { name, set, unset, partitions } => {
             if !set.is_empty() || !unset.is_empty() {
                 let changed = admin.update_topic(name, set.clone(), unset.clone());
-                session.within(&doing, changed).await?;
+                session.with_timeout(&context, changed).await?;
             }
             if *partitions > 0 {
                 let add = async |admin: Admin| admin.add_partitions(name, *partitions).await;
-                session.change(&doing, add).await?;
+                session.change_with_retry(&context, add).await?;
             }
             Ok(())
         }
-        Act::DeleteTopic(name) => session.within(&doing, admin.delete_topic(name)).await.map(drop),
-        Act::AddUser { name, password_file, may } => {
+        Action::DeleteTopic(name) => {
+            session.with_timeout(&context, admin.delete_topic(name)).await.map(drop)
+        }
+        Action::AddUser { name, password_file, may } => {
             let password = password_file.as_ref().map(|file| secret(file)).transpose()?;
-            session.within(&doing, admin.add_user(name, password.as_deref(), may)).await
+            session.with_timeout(&context, admin.add_user(name, password.as_deref(), may)).await
         }
-        Act::SetPassword { name, file } => {
-            session.within(&doing, admin.set_password(name, &secret(file)?)).await
+        Action::SetPassword { name, file } => {
+            session.with_timeout(&context, admin.set_password(name, &secret(file)?)).await
         }
-        Act::RemoveUser { name, kept, .. } => {
-            let removed = session.within(&doing, admin.remove_user(name)).await;
+        Action::RemoveUser { name, kept, .. } => {
+            let removed = session.with_timeout(&context, admin.remove_user(name)).await;
             // Even after an error, because the removal may have taken effect.
             restore_rules(session, admin, kept).await.and(removed)
         }
-        Act::CreateAcls(_) => session.within(&doing, admin.create_acls(&acls)).await,
-        Act::DeleteAcls(_) => session.within(&doing, admin.delete_acls(&acls)).await,
-        Act::SetAuth { to, .. } => {
-            session.within(&doing, admin.set_auth((*to).into())).await?;
+        Action::CreateAcls(_) => session.with_timeout(&context, admin.create_acls(&acls)).await,
+        Action::DeleteAcls(_) => session.with_timeout(&context, admin.delete_acls(&acls)).await,
+        Action::SetAuth { to, .. } => {
+            session.with_timeout(&context, admin.set_auth((*to).into())).await?;
             if *to == AuthSetting::On {
                 notice("authorization is on; create any missing keys through the admin socket");
             }
             Ok(())
         }
-        Act::Unsupported => Err(acl::unsupported().context(&doing)),
-        Act::Grant(name, right) => session.within(&doing, admin.grant(name, right)).await,
-        Act::SetQuota(quota) => session.within(&doing, admin.set_quota(quota)).await,
-        Act::Withdraw(name, right) => session.within(&doing, admin.withdraw(name, right)).await,
+        Action::Unsupported => Err(acl::unsupported().context(&context)),
+        Action::Grant(name, right) => {
+            session.with_timeout(&context, admin.grant(name, right)).await
+        }
+        Action::SetQuota(quota) => session.with_timeout(&context, admin.set_quota(quota)).await,
+        Action::Withdraw(name, right) => {
+            session.with_timeout(&context, admin.withdraw(name, right)).await
+        }
     }
 }
 
@@ -279,9 +288,10 @@ async fn restore_rules(session: &Session, admin: &Admin, acls: &[Acl]) -> Result
     if acls.is_empty() {
         return Ok(());
     }
-    let restored = session.within("restoring the rules of a removed user", admin.create_acls(acls));
+    let restored =
+        session.with_timeout("restoring the rules of a removed user", admin.create_acls(acls));
     restored.await.map_err(|failure| {
         let commands: Vec<String> = acls.iter().map(|acl| acl::command("add", acl)).collect();
-        failure.mend(format!("first run: {}", commands.join(" && ")))
+        failure.hint(format!("first run: {}", commands.join(" && ")))
     })
 }

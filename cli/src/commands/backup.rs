@@ -9,7 +9,7 @@ use highwater_client::{Admin, Auth, Code, Right};
 use serde::Serialize;
 
 use super::Session;
-use crate::args::{Backup, Out};
+use crate::args::{Backup, OutputArgs};
 use crate::failure::{Exit, Failure};
 use crate::manifest::covers;
 use crate::output::{self, Format};
@@ -17,12 +17,12 @@ use crate::output::{self, Format};
 /// The size of one fetch or restore request, unless a single batch is larger.
 const REQUEST_BYTES: u32 = 3 << 20;
 /// The number of partitions copied concurrently. With [`REQUEST_BYTES`], this bounds memory.
-const PARTITIONS_AT_ONCE: usize = 3;
+const CONCURRENT_PARTITIONS: usize = 3;
 /// The number of small requests in flight.
-const REQUESTS_AT_ONCE: usize = 32;
+const CONCURRENT_REQUESTS: usize = 32;
 
-pub(crate) async fn run(session: &Session, verb: Backup) -> Result<(), Failure> {
-    match verb {
+pub(crate) async fn run(session: &Session, subcommand: Backup) -> Result<(), Failure> {
+    match subcommand {
         Backup::Create { folder, topics, out } => create::run(session, &folder, topics, out).await,
         Backup::List { folder, out } => inspect::list(session, &folder, out),
         Backup::Verify { folder, run, out } => inspect::verify(session, &folder, run, out).await,
@@ -42,10 +42,10 @@ fn check_patterns(patterns: &[String], names: &[&str], source: &str) -> Result<(
         |pattern: &&String| !names.iter().any(|name| covers(std::slice::from_ref(pattern), name));
     match patterns.iter().find(is_unmatched) {
         Some(pattern) => {
-            let what =
+            let message =
                 format!("--topics '{}' matches no topic in {source}", pattern.escape_debug());
-            Err(Failure::new(Exit::NotFound, what)
-                .mend("give a name or a prefix with '*', and repeat --topics for each"))
+            Err(Failure::new(Exit::NotFound, message)
+                .hint("give a name or a prefix with '*', and repeat --topics for each"))
         }
         None => Ok(()),
     }
@@ -59,7 +59,7 @@ async fn enforces_permissions(session: &Session, admin: &Admin) -> Result<bool, 
             auth => auth.map(|(state, _)| state == Auth::On),
         }
     };
-    session.within("checking permissions", auth).await
+    session.with_timeout("checking permissions", auth).await
 }
 
 /// Whether the caller lacks `permission`. Returns false if the resource name cannot be written as a
@@ -70,13 +70,13 @@ async fn lacks_permission(
     permission: &str,
 ) -> Result<bool, Failure> {
     let Ok(right) = permission.parse::<Right>() else { return Ok(false) };
-    Ok(!session.within("checking permissions", admin.explain(None, &right)).await?.is_allowed)
+    Ok(!session.with_timeout("checking permissions", admin.explain(None, &right)).await?.is_allowed)
 }
 
 /// Prints `result` as JSON or YAML on standard output, or `summary` on standard error.
 fn report(
     session: &Session,
-    out: Out,
+    out: OutputArgs,
     result: &impl Serialize,
     summary: &str,
 ) -> Result<(), Failure> {

@@ -4,18 +4,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::Session;
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, or_dash, table};
-use crate::shapes::{ClusterShape, LeaderShape, NodeShape};
+use crate::views::{ClusterView, LeaderView, NodeView};
 
 /// The maximum size of a `/readyz` response.
-const READY_ANSWER_BYTES_MAX: u64 = 64 << 10;
+const READY_RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
-pub(crate) async fn info(session: &Session, out: Out) -> Result<(), Failure> {
+pub(crate) async fn info(session: &Session, out: OutputArgs) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
-    output::show(session.format(out), &ClusterShape::from(cluster), |cluster| {
+    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
+    output::show(session.format(out), &ClusterView::from(cluster), |cluster| {
         format!(
             "cluster          {}\nversion          {} (feature level {})\nmetadata leader  {}\n\
              nodes            {} ({} alive)\ntopics           {}\npartitions       {}\n",
@@ -31,11 +31,11 @@ pub(crate) async fn info(session: &Session, out: Out) -> Result<(), Failure> {
     })
 }
 
-pub(crate) async fn members(session: &Session, out: Out) -> Result<(), Failure> {
+pub(crate) async fn members(session: &Session, out: OutputArgs) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
-    let removed = cluster.removed_nodes.into_iter().map(NodeShape::removed);
-    let nodes: Vec<NodeShape> = cluster.nodes.into_iter().map(Into::into).chain(removed).collect();
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+    let removed = cluster.removed_nodes.into_iter().map(NodeView::removed);
+    let nodes: Vec<NodeView> = cluster.nodes.into_iter().map(Into::into).chain(removed).collect();
     output::show(session.format(out), &nodes, |nodes| {
         table(
             &[
@@ -61,19 +61,19 @@ pub(crate) async fn members(session: &Session, out: Out) -> Result<(), Failure> 
 
 /// Checks one node's HTTP readiness endpoint.
 pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failure> {
-    let asked = tokio::time::timeout(session.timeout, get_ready(address)).await;
-    let answer = match asked {
-        Ok(Ok(answer)) => answer,
+    let result = tokio::time::timeout(session.timeout, get_ready(address)).await;
+    let response = match result {
+        Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             return Err(Failure::new(Exit::Unhealthy, format!("{address}: {error}"))
-                .mend("check that the broker is running and that this is its HTTP address"));
+                .hint("check that the broker is running and that this is its HTTP address"));
         }
         Err(_elapsed) => {
-            let what = format!("{address}: no response within {:?}", session.timeout);
-            return Err(Failure::new(Exit::TimedOut, what));
+            let message = format!("{address}: no response within {:?}", session.timeout);
+            return Err(Failure::new(Exit::TimedOut, message));
         }
     };
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     if head.split(' ').nth(1) == Some("200") {
         return output::print("ready\n");
     }
@@ -86,9 +86,9 @@ async fn get_ready(address: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /readyz?verbose HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(READY_ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.take(READY_RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 pub(crate) async fn transfer_leader(
@@ -96,14 +96,15 @@ pub(crate) async fn transfer_leader(
     topic: &str,
     partition: u32,
     to: Option<u64>,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let doing = format!("transferring partition {partition} of '{topic}'");
-    let leader = session.within(&doing, admin.transfer_leadership(topic, partition, to)).await?;
-    let shape = LeaderShape { topic: topic.to_owned(), partition, leader };
-    output::show(session.format(out), &shape, |shape| {
-        format!("node {} leads partition {} of {}\n", shape.leader, shape.partition, shape.topic)
+    let context = format!("transferring partition {partition} of '{topic}'");
+    let leader =
+        session.with_timeout(&context, admin.transfer_leadership(topic, partition, to)).await?;
+    let view = LeaderView { topic: topic.to_owned(), partition, leader };
+    output::show(session.format(out), &view, |view| {
+        format!("node {} leads partition {} of {}\n", view.leader, view.partition, view.topic)
     })
 }
 
@@ -114,8 +115,8 @@ pub(crate) async fn move_partition(
     to: &[u64],
 ) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let doing = format!("moving partition {partition} of '{topic}'");
-    session.within(&doing, admin.reassign_partition(topic, partition, to, &[])).await?;
+    let context = format!("moving partition {partition} of '{topic}'");
+    session.with_timeout(&context, admin.reassign_partition(topic, partition, to, &[])).await?;
     output::notice("move started; 'topic describe' shows the new replicas once they have the data");
     Ok(())
 }
@@ -131,9 +132,11 @@ pub(crate) async fn replace_replica(
         &format!("discards node {node}'s replica of partition {partition} of '{topic}'"),
     )?;
     let admin = session.connect().await?.admin();
-    let doing =
+    let context =
         format!("replacing the replica of partition {partition} of '{topic}' on node {node}");
-    session.within(&doing, admin.reassign_partition(topic, partition, &[], &[node])).await?;
+    session
+        .with_timeout(&context, admin.reassign_partition(topic, partition, &[], &[node]))
+        .await?;
     output::notice("replacement started; 'cluster health' shows its progress");
     Ok(())
 }

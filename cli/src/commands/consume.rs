@@ -9,13 +9,13 @@ use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt};
 use highwater_client::{Admin, Event, Events, FetchOptions, Start, reason};
 
-use super::{Session, obstacles};
+use super::{Session, diagnosis};
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::{Exit, Failure};
-use crate::output::{Format, quiet_when_closed};
-use crate::position::{Moment, Position};
-use crate::shapes::RecordShape;
+use crate::output::{Format, quiet_on_broken_pipe};
+use crate::position::{Position, Timestamp};
 use crate::template::Template;
+use crate::views::RecordView;
 
 /// How records are printed.
 #[derive(Debug)]
@@ -27,17 +27,18 @@ enum Style {
 }
 
 pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failure> {
-    let (position, format) = choose(&consume.position_or_format)?;
+    let (position, format) = split_output_option(&consume.position_or_format)?;
     if consume.from_beginning && position != Position::Start {
         return Err(Failure::usage("--from-beginning conflicts with the position in -o"));
     }
     let style = style(format.or(session.output()), consume.format.as_deref())?;
     if let Some(group) = &consume.group {
-        return as_member(session, &consume, group, position, &style).await;
+        return consume_in_group(session, &consume, group, position, &style).await;
     }
     let client = session.connect().await?;
     let admin = client.admin();
-    let topic = session.within("looking up the topic", admin.get_topic(&consume.topic)).await?;
+    let topic =
+        session.with_timeout("looking up the topic", admin.get_topic(&consume.topic)).await?;
     let mut partitions = consume.partitions.clone();
     if partitions.is_empty() {
         partitions = topic.partitions.iter().map(|partition| partition.partition).collect();
@@ -47,20 +48,20 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         .find(|number| !topic.partitions.iter().any(|partition| partition.partition == **number))
     {
         let count = topic.partitions.len();
-        let what = format!("'{}' has no partition {missing}: it has {count}", consume.topic);
-        return Err(Failure::new(Exit::NotFound, what));
+        let message = format!("'{}' has no partition {missing}: it has {count}", consume.topic);
+        return Err(Failure::new(Exit::NotFound, message));
     }
-    let found = begin(&admin, &consume.topic, &partitions, position, consume.follow);
-    let found = session.within("reading the partitions' offsets", found).await;
-    let Begun { starts, ends } = match found {
-        Ok(begun) => begun,
+    let found = resolve_range(&admin, &consume.topic, &partitions, position, consume.follow);
+    let found = session.with_timeout("reading the partitions' offsets", found).await;
+    let ReadRange { starts, ends } = match found {
+        Ok(range) => range,
         // Only connection failures need a diagnosis of the cluster.
-        Err(why) if why.is(reason::CONNECTION) => {
-            return Err(obstacles::explained(&client, why).await);
+        Err(failure) if failure.is(reason::CONNECTION) => {
+            return Err(diagnosis::diagnose(&client, failure).await);
         }
-        Err(why) => return Err(why.mend_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE)),
+        Err(failure) => return Err(failure.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT)),
     };
-    let mut stop = Stop { ends: (!consume.follow).then_some(ends), left: consume.number };
+    let mut stop = StopCondition { ends: (!consume.follow).then_some(ends), left: consume.number };
     if stop.reached() {
         return Ok(());
     }
@@ -75,16 +76,18 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     if !consume.partitions.is_empty() {
         builder = builder.partitions(consume.partitions);
     }
-    let events = session.within("subscribing", builder.subscribe()).await?;
+    let events = session.with_timeout("subscribing", builder.subscribe()).await?;
     match print(events, &style, &mut stop, consume.follow).await {
-        Err(why) if why.is(reason::CONNECTION) => Err(obstacles::explained(&client, why).await),
-        Err(why) => Err(why.mend_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE)),
+        Err(failure) if failure.is(reason::CONNECTION) => {
+            Err(diagnosis::diagnose(&client, failure).await)
+        }
+        Err(failure) => Err(failure.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT)),
         Ok(()) => Ok(()),
     }
 }
 
 /// Consumes as a group member until interrupted or `-n` records have been printed.
-async fn as_member(
+async fn consume_in_group(
     session: &Session,
     consume: &Consume,
     group: &str,
@@ -94,21 +97,21 @@ async fn as_member(
     let client = session.connect().await?;
     let builder = client.consumer(&consume.topic).stall_timeout(session.timeout).group(group);
     let subscribing = builder.start(position.start()?).rack(&consume.rack).subscribe();
-    let mut events = session.within("joining the group", subscribing).await?;
+    let mut events = session.with_timeout("joining the group", subscribing).await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
-    head(style, &mut out)?;
+    write_heading(style, &mut out)?;
     let mut left = consume.number;
     let mut outcome = Ok(());
     while left != Some(0) && outcome.is_ok() {
         // Polling for the next record marks the previous one as processed, so flush it first.
-        quiet_when_closed(out.flush())?;
+        quiet_on_broken_pipe(out.flush())?;
         let event = tokio::select! {
             event = events.next() => event,
             _ = tokio::signal::ctrl_c() => break,
         };
         match event {
             Some(Ok(event)) => {
-                outcome = quiet_when_closed(write_event(&event, style, &mut out));
+                outcome = quiet_on_broken_pipe(write_event(&event, style, &mut out));
                 left = left.map(|left| left - 1);
             }
             Some(Err(error)) if error.is_retriable() => crate::output::notice(&error.to_string()),
@@ -116,7 +119,7 @@ async fn as_member(
             None => break,
         }
     }
-    let flushed = quiet_when_closed(out.flush());
+    let flushed = quiet_on_broken_pipe(out.flush());
     // Closing commits the offsets, so skip it if a record may not have been printed.
     if outcome.is_ok() && flushed.is_ok() {
         events.close().await;
@@ -125,18 +128,18 @@ async fn as_member(
 }
 
 /// Writes the heading row if the output is a table.
-fn head(style: &Style, out: &mut impl Write) -> Result<(), Failure> {
+fn write_heading(style: &Style, out: &mut impl Write) -> Result<(), Failure> {
     match style {
         Style::Table => {
             let time = "TIMESTAMP";
-            quiet_when_closed(writeln!(out, "PARTITION  OFFSET      {time:<24}  KEY  VALUE"))
+            quiet_on_broken_pipe(writeln!(out, "PARTITION  OFFSET      {time:<24}  KEY  VALUE"))
         }
         Style::Template(_) | Style::Json | Style::Yaml => Ok(()),
     }
 }
 
 /// Splits the values of `-o` into a start position and an output format.
-fn choose(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Failure> {
+fn split_output_option(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Failure> {
     let (mut position, mut format) = (None, None);
     for value in values {
         let twice = match *value {
@@ -145,7 +148,7 @@ fn choose(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Fai
         };
         if twice {
             return Err(Failure::usage("-o was given two positions or two formats")
-                .mend("give at most one of each, for example '-o end -o json'"));
+                .hint("give at most one of each, for example '-o end -o json'"));
         }
     }
     Ok((position.unwrap_or(Position::Start), format))
@@ -165,25 +168,25 @@ fn style(format: Option<Format>, template: Option<&str>) -> Result<Style, Failur
 }
 
 /// The hint for an offset outside a partition's range.
-const OUT_OF_RANGE: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
+const OUT_OF_RANGE_HINT: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
 
 /// The start of each partition and, without `--follow`, its end.
 #[derive(Debug, Default)]
-struct Begun {
+struct ReadRange {
     /// The start position of each partition.
     starts: BTreeMap<u32, Start>,
     /// The high watermark of each partition that has records to read.
     ends: BTreeMap<u32, i64>,
 }
 
-async fn begin(
+async fn resolve_range(
     admin: &Admin,
     topic: &str,
     partitions: &[u32],
     position: Position,
     follow: bool,
-) -> Result<Begun, Failure> {
-    let looks = partitions.iter().map(|&partition| async move {
+) -> Result<ReadRange, Failure> {
+    let lookups = partitions.iter().map(|&partition| async move {
         let options = |start| FetchOptions { start, records_max: 1, ..FetchOptions::default() };
         let start = match position {
             Position::BeforeEnd(count) => {
@@ -199,27 +202,27 @@ async fn begin(
         // from a deposed leader.
         let end = admin.fetch(topic, partition, options(Start::Latest)).await?.next_offset;
         let fetched = admin.fetch(topic, partition, options(start)).await?;
-        let some = fetched.events.first().is_some_and(|event| event.offset < end);
-        Ok::<_, Failure>((partition, start, some.then_some(end)))
+        let has_records = fetched.events.first().is_some_and(|event| event.offset < end);
+        Ok::<_, Failure>((partition, start, has_records.then_some(end)))
     });
-    let mut begun = Begun::default();
-    for (partition, start, end) in try_join_all(looks).await? {
-        begun.starts.insert(partition, start);
-        begun.ends.extend(end.map(|end| (partition, end)));
+    let mut range = ReadRange::default();
+    for (partition, start, end) in try_join_all(lookups).await? {
+        range.starts.insert(partition, start);
+        range.ends.extend(end.map(|end| (partition, end)));
     }
-    Ok(begun)
+    Ok(range)
 }
 
 /// Decides when to stop reading.
 #[derive(Debug)]
-struct Stop {
+struct StopCondition {
     /// The end offsets of the unfinished partitions; `None` with `--follow`.
     ends: Option<BTreeMap<u32, i64>>,
     /// The number of records left to print, with `-n`.
     left: Option<u64>,
 }
 
-impl Stop {
+impl StopCondition {
     fn reached(&self) -> bool {
         self.left == Some(0) || self.ends.as_ref().is_some_and(BTreeMap::is_empty)
     }
@@ -246,17 +249,17 @@ impl Stop {
 async fn print(
     mut events: Events,
     style: &Style,
-    stop: &mut Stop,
+    stop: &mut StopCondition,
     follow: bool,
 ) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
-    head(style, &mut out)?;
+    write_heading(style, &mut out)?;
     while !stop.reached() {
         // Flush the output before blocking for more records.
         let event = match events.next().now_or_never() {
             Some(event) => event,
             None => {
-                quiet_when_closed(out.flush())?;
+                quiet_on_broken_pipe(out.flush())?;
                 events.next().await
             }
         };
@@ -269,16 +272,16 @@ async fn print(
                 continue;
             }
             Some(Err(error)) => {
-                quiet_when_closed(out.flush())?;
+                quiet_on_broken_pipe(out.flush())?;
                 return Err(error.into());
             }
             None => break,
         };
         if stop.admits(&event) {
-            quiet_when_closed(write_event(&event, style, &mut out))?;
+            quiet_on_broken_pipe(write_event(&event, style, &mut out))?;
         }
     }
-    quiet_when_closed(out.flush())
+    quiet_on_broken_pipe(out.flush())
 }
 
 fn write_event(event: &Event, style: &Style, out: &mut impl Write) -> io::Result<()> {
@@ -286,19 +289,19 @@ fn write_event(event: &Event, style: &Style, out: &mut impl Write) -> io::Result
     match style {
         Style::Template(template) => template.write(event, out),
         Style::Json => {
-            serde_json::to_writer(&mut *out, &RecordShape::from(event))?;
+            serde_json::to_writer(&mut *out, &RecordView::from(event))?;
             out.write_all(b"\n")
         }
         Style::Yaml => {
             out.write_all(b"---\n")?;
-            serde_yaml_ng::to_writer(out, &RecordShape::from(event)).map_err(io::Error::other)
+            serde_yaml_ng::to_writer(out, &RecordView::from(event)).map_err(io::Error::other)
         }
         Style::Table => writeln!(
             out,
             "{:<9}  {:<10}  {:<24}  {}  {}",
             event.partition,
             event.offset,
-            Moment(event.timestamp_ms).to_string(),
+            Timestamp(event.timestamp_ms).to_string(),
             text(event.key.as_deref()),
             text(event.value.as_deref()),
         ),
@@ -322,37 +325,40 @@ mod tests {
     }
 
     #[test]
-    fn reading_stops_when_every_partition_is_at_the_end_it_had() {
-        let mut stop = Stop { ends: Some([(0, 2), (1, 1)].into()), left: None };
+    fn reading_stops_when_every_partition_reaches_its_initial_end() {
+        let mut stop = StopCondition { ends: Some([(0, 2), (1, 1)].into()), left: None };
         assert!(stop.admits(&event(0, 0)) && stop.admits(&event(1, 0)) && !stop.reached());
         assert!(!stop.admits(&event(1, 1)), "written after reading began");
         assert!(stop.admits(&event(0, 1)) && stop.reached());
     }
 
     #[test]
-    fn an_end_that_was_skipped_over_still_ends() {
-        let mut stop = Stop { ends: Some([(0, 2)].into()), left: None };
+    fn reading_stops_when_a_gap_skips_the_end_offset() {
+        let mut stop = StopCondition { ends: Some([(0, 2)].into()), left: None };
         assert!(!stop.admits(&event(0, 5)) && stop.reached());
     }
 
     #[test]
-    fn reading_stops_after_the_number_asked_for() {
-        let mut stop = Stop { ends: None, left: Some(1) };
+    fn reading_stops_after_the_requested_count() {
+        let mut stop = StopCondition { ends: None, left: Some(1) };
         assert!(stop.admits(&event(0, 0)) && stop.reached());
     }
 
     #[test]
-    fn two_positions_or_formats_are_refused() {
+    fn two_positions_or_formats_are_rejected() {
         let position = PositionOrFormat::Position(Position::End);
         let format = PositionOrFormat::Format(Format::Json);
-        assert!(choose(&[position, position]).is_err());
-        assert!(choose(&[format, format]).is_err());
-        assert_eq!(choose(&[format, position]).unwrap(), (Position::End, Some(Format::Json)));
-        assert_eq!(choose(&[]).unwrap(), (Position::Start, None));
+        assert!(split_output_option(&[position, position]).is_err());
+        assert!(split_output_option(&[format, format]).is_err());
+        assert_eq!(
+            split_output_option(&[format, position]).unwrap(),
+            (Position::End, Some(Format::Json))
+        );
+        assert_eq!(split_output_option(&[]).unwrap(), (Position::Start, None));
     }
 
     #[test]
-    fn tables_show_a_dash_for_what_is_absent() {
+    fn tables_show_a_dash_for_a_missing_key() {
         let mut out = Vec::new();
         write_event(&event(3, 7), &Style::Table, &mut out).unwrap();
         let line = "3          7           1970-01-01T00:00:00.000Z  -  v\n";

@@ -27,7 +27,7 @@ pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
 async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
     let mut manifest = Manifest::default();
     let access = access_state(session, admin).await?;
-    for topic in session.within("listing topics", admin.list_topics(false)).await? {
+    for topic in session.with_timeout("listing topics", admin.list_topics(false)).await? {
         let setting = |(key, value)| (key, Setting(Some(value)));
         let entry = TopicEntry {
             partitions: Some(topic.partitions),
@@ -37,10 +37,10 @@ async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
         manifest.topics.insert(topic.name, entry);
     }
     add_users_and_rules(&mut manifest, &access)?;
-    for quota in session.within("listing quotas", admin.quotas()).await? {
+    for quota in session.with_timeout("listing quotas", admin.quotas()).await? {
         add_quota(&mut manifest, quota);
     }
-    let (auth, _) = session.within("reading the authorization state", admin.auth()).await?;
+    let (auth, _) = session.with_timeout("reading the authorization state", admin.auth()).await?;
     // Omit `open`: it is the default for a new cluster, and applying it would turn authorization
     // off on an existing one.
     manifest.auth = (auth != Auth::Open).then(|| auth.into());
@@ -57,8 +57,8 @@ fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) -> Result<
         let may: Vec<&Right> = user.rights.iter().filter(is_exact).collect();
         let is_incomplete = !user.other_rights.is_empty() || may.len() < user.rights.len();
         if is_incomplete && !access.has_acl_service {
-            let doing = format!("exporting the rules of user {}", printable(&user.name));
-            return Err(acl::unsupported().context(&doing));
+            let context = format!("exporting the rules of user {}", printable(&user.name));
+            return Err(acl::unsupported().context(&context));
         }
         for acl in may.iter().flat_map(|right| right.acls(&user.name)) {
             remaining.remove(&acl);

@@ -12,13 +12,14 @@ use crate::failure::{Exit, Failure};
 use crate::output::{
     self, Format, confirm, human_duration_ms, list, notice, or_dash, or_unknown, table,
 };
-use crate::shapes::{GroupListShape, GroupShape, LagShape, MovedShape, ResetShape};
+use crate::views::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 
-pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
-    match verb {
+pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Failure> {
+    match subcommand {
         Group::List { out } => {
             let admin = session.connect().await?.admin();
-            let listed = session.within("listing groups", admin.list_available_groups()).await?;
+            let listed =
+                session.with_timeout("listing groups", admin.list_available_groups()).await?;
             let format = session.format(out);
             // Print a partial list only as a table. A user sees the error below it, but a script
             // could mistake the list for a complete one.
@@ -30,9 +31,9 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
         }
         Group::Describe { name, out } => {
             let admin = session.connect().await?.admin();
-            let doing = format!("describing group '{name}'");
-            let group = session.within(&doing, admin.describe_group(&name)).await?;
-            output::show(session.format(out), &GroupShape::from(group), describe)
+            let context = format!("describing group '{name}'");
+            let group = session.with_timeout(&context, admin.describe_group(&name)).await?;
+            output::show(session.format(out), &GroupView::from(group), describe)
         }
         Group::Lag { name, out } => {
             let admin = session.connect().await?.admin();
@@ -42,9 +43,9 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
         Group::Delete { name, wait } => {
             confirm(session.yes, &format!("deletes group '{name}' and its committed offsets"))?;
             let admin = session.connect().await?.admin();
-            let doing = format!("deleting group '{name}'");
+            let context = format!("deleting group '{name}'");
             let delete = async || Ok(admin.delete_group(&name).await?);
-            once_empty(session, &admin, &name, wait, &doing, delete).await?;
+            once_empty(session, &admin, &name, wait, &context, delete).await?;
             notice(&format!("deleted group {name}"));
             Ok(())
         }
@@ -52,40 +53,40 @@ pub(crate) async fn run(session: &Session, verb: Group) -> Result<(), Failure> {
 }
 
 /// Returns the lag of every partition of a group, waiting up to the timeout for missing leaders.
-async fn complete_lag(session: &Session, admin: &Admin, name: &str) -> Result<LagShape, Failure> {
-    let doing = format!("reading the lag of group '{name}'");
+async fn complete_lag(session: &Session, admin: &Admin, name: &str) -> Result<LagView, Failure> {
+    let context = format!("reading the lag of group '{name}'");
     let deadline = env::now() + session.timeout;
     loop {
-        let group = session.within(&doing, admin.describe_group(name)).await?;
-        if let Some(lag) = LagShape::complete(&group) {
+        let group = session.with_timeout(&context, admin.describe_group(name)).await?;
+        if let Some(lag) = LagView::complete(&group) {
             return Ok(lag);
         }
-        if env::now() + POLL >= deadline {
+        if env::now() + POLL_INTERVAL >= deadline {
             let unknown = group.partitions.iter().filter(|it| it.known_lag().is_none());
             let unknown: Vec<_> =
                 unknown.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
-            let what = format!("{doing}: no leader responded for {}", unknown.join(", "));
-            return Err(Failure::new(Exit::TimedOut, what)
-                .mend("'broker-cli group describe' shows the lag of the other partitions"));
+            let message = format!("{context}: no leader responded for {}", unknown.join(", "));
+            return Err(Failure::new(Exit::TimedOut, message)
+                .hint("'broker-cli group describe' shows the lag of the other partitions"));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let doing = format!("resetting group '{}'", reset.name);
+    let context = format!("resetting group '{}'", reset.name);
     let to = reset.to.start()?;
-    let move_all = async || moves(&admin, &reset, to).await;
-    let moved = once_empty(session, &admin, &reset.name, reset.wait, &doing, move_all).await?;
+    let move_all = async || reset_topics(&admin, &reset, to).await;
+    let moved = once_empty(session, &admin, &reset.name, reset.wait, &context, move_all).await?;
     if !reset.execute {
         notice("nothing was changed; --execute applies it");
     }
-    let shape = ResetShape { group: reset.name, executed: reset.execute, offsets: moved };
-    output::show(session.format(reset.out), &shape, |shape| {
+    let view = ResetView { group: reset.name, executed: reset.execute, offsets: moved };
+    output::show(session.format(reset.out), &view, |view| {
         table(
             &["topic", "partition", "from", "to"],
-            shape.offsets.iter().map(|moved| {
+            view.offsets.iter().map(|moved| {
                 [
                     moved.topic.clone(),
                     moved.partition.to_string(),
@@ -98,7 +99,7 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
 }
 
 /// Interval between attempts while a group still has members, or a partition has no leader.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs an operation that requires an empty group. With `wait`, retries until the members are gone
 /// or the timeout expires.
@@ -107,21 +108,21 @@ async fn once_empty<T>(
     admin: &Admin,
     group: &str,
     wait: bool,
-    doing: &str,
-    act: impl AsyncFn() -> Result<T, Failure>,
+    context: &str,
+    operation: impl AsyncFn() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let deadline = env::now() + session.timeout;
     loop {
-        match session.within(doing, act()).await {
-            Err(why) if why.is(reason::GROUP_NOT_EMPTY) => {
-                if !wait || env::now() + POLL >= deadline {
-                    let members = session.within(doing, admin.describe_group(group)).await;
+        match session.with_timeout(context, operation()).await {
+            Err(failure) if failure.is(reason::GROUP_NOT_EMPTY) => {
+                if !wait || env::now() + POLL_INTERVAL >= deadline {
+                    let members = session.with_timeout(context, admin.describe_group(group)).await;
                     return Err(match members {
-                        Ok(group) => why.mend(how_to_empty(&group.members)),
-                        Err(_) => why,
+                        Ok(group) => failure.hint(how_to_empty(&group.members)),
+                        Err(_) => failure,
                     });
                 }
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             done => return done,
         }
@@ -132,30 +133,34 @@ async fn once_empty<T>(
 /// group until its session expires.
 fn how_to_empty(members: &[GroupMember]) -> String {
     let connected = members.iter().filter(|member| member.is_connected).count();
-    let gone = members.len() - connected;
+    let disconnected = members.len() - connected;
     let wait = "their sessions will expire (after 10 s by default; see groups.session_timeout_ms): try again then, or add --wait --timeout 30s";
-    match (connected, gone) {
+    match (connected, disconnected) {
         (0, 0) => "the last member has just left: try again".to_owned(),
-        (0, gone) => format!("{gone} of its members are disconnected, and {wait}"),
+        (0, disconnected) => format!("{disconnected} of its members are disconnected, and {wait}"),
         (connected, 0) => format!(
             "stop the {connected} connected member(s) that 'broker-cli group describe' lists, or add --wait"
         ),
-        (connected, gone) => format!(
-            "stop the {connected} connected member(s) that 'broker-cli group describe' lists; {gone} more are disconnected, and {wait}"
+        (connected, disconnected) => format!(
+            "stop the {connected} connected member(s) that 'broker-cli group describe' lists; {disconnected} more are disconnected, and {wait}"
         ),
     }
 }
 
 /// Resets the committed offsets, or only previews the reset without `--execute`.
-async fn moves(admin: &Admin, reset: &Reset, to: Start) -> Result<Vec<MovedShape>, Failure> {
+async fn reset_topics(
+    admin: &Admin,
+    reset: &Reset,
+    to: Start,
+) -> Result<Vec<OffsetChangeView>, Failure> {
     let before = admin.group_offsets(&reset.name).await?;
     let topics: BTreeSet<String> = match &reset.topic {
         Some(topic) => BTreeSet::from([topic.clone()]),
         None => before.iter().map(|offset| offset.topic.clone()).collect(),
     };
     if topics.is_empty() {
-        let what = format!("group '{}' has no committed offsets", reset.name);
-        return Err(Failure::new(Exit::NotFound, what).mend(
+        let message = format!("group '{}' has no committed offsets", reset.name);
+        return Err(Failure::new(Exit::NotFound, message).hint(
             "pass --topic to set its first offsets, or check the name with 'broker-cli group list'",
         ));
     }
@@ -168,7 +173,7 @@ async fn moves(admin: &Admin, reset: &Reset, to: Start) -> Result<Vec<MovedShape
         let dry_run = !reset.execute;
         let after =
             admin.reset_group_offsets(&reset.name, &topic, &reset.partitions, to, dry_run).await?;
-        moved.extend(after.into_iter().map(|offset| MovedShape {
+        moved.extend(after.into_iter().map(|offset| OffsetChangeView {
             from: before.get(&(offset.topic.clone(), offset.partition)).copied(),
             topic: offset.topic,
             partition: offset.partition,
@@ -178,7 +183,7 @@ async fn moves(admin: &Admin, reset: &Reset, to: Start) -> Result<Vec<MovedShape
     Ok(moved)
 }
 
-fn summary(groups: &[GroupListShape]) -> String {
+fn summary(groups: &[GroupListView]) -> String {
     table(
         &["group", "state", "members", "coordinator"],
         groups.iter().map(|group| {
@@ -192,13 +197,13 @@ fn summary(groups: &[GroupListShape]) -> String {
     )
 }
 
-fn describe(group: &GroupShape) -> String {
+fn describe(group: &GroupView) -> String {
     // Member IDs are long, so the partition table refers to members by row number.
-    let places: BTreeMap<&str, String> = (1..)
+    let labels: BTreeMap<&str, String> = (1..)
         .zip(&group.members)
-        .map(|(place, member)| (member.member_id.as_str(), format!("#{place}")))
+        .map(|(label, member)| (member.member_id.as_str(), format!("#{label}")))
         .collect();
-    let place = |id: &String| places.get(id.as_str()).cloned().unwrap_or_else(|| id.clone());
+    let label = |id: &String| labels.get(id.as_str()).cloned().unwrap_or_else(|| id.clone());
     let members = table(
         &["", "client", "connected", "partitions", "topics", "member"],
         group.members.iter().map(|member| {
@@ -207,7 +212,7 @@ fn describe(group: &GroupShape) -> String {
                 static_id => format!("{} (static id {static_id})", member.member_id),
             };
             [
-                place(&member.member_id),
+                label(&member.member_id),
                 member.client_id.clone(),
                 if member.connected { "yes" } else { "no" }.to_owned(),
                 member.partitions.to_string(),
@@ -222,12 +227,12 @@ fn describe(group: &GroupShape) -> String {
             [
                 partition.topic.clone(),
                 partition.partition.to_string(),
-                or_dash(partition.member_id.as_ref().map(place)),
+                or_dash(partition.member_id.as_ref().map(label)),
                 or_dash(partition.committed_offset),
                 or_unknown(partition.log_start_offset),
                 or_unknown(partition.high_watermark),
                 or_unknown(partition.lag),
-                behind(partition.lag_ms),
+                format_lag_ms(partition.lag_ms),
                 partition.status.clone(),
             ]
         }),
@@ -239,7 +244,7 @@ fn describe(group: &GroupShape) -> String {
     )
 }
 
-fn lag(lag: &LagShape) -> String {
+fn lag(lag: &LagView) -> String {
     let partitions = table(
         &["topic", "partition", "committed", "to", "lag", "behind"],
         lag.partitions.iter().map(|partition| {
@@ -249,15 +254,15 @@ fn lag(lag: &LagShape) -> String {
                 or_dash(partition.committed_offset),
                 partition.high_watermark.to_string(),
                 partition.lag.to_string(),
-                behind(partition.lag_ms),
+                format_lag_ms(partition.lag_ms),
             ]
         }),
     );
-    let time = lag.lag_ms.map(|ms| format!(", {}", behind(Some(ms)))).unwrap_or_default();
+    let time = lag.lag_ms.map(|ms| format!(", {}", format_lag_ms(Some(ms)))).unwrap_or_default();
     format!("{partitions}\ntotal: {} records{time} behind\n", lag.lag)
 }
 
-fn behind(lag_ms: Option<i64>) -> String {
+fn format_lag_ms(lag_ms: Option<i64>) -> String {
     or_dash(lag_ms.map(|ms| human_duration_ms(u64::try_from(ms).unwrap_or(0))))
 }
 
@@ -266,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_for_a_member_that_was_killed_is_told_for_how_long() {
+    fn hint_for_a_killed_member_mentions_the_session_timeout() {
         let member = |is_connected| GroupMember {
             member_id: "m".into(),
             static_id: String::new(),

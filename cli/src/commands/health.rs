@@ -13,26 +13,26 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 
 use super::Session;
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output;
-use crate::shapes::HealthShape;
+use crate::views::HealthView;
 
 /// The interval between checks with `--wait`.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a problem that needs an operator must persist before `--wait` gives up. A partition can
 /// briefly appear lost while its replicas move.
-const IN_VAIN_MIN: Duration = Duration::from_secs(10);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to accept a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-const ASKING: &str = "checking the cluster's health";
+const HEALTH_CONTEXT: &str = "checking the cluster's health";
 
 /// What `cluster health --without` prints.
 #[derive(Debug, Serialize)]
-struct WithoutShape {
+struct NodeStopView {
     node: u64,
     safe: bool,
     problems: Vec<String>,
@@ -44,7 +44,7 @@ struct Attempt {
     /// Nodes whose advertised address cannot be reached. Only tried once nothing else is wrong.
     unreachable: Vec<String>,
     /// The summary to print; only present if the check of the whole cluster passed.
-    summary: Option<HealthShape>,
+    summary: Option<HealthView>,
 }
 
 impl Attempt {
@@ -63,7 +63,7 @@ impl Attempt {
 }
 
 /// Prints the cluster's health. With `wait`, first runs [`wait_until_safe`].
-pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<(), Failure> {
+pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
     let health =
         if wait { awaited_health(session).await? } else { current_health(session).await? };
     output::show(session.format(out), &health, |health| {
@@ -83,7 +83,7 @@ pub(crate) async fn health(session: &Session, wait: bool, out: Out) -> Result<()
     if health.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
-async fn current_health(session: &Session) -> Result<HealthShape, Failure> {
+async fn current_health(session: &Session) -> Result<HealthView, Failure> {
     let admin = session.connect().await?.admin();
     let mut health = summary(session, &admin).await?;
     // A broker of the first release has no notices.
@@ -99,7 +99,7 @@ async fn current_health(session: &Session) -> Result<HealthShape, Failure> {
 
 /// Waits for the cluster to be healthy, and reports the result of the last attempt. An additional
 /// check could fail before the timeout has expired.
-async fn awaited_health(session: &Session) -> Result<HealthShape, Failure> {
+async fn awaited_health(session: &Session) -> Result<HealthView, Failure> {
     let last = wait_until_safe(session, None).await?;
     let (healthy, problems) = (last.is_safe(), last.problems());
     let counts = match last.summary {
@@ -107,11 +107,11 @@ async fn awaited_health(session: &Session) -> Result<HealthShape, Failure> {
         None => summary(session, &session.connect().await?.admin()).await?,
     };
     let HealthCheck { in_progress, notices, .. } = last.check;
-    Ok(HealthShape { healthy, problems, in_progress, notices, ..counts })
+    Ok(HealthView { healthy, problems, in_progress, notices, ..counts })
 }
 
-async fn summary(session: &Session, admin: &Admin) -> Result<HealthShape, Failure> {
-    Ok(session.within(ASKING, admin.health()).await?.into())
+async fn summary(session: &Session, admin: &Admin) -> Result<HealthView, Failure> {
+    Ok(session.with_timeout(HEALTH_CONTEXT, admin.health()).await?.into())
 }
 
 /// Describes each live node that cannot be reached at its advertised address.
@@ -120,23 +120,23 @@ async fn unreachable_nodes(
     admin: &Admin,
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
-    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     // Through the admin socket, all nodes are listed with that socket's address, so skip them.
-    let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
-    let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_told(&node.address));
-    let looks = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
-        let connected = tokio::time::timeout(CONNECT_MAX, TcpStream::connect(&node.address)).await;
+    let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
+    let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_advertised(&node.address));
+    let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.address)).await;
         let why = match connected {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {CONNECT_MAX:?}"),
+            Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
         };
         Some(format!(
             "node {} advertises {} to clients, which cannot be reached from here ({why}): check its listen.advertise",
             node.id, node.address
         ))
     });
-    Ok(futures::future::join_all(looks).await.into_iter().flatten().collect())
+    Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }
 
 /// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_safe`].
@@ -144,18 +144,18 @@ pub(crate) async fn without(
     session: &Session,
     node: u64,
     wait: bool,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
     let last = match wait {
         true => wait_until_safe(session, Some(node)).await?,
         false => attempt(session, Some(node)).await?,
     };
-    let shape = WithoutShape { node, safe: last.is_safe(), problems: last.problems() };
-    output::show(session.format(out), &shape, |shape| match shape.safe {
+    let view = NodeStopView { node, safe: last.is_safe(), problems: last.problems() };
+    output::show(session.format(out), &view, |view| match view.safe {
         true => format!("node {node} may be stopped\n"),
-        false => format!("node {node} may not be stopped now\n{}", lines(&shape.problems)),
+        false => format!("node {node} may not be stopped now\n{}", lines(&view.problems)),
     })?;
-    if shape.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
+    if view.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
 /// Repeats the check until it passes, the timeout expires, or a problem needs an operator. Returns
@@ -163,16 +163,16 @@ pub(crate) async fn without(
 async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
-    let mut in_vain_since = None;
+    let mut stuck_since = None;
     let last = loop {
         let last = attempt(session, without).await;
-        in_vain_since = match &last {
-            Ok(last) if last.needs_operator() => in_vain_since.or_else(|| Some(env::now())),
+        stuck_since = match &last {
+            Ok(last) if last.needs_operator() => stuck_since.or_else(|| Some(env::now())),
             _ => None,
         };
-        let is_in_vain = in_vain_since.is_some_and(|since| env::now() >= since + IN_VAIN_MIN);
+        let is_stuck = stuck_since.is_some_and(|since| env::now() >= since + STUCK_TIMEOUT);
         let is_over = match &last {
-            Ok(last) => last.is_safe() || is_in_vain,
+            Ok(last) => last.is_safe() || is_stuck,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
         if is_over || env::now() >= deadline {
@@ -186,7 +186,7 @@ async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Atte
             });
             spinner.tick();
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     if let Some(spinner) = spinner {
         spinner.finish_and_clear();
@@ -199,9 +199,9 @@ async fn attempt(session: &Session, without: Option<u64>) -> Result<Attempt, Fai
     let check = match admin.check_health(without).await {
         // The first release has no `CheckHealth` RPC.
         Err(error) if error.reason() == reason::UNIMPLEMENTED && without.is_none() => {
-            session.within(ASKING, older(&admin)).await?
+            session.with_timeout(HEALTH_CONTEXT, legacy_check(&admin)).await?
         }
-        checked => session.within(ASKING, std::future::ready(checked)).await?,
+        checked => session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await?,
     };
     if !check.is_safe || without.is_some() {
         return Ok(Attempt { check, unreachable: Vec::new(), summary: None });
@@ -210,7 +210,7 @@ async fn attempt(session: &Session, without: Option<u64>) -> Result<Attempt, Fai
     Ok(Attempt { check, unreachable: unreachable_nodes(session, &admin, &[]).await?, summary })
 }
 
-async fn older(admin: &Admin) -> Result<HealthCheck, highwater_client::AdminError> {
+async fn legacy_check(admin: &Admin) -> Result<HealthCheck, highwater_client::AdminError> {
     Ok(admin.health().await?.into())
 }
 

@@ -12,7 +12,7 @@ use self::report::Report;
 use self::tally::Tally;
 use super::Session;
 use crate::acl;
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::failure::Failure;
 use crate::output::{self, notice};
 
@@ -24,9 +24,9 @@ pub(super) async fn run(
     session: &Session,
     admin: &Admin,
     since_ms: Option<i64>,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
-    let unflushed = session.within("flushing the audit log", admin.flush_audit()).await?;
+    let unflushed = session.with_timeout("flushing the audit log", admin.flush_audit()).await?;
     // Also brings the node's metadata up to date, so that it knows a topic that was just created.
     super::acl::list(session, admin).await?;
     let tally = read_audit_log(session, admin, since_ms).await?;
@@ -35,7 +35,7 @@ pub(super) async fn run(
     let mut decisions = BTreeMap::new();
     for checks in checks.chunks(CHECKS_PER_CALL) {
         let checked = async { admin.check_acls(checks).await.map_err(acl::failure) };
-        let checked = session.within("evaluating the rules", checked).await?;
+        let checked = session.with_timeout("evaluating the rules", checked).await?;
         decisions.extend(checks.iter().cloned().zip(checked));
     }
 
@@ -45,7 +45,8 @@ pub(super) async fn run(
             .iter()
             .map(|(node, why)| format!("the latest records of node {node} may be missing: {why}")),
     );
-    if session.within("reading the authorization state", admin.auth()).await?.0 == Auth::Open {
+    if session.with_timeout("reading the authorization state", admin.auth()).await?.0 == Auth::Open
+    {
         gaps.push("nothing is recorded under 'auth open'; run 'broker-cli auth observe'".into());
     }
     let report = Report::new(&tally, &decisions, gaps);
@@ -67,7 +68,7 @@ async fn read_audit_log(
     loop {
         let fetch = admin.fetch(AUDIT_TOPIC, 0, FetchOptions { start, ..FetchOptions::default() });
         let Fetched { events, next_offset, high_watermark, .. } =
-            match session.within("reading the audit log", fetch).await {
+            match session.with_timeout("reading the audit log", fetch).await {
                 // The topic is created with its first record.
                 Err(failure) if end.is_none() && failure.is(reason::UNKNOWN_TOPIC) => break,
                 fetched => fetched?,

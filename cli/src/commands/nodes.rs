@@ -6,18 +6,18 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 
 use super::Session;
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, list, table};
-use crate::shapes::PlanShape;
+use crate::views::PlanView;
 
 /// The interval between checks with `--wait`.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.within("listing nodes", admin.cluster_info()).await?;
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     let known = cluster.nodes.iter().find(|known| known.id == node);
     if known.is_some_and(|known| known.state == highwater_client::NodeState::Active) {
         output::confirm(
@@ -25,7 +25,7 @@ pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
             &format!("discards the replicas in the lost data directory of node {node}"),
         )?;
     }
-    session.within(&format!("admitting node {node}"), admin.add_node(node)).await?;
+    session.with_timeout(&format!("admitting node {node}"), admin.add_node(node)).await?;
     output::notice(&match known {
         Some(known) if known.state == highwater_client::NodeState::Draining => {
             format!(
@@ -43,7 +43,7 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
         &format!("moves all replicas off node {node} and removes it permanently"),
     )?;
     let admin = session.connect().await?.admin();
-    session.within(&format!("removing node {node}"), admin.remove_node(node)).await?;
+    session.with_timeout(&format!("removing node {node}"), admin.remove_node(node)).await?;
     if !wait {
         output::notice("removal started; 'cluster members' and 'cluster health' show its progress");
         return Ok(());
@@ -51,7 +51,7 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     loop {
-        let cluster = session.within("listing nodes", admin.cluster_info()).await?;
+        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
         let left = cluster.nodes.iter().find(|known| known.id == node);
         let Some(left) = left else {
             if let Some(spinner) = spinner {
@@ -60,9 +60,9 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
             output::notice(&format!("node {node} has left; its process can be stopped"));
             return Ok(());
         };
-        if env::now() + POLL >= deadline {
-            let what = format!("node {node} still has {} replicas", left.replicas);
-            return Err(Failure::new(Exit::TimedOut, what).mend(
+        if env::now() + POLL_INTERVAL >= deadline {
+            let message = format!("node {node} still has {} replicas", left.replicas);
+            return Err(Failure::new(Exit::TimedOut, message).hint(
                 "the removal continues in the background; 'broker-cli cluster health' shows its progress",
             ));
         }
@@ -70,30 +70,34 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
             spinner.set_message(format!("{} replicas left to move", left.replicas));
             spinner.tick();
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-pub(crate) async fn rebalance(session: &Session, execute: bool, out: Out) -> Result<(), Failure> {
+pub(crate) async fn rebalance(
+    session: &Session,
+    execute: bool,
+    out: OutputArgs,
+) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let plan = session.within("planning", admin.rebalance(execute)).await?;
-    let shape = PlanShape::from(plan);
-    output::show(session.format(out), &shape, |plan| match plan.moves.is_empty() {
+    let plan = session.with_timeout("planning", admin.rebalance(execute)).await?;
+    let view = PlanView::from(plan);
+    output::show(session.format(out), &view, |plan| match plan.moves.is_empty() {
         true => "already balanced, nothing to move\n".to_owned(),
         false => plan_table(plan),
     })?;
     if execute {
-        let (started, planned) = (shape.started, shape.moves.len());
+        let (started, planned) = (view.started, view.moves.len());
         output::notice(&format!(
             "{started} of {planned} moves started; 'cluster health' shows their progress"
         ));
-    } else if !shape.moves.is_empty() {
+    } else if !view.moves.is_empty() {
         output::notice("nothing has moved; add --execute to start the moves");
     }
     Ok(())
 }
 
-fn plan_table(plan: &PlanShape) -> String {
+fn plan_table(plan: &PlanView) -> String {
     table(
         &["topic", "partition", "from", "to"],
         plan.moves.iter().map(|planned| {

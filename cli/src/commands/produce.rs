@@ -17,34 +17,34 @@ use indicatif::ProgressBar;
 use tokio::io::BufReader;
 use tokio::time::Instant;
 
-use super::{Session, obstacles};
+use super::{Session, diagnosis};
 use crate::args::{Input, Produce};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::input::Lines;
-use crate::output::{Format, notice, quiet_when_closed};
-use crate::shapes::AckShape;
-use records::{Form, Records};
+use crate::output::{Format, notice, quiet_on_broken_pipe};
+use crate::views::AckView;
+use records::{LineFormat, RecordParser};
 
 /// The maximum number of unacknowledged records.
 const UNACKNOWLEDGED_MAX: usize = 10_000;
 /// The minimum delivery timeout for records after the first.
-const DELIVERY_MIN: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failure> {
     if let Some(text) = produce.misplaced.first() {
         let topic = &produce.topic;
-        let what =
+        let message =
             format!("records come from standard input, not from the command line ('{text}')");
         return Err(
-            Failure::usage(what).mend(format!("echo 'the record' | broker-cli produce {topic}"))
+            Failure::usage(message).hint(format!("echo 'the record' | broker-cli produce {topic}"))
         );
     }
     let format = session.format(produce.out);
     let records = records(&produce)?;
     let client = session.connect().await?;
     // Fail immediately, with exit code 3, if the topic does not exist.
-    session.within("looking up the topic", client.admin().get_topic(&produce.topic)).await?;
+    session.with_timeout("looking up the topic", client.admin().get_topic(&produce.topic)).await?;
     let mut builder = client
         .producer(&produce.topic)
         .acks(produce.acks)
@@ -54,79 +54,83 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     if let Some(partition) = produce.partition {
         builder = builder.partition(partition);
     }
-    let patience = session.timeout.saturating_sub(obstacles::LOOK_MAX).max(session.timeout / 2);
+    let stall_timeout =
+        session.timeout.saturating_sub(diagnosis::DIAGNOSIS_TIMEOUT).max(session.timeout / 2);
     // The first record has a short delivery timeout, so that the client reports its own, more
     // specific error within `--timeout`. Later records may take longer while acknowledgements keep
     // arriving.
-    let first = builder.clone().delivery_timeout(patience.mul_f32(0.9)).build();
-    let producer = builder.delivery_timeout(session.timeout.max(DELIVERY_MIN)).build();
-    let mut publishing = Publishing {
+    let first = builder.clone().delivery_timeout(stall_timeout.mul_f32(0.9)).build();
+    let producer = builder.delivery_timeout(session.timeout.max(DELIVERY_TIMEOUT_MIN)).build();
+    let mut publisher = Publisher {
         first: &first,
         producer: &producer,
         records: &records,
         report: Report::new(&produce.topic, format),
-        patience,
+        stall_timeout,
         blank: None,
-        heard: 0,
+        last_completed: 0,
         failed: None,
-        written_behind: 0,
-        no_text: 0,
+        written_after_failure: 0,
+        non_utf8_lines: 0,
     };
-    let done = publishing.run().await;
-    publishing.report.finish();
+    let done = publisher.run().await;
+    publisher.report.finish();
     done?;
-    match publishing.failure() {
+    match publisher.failure() {
         None => Ok(producer.close().await?),
-        Some((why, is_stall)) => {
-            let is_late = is_stall || why.is(reason::TIMEOUT) || why.is(reason::OUTCOME_UNKNOWN);
-            Err(if is_late { obstacles::explained(&client, why).await } else { why })
+        Some((error, is_stall)) => {
+            let is_late =
+                is_stall || error.is(reason::TIMEOUT) || error.is(reason::OUTCOME_UNKNOWN);
+            Err(if is_late { diagnosis::diagnose(&client, error).await } else { error })
         }
     }
 }
 
-fn records(produce: &Produce) -> Result<Records, Failure> {
-    let form = match (produce.input, &produce.key_separator) {
-        (Input::Json, _) => Form::Json,
-        (Input::Lines, None) => Form::Value { key: produce.key.clone().map(Into::into) },
+fn records(produce: &Produce) -> Result<RecordParser, Failure> {
+    let line_format = match (produce.input, &produce.key_separator) {
+        (Input::Json, _) => LineFormat::Json,
+        (Input::Lines, None) => LineFormat::Value { key: produce.key.clone().map(Into::into) },
         (Input::Lines, Some(text)) if text.is_empty() => {
             return Err(Failure::usage("--key-separator is empty"));
         }
-        (Input::Lines, Some(text)) => Form::KeyAndValue { separator: text.replace("\\t", "\t") },
+        (Input::Lines, Some(text)) => {
+            LineFormat::KeyAndValue { separator: text.replace("\\t", "\t") }
+        }
     };
     let headers = produce.headers.iter().map(|(key, value)| Header::new(key, value.clone()));
-    Ok(Records { form, headers: headers.collect() })
+    Ok(RecordParser { line_format, headers: headers.collect() })
 }
 
 /// The first line that was not written.
 #[derive(Debug)]
-struct Failed {
+struct FailedLine {
     line: u64,
-    why: Failure,
+    error: Failure,
     /// Whether the line timed out without any response.
     is_stall: bool,
 }
 
 /// Sends lines until one fails, then waits for those in flight so that the report is accurate.
-struct Publishing<'a> {
+struct Publisher<'a> {
     /// Sends the first record, which must be acknowledged before the second is read.
     first: &'a Producer,
     producer: &'a Producer,
-    records: &'a Records,
+    records: &'a RecordParser,
     report: Report,
     /// How long to wait without any acknowledgement before giving up.
-    patience: Duration,
+    stall_timeout: Duration,
     /// The number of the first blank line in key-value input. It is an error if a record follows.
     blank: Option<u64>,
     /// The last line that was acknowledged or rejected.
-    heard: u64,
-    failed: Option<Failed>,
+    last_completed: u64,
+    failed: Option<FailedLine>,
     /// The number of lines after the failed one that were written anyway.
-    written_behind: u64,
+    written_after_failure: u64,
     /// The number of lines that are not valid UTF-8: binary data, or text in another encoding.
-    no_text: u64,
+    non_utf8_lines: u64,
 }
 
-impl Publishing<'_> {
+impl Publisher<'_> {
     async fn run(&mut self) -> Result<(), Failure> {
         let mut lines = Lines::new(BufReader::with_capacity(1 << 16, tokio::io::stdin()));
         let (first, others) = (self.first, self.producer);
@@ -137,11 +141,11 @@ impl Publishing<'_> {
         // The current `send` call, which blocks while too much data is in flight.
         let mut sending = pin!(Fuse::terminated());
         let mut tickets = FuturesOrdered::new();
-        let mut stalled = pin!(tokio::time::sleep(self.patience));
+        let mut stalled = pin!(tokio::time::sleep(self.stall_timeout));
         let mut at_end = false;
         loop {
             let is_waiting = !tickets.is_empty() || !sending.is_terminated();
-            let is_first = self.heard == 0;
+            let is_first = self.last_completed == 0;
             let may_read = !at_end
                 && self.failed.is_none()
                 && sending.is_terminated()
@@ -150,17 +154,17 @@ impl Publishing<'_> {
                 biased;
                 Some((line, outcome)) = tickets.next(), if !tickets.is_empty() => {
                     stalled.as_mut().reset(self.next_stall());
-                    self.hear(line, outcome)?;
+                    self.handle_result(line, outcome)?;
                 }
                 (line, admitted) = &mut sending, if !sending.is_terminated() => match admitted {
-                    Ok(ticket) => tickets.push_back(heard(line, ticket)),
-                    Err(error) => self.fail(line, Failure::from(error).context(&at(line))),
+                    Ok(ticket) => tickets.push_back(with_line(line, ticket)),
+                    Err(error) => self.fail(line, Failure::from(error).context(&line_label(line))),
                 },
                 line = lines.next(), if may_read => match line {
                     Ok(None) => at_end = true,
                     Err(error) => {
                         let line = lines.number();
-                        self.fail(line, Failure::from(error).context(&at(line)));
+                        self.fail(line, Failure::from(error).context(&line_label(line)));
                     }
                     Ok(Some(line)) => {
                         let number = lines.number();
@@ -182,108 +186,111 @@ impl Publishing<'_> {
                 else => break,
             }
         }
-        if self.no_text > 0 {
+        if self.non_utf8_lines > 0 {
             notice(&format!(
                 "{} not in UTF-8, published as raw bytes: if the input is text, save it as UTF-8",
-                counted(self.no_text)
+                format_line_count(self.non_utf8_lines)
             ));
         }
-        if lines.has_only_returns() {
+        if lines.has_cr_line_endings() {
             notice(
                 "the input has carriage returns and no line feed, and was written as one record: if they are line endings, pipe it through tr '\\r' '\\n'",
             );
         }
-        if lines.marks_within() > 0 {
+        if lines.embedded_boms() > 0 {
             notice(&format!(
                 "{} after the first started with a byte order mark, which was kept in the record: the input may be several concatenated files",
-                counted(lines.marks_within())
+                format_line_count(lines.embedded_boms())
             ));
         }
         Ok(())
     }
 
     fn next_stall(&self) -> Instant {
-        Instant::from_std(env::now()) + self.patience
+        Instant::from_std(env::now()) + self.stall_timeout
     }
 
     /// Converts a line to a record. Returns `None` for a skipped or invalid line.
     fn record(&mut self, number: u64, line: Vec<u8>) -> Option<Record> {
         if self.records.is_blank(&line) {
-            if matches!(self.records.form, Form::KeyAndValue { .. }) {
+            if matches!(self.records.line_format, LineFormat::KeyAndValue { .. }) {
                 self.blank.get_or_insert(number);
             }
             return None;
         }
-        self.no_text += u64::from(std::str::from_utf8(&line).is_err());
+        self.non_utf8_lines += u64::from(std::str::from_utf8(&line).is_err());
         // Trailing blank lines are ignored, but one between key-value lines suggests missing data.
         let record = match self.blank {
             Some(blank) => Err((blank, "is empty".to_owned())),
-            None => self.records.record(line).map_err(|why| (number, why)),
+            None => self.records.record(line).map_err(|error| (number, error)),
         };
         record
-            .map_err(|(line, why)| self.fail(line, Failure::usage(format!("{} {why}", at(line)))))
+            .map_err(|(line, error)| {
+                self.fail(line, Failure::usage(format!("{} {error}", line_label(line))))
+            })
             .ok()
     }
 
     /// Handles the acknowledgement or error for a line.
-    fn hear(&mut self, line: u64, outcome: Result<Ack, SendError>) -> Result<(), Failure> {
-        self.heard = line;
+    fn handle_result(&mut self, line: u64, outcome: Result<Ack, SendError>) -> Result<(), Failure> {
+        self.last_completed = line;
         match outcome {
             Ok(ack) => {
-                self.written_behind +=
+                self.written_after_failure +=
                     u64::from(self.failed.as_ref().is_some_and(|failed| failed.line < line));
                 self.report.acknowledged(&ack)
             }
             Err(error) => {
-                self.fail(line, Failure::from(error).context(&at(line)));
+                self.fail(line, Failure::from(error).context(&line_label(line)));
                 Ok(())
             }
         }
     }
 
     /// Records a line's failure, unless an earlier line has failed.
-    fn fail(&mut self, line: u64, why: Failure) {
+    fn fail(&mut self, line: u64, error: Failure) {
         if self.failed.as_ref().is_none_or(|first| line < first.line) {
-            self.failed = Some(Failed { line, why, is_stall: false });
+            self.failed = Some(FailedLine { line, error, is_stall: false });
         }
     }
 
     /// Fails the oldest pending line after the stall timeout.
     fn stall(&mut self) {
-        let line = self.heard + 1;
-        let what = format!("{}: not acknowledged in time, and it may have been written", at(line));
-        let why = Failure::new(Exit::TimedOut, what)
-            .mend("check 'broker-cli cluster health', or try a longer --timeout");
-        self.failed = Some(Failed { line, why, is_stall: true });
+        let line = self.last_completed + 1;
+        let message =
+            format!("{}: not acknowledged in time, and it may have been written", line_label(line));
+        let error = Failure::new(Exit::TimedOut, message)
+            .hint("check 'broker-cli cluster health', or try a longer --timeout");
+        self.failed = Some(FailedLine { line, error, is_stall: true });
     }
 
     /// Takes the first failure, adding a hint on how to resume. The flag is true for a stall.
     fn failure(&mut self) -> Option<(Failure, bool)> {
-        let Failed { line, why, is_stall } = self.failed.take()?;
-        let why = match (self.written_behind, line) {
-            (0, 1) => why,
-            (0, line) => why.and_mend(format!(
+        let FailedLine { line, error, is_stall } = self.failed.take()?;
+        let error = match (self.written_after_failure, line) {
+            (0, 1) => error,
+            (0, line) => error.and_hint(format!(
                 "all earlier lines were written: resume with 'tail -n +{line} FILE'"
             )),
-            (behind, _) => why.and_mend(format!(
-                "all earlier lines were written, and {behind} after it: check with 'broker-cli consume {}'",
+            (written_after, _) => error.and_hint(format!(
+                "all earlier lines were written, and {written_after} after it: check with 'broker-cli consume {}'",
                 self.producer.topic()
             )),
         };
-        Some((why, is_stall))
+        Some((error, is_stall))
     }
 }
 
 /// Awaits a ticket and pairs the result with its line number.
-async fn heard(line: u64, ticket: Ticket) -> (u64, Result<Ack, SendError>) {
+async fn with_line(line: u64, ticket: Ticket) -> (u64, Result<Ack, SendError>) {
     (line, ticket.await)
 }
 
-fn counted(lines: u64) -> String {
+fn format_line_count(lines: u64) -> String {
     format!("{lines} line{}", if lines == 1 { "" } else { "s" })
 }
 
-fn at(line: u64) -> String {
+fn line_label(line: u64) -> String {
     format!("line {line}")
 }
 
@@ -298,8 +305,8 @@ struct Report {
 
 impl Report {
     fn new(topic: &str, format: Format) -> Self {
-        let watched = io::stderr().is_terminal() && !io::stdin().is_terminal();
-        let progress = watched.then(ProgressBar::new_spinner);
+        let shows_progress = io::stderr().is_terminal() && !io::stdin().is_terminal();
+        let progress = shows_progress.then(ProgressBar::new_spinner);
         Self { topic: topic.to_owned(), format, acknowledged: 0, progress }
     }
 
@@ -309,18 +316,18 @@ impl Report {
             progress.set_message(format!("{} records", self.acknowledged));
             progress.inc(1);
         }
-        let shape = AckShape::new(&self.topic, ack);
+        let view = AckView::new(&self.topic, ack);
         let failed =
             |error: &dyn std::fmt::Display| Failure::error(format!("cannot print: {error}"));
         let text = match self.format {
             Format::Table => return Ok(()),
-            Format::Json => serde_json::to_string(&shape).map_err(|error| failed(&error))? + "\n",
+            Format::Json => serde_json::to_string(&view).map_err(|error| failed(&error))? + "\n",
             Format::Yaml => {
-                let yaml = serde_yaml_ng::to_string(&shape).map_err(|error| failed(&error))?;
+                let yaml = serde_yaml_ng::to_string(&view).map_err(|error| failed(&error))?;
                 format!("---\n{yaml}")
             }
         };
-        quiet_when_closed(io::stdout().lock().write_all(text.as_bytes()))
+        quiet_on_broken_pipe(io::stdout().lock().write_all(text.as_bytes()))
     }
 
     fn finish(&self) {

@@ -3,43 +3,47 @@
 
 use std::path::PathBuf;
 
-use crate::args::{Global, Profile as Verb, Proof, Tls};
+use crate::args::{Credentials, Global, Profile as ProfileCommand, Tls};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, table};
 use crate::profile::{Profile, Profiles, file};
-use crate::shapes::ProfileShape;
+use crate::views::ProfileView;
 
-pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<(), Failure> {
+pub(crate) fn run(
+    subcommand: ProfileCommand,
+    global: Global,
+    output: Option<Format>,
+) -> Result<(), Failure> {
     let path = file()?;
     let mut profiles = Profiles::load(&path)?;
-    match verb {
-        Verb::Create { name, servers } => {
+    match subcommand {
+        ProfileCommand::Create { name, servers } => {
             if profiles.profiles.contains_key(&name) {
                 return Err(Failure::error(format!("profile '{name}' already exists"))
-                    .mend(format!("run 'broker-cli profile delete {name}' first")));
+                    .hint(format!("run 'broker-cli profile delete {name}' first")));
             }
             // Store absolute paths, because the profile will be used from other directories.
-            let proof = Proof {
-                api_key_file: global.proof.api_key_file.map(in_full),
-                password_file: global.proof.password_file.map(in_full),
+            let proof = Credentials {
+                api_key_file: global.proof.api_key_file.map(absolute_path),
+                password_file: global.proof.password_file.map(absolute_path),
                 ..global.proof
             };
             let profile = Profile::from(absolute_socket(servers))
                 .with_tls(absolute(global.tls))
-                .with_proof(proof);
+                .with_credentials(proof);
             profile.builder()?;
             profiles.profiles.insert(name.clone(), profile);
             profiles.current.get_or_insert_with(|| name.clone());
             profiles.save(&path)?;
             notice(&format!("created profile {name}"));
         }
-        Verb::Use { name } => {
+        ProfileCommand::Use { name } => {
             profiles.get(&name)?;
             profiles.current = Some(name.clone());
             profiles.save(&path)?;
             notice(&format!("using profile {name}"));
         }
-        Verb::Delete { name } => {
+        ProfileCommand::Delete { name } => {
             if profiles.profiles.remove(&name).is_none() {
                 return Err(Failure::new(
                     Exit::NotFound,
@@ -52,12 +56,12 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
             profiles.save(&path)?;
             notice(&format!("deleted profile {name}"));
         }
-        Verb::List { out } => {
+        ProfileCommand::List { out } => {
             let current = profiles.current.as_deref();
-            let rows: Vec<ProfileShape> = profiles
+            let rows: Vec<ProfileView> = profiles
                 .profiles
                 .iter()
-                .map(|(name, profile)| ProfileShape {
+                .map(|(name, profile)| ProfileView {
                     name: name.clone(),
                     servers: profile.servers.clone(),
                     current: current == Some(name.as_str()),
@@ -80,18 +84,18 @@ pub(crate) fn run(verb: Verb, global: Global, output: Option<Format>) -> Result<
 /// Makes the path of an admin socket absolute; network addresses stay as they are.
 fn absolute_socket(servers: String) -> String {
     let Some(path) = servers.strip_prefix("unix:") else { return servers };
-    format!("unix:{}", in_full(path.strip_prefix("//").unwrap_or(path).into()).display())
+    format!("unix:{}", absolute_path(path.strip_prefix("//").unwrap_or(path).into()).display())
 }
 
 fn absolute(tls: Tls) -> Tls {
     Tls {
-        ca_file: tls.ca_file.map(in_full),
-        cert_file: tls.cert_file.map(in_full),
-        key_file: tls.key_file.map(in_full),
+        ca_file: tls.ca_file.map(absolute_path),
+        cert_file: tls.cert_file.map(absolute_path),
+        key_file: tls.key_file.map(absolute_path),
     }
 }
 
-fn in_full(path: PathBuf) -> PathBuf {
+fn absolute_path(path: PathBuf) -> PathBuf {
     // A path that starts with `~` does not depend on the working directory.
     match path.starts_with("~") || path.as_os_str().is_empty() {
         true => path,

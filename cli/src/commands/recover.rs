@@ -6,19 +6,19 @@ use highwater_client::{Copies, Lost, ReplicaCopy};
 use serde::Serialize;
 
 use super::Session;
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::failure::Failure;
 use crate::output::{self, list, table};
 
 /// What `cluster recover` prints.
 #[derive(Debug, Serialize)]
-struct CopiesShape {
-    copies: Vec<CopyShape>,
+struct CopiesView {
+    copies: Vec<CopyView>,
     silent_nodes: Vec<u64>,
 }
 
 #[derive(Debug, Serialize)]
-struct CopyShape {
+struct CopyView {
     node: u64,
     leader_epoch: u64,
     last_index: u64,
@@ -27,9 +27,9 @@ struct CopyShape {
     damage: String,
 }
 
-impl From<Copies> for CopiesShape {
+impl From<Copies> for CopiesView {
     fn from(copies: Copies) -> Self {
-        let copy = |copy: ReplicaCopy| CopyShape {
+        let copy = |copy: ReplicaCopy| CopyView {
             node: copy.node,
             leader_epoch: copy.leader_epoch,
             last_index: copy.last_index,
@@ -50,7 +50,7 @@ pub(crate) async fn run(
     session: &Session,
     lost: Option<(&str, u32)>,
     from: Option<u64>,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
     let (lost, name) = match lost {
         Some((topic, partition)) => {
@@ -59,12 +59,12 @@ pub(crate) async fn run(
         None => (Lost::Metadata, "the cluster's metadata".to_owned()),
     };
     let admin = session.connect().await?.admin();
-    let doing = format!("looking for copies of {name}");
-    let copies = session.within(&doing, admin.copies(lost)).await?;
+    let context = format!("looking for copies of {name}");
+    let copies = session.with_timeout(&context, admin.copies(lost)).await?;
     let Some(from) = from else { return show(session, out, copies.into()) };
-    output::confirm(session.yes, &question(&name, from, &copies))?;
+    output::confirm(session.yes, &describe_loss(&name, from, &copies))?;
     let recovered =
-        session.within(&format!("recovering {name}"), admin.recover(lost, from)).await?;
+        session.with_timeout(&format!("recovering {name}"), admin.recover(lost, from)).await?;
     output::notice(&format!(
         "{name} was recovered from node {from}; 'cluster health --wait' returns once it is fully replicated"
     ));
@@ -72,7 +72,7 @@ pub(crate) async fn run(
 }
 
 /// Describes, for the confirmation prompt, the data that the recovery may lose.
-fn question(name: &str, from: u64, copies: &Copies) -> String {
+fn describe_loss(name: &str, from: u64, copies: &Copies) -> String {
     let chosen = copies.copies.iter().find(|copy| copy.node == from);
     let rank = |copy: &ReplicaCopy| (copy.leader_epoch, copy.last_index);
     let better: Vec<u64> = copies
@@ -94,7 +94,7 @@ fn question(name: &str, from: u64, copies: &Copies) -> String {
     text
 }
 
-fn show(session: &Session, out: Out, copies: CopiesShape) -> Result<(), Failure> {
+fn show(session: &Session, out: OutputArgs, copies: CopiesView) -> Result<(), Failure> {
     output::show(session.format(out), &copies, |copies| {
         let rows = copies.copies.iter().map(|copy| {
             [

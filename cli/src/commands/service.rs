@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use highwater_client::Instance;
 
 use super::Session;
-use crate::args::{Out, Service};
+use crate::args::{OutputArgs, Service};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, human_duration_ms, or_dash, table};
-use crate::shapes::{ChangeShape, InstanceShape, ServiceShape};
+use crate::views::{ChangeView, InstanceView, ServiceView};
 
-pub(crate) async fn run(session: &Session, verb: Service) -> Result<(), Failure> {
-    match verb {
+pub(crate) async fn run(session: &Session, subcommand: Service) -> Result<(), Failure> {
+    match subcommand {
         Service::List { service, out } => {
             let instances = listed(session, service.as_deref()).await?;
             output::show(session.format(out), &instances, |instances| lines(instances))
@@ -21,28 +21,33 @@ pub(crate) async fn run(session: &Session, verb: Service) -> Result<(), Failure>
         Service::Describe { name, out } => {
             let instances = listed(session, Some(&name)).await?;
             if instances.is_empty() {
-                let what = format!("service '{name}' has no instances");
-                return Err(Failure::new(Exit::NotFound, what)
-                    .mend("'broker-cli service list' shows the registered services"));
+                let message = format!("service '{name}' has no instances");
+                return Err(Failure::new(Exit::NotFound, message)
+                    .hint("'broker-cli service list' shows the registered services"));
             }
-            let shape = ServiceShape { service: name, instances };
-            output::show(session.format(out), &shape, |shape| lines(&shape.instances))
+            let view = ServiceView { service: name, instances };
+            output::show(session.format(out), &view, |view| lines(&view.instances))
         }
         Service::Ask(question) => ask::run(session, question).await,
         Service::Watch { name, count, out } => watch(session, &name, count, out).await,
     }
 }
 
-async fn listed(session: &Session, service: Option<&str>) -> Result<Vec<InstanceShape>, Failure> {
+async fn listed(session: &Session, service: Option<&str>) -> Result<Vec<InstanceView>, Failure> {
     let registry = session.connect().await?.registry();
-    let instances = session.within("listing services", registry.list(service)).await?;
+    let instances = session.with_timeout("listing services", registry.list(service)).await?;
     Ok(instances.iter().map(Into::into).collect())
 }
 
-async fn watch(session: &Session, name: &str, count: Option<u64>, out: Out) -> Result<(), Failure> {
+async fn watch(
+    session: &Session,
+    name: &str,
+    count: Option<u64>,
+    out: OutputArgs,
+) -> Result<(), Failure> {
     let registry = session.connect().await?.registry();
-    let doing = format!("watching service '{name}'");
-    let mut instances = session.within(&doing, registry.watch(name)).await?;
+    let context = format!("watching service '{name}'");
+    let mut instances = session.with_timeout(&context, registry.watch(name)).await?;
     let format = session.format(out);
     let mut left = count.unwrap_or(u64::MAX);
     let mut known = BTreeMap::new();
@@ -67,27 +72,27 @@ async fn watch(session: &Session, name: &str, count: Option<u64>, out: Out) -> R
 }
 
 /// Returns the differences between `known` and `list`, and replaces `known` with `list`.
-fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<ChangeShape> {
+fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<ChangeView> {
     let now: BTreeMap<String, Instance> =
         list.iter().map(|instance| (instance.id.clone(), instance.clone())).collect();
     let before = std::mem::replace(known, now);
-    let shape = |change, instance: &Instance| ChangeShape { change, instance: instance.into() };
+    let view = |change, instance: &Instance| ChangeView { change, instance: instance.into() };
     let gone = before.values().filter(|instance| !known.contains_key(&instance.id));
-    let mut changes: Vec<_> = gone.map(|instance| shape("down", instance)).collect();
+    let mut changes: Vec<_> = gone.map(|instance| view("down", instance)).collect();
     for instance in known.values() {
         match before.get(&instance.id) {
-            None => changes.push(shape("up", instance)),
-            Some(before) if before != instance => changes.push(shape("changed", instance)),
+            None => changes.push(view("up", instance)),
+            Some(before) if before != instance => changes.push(view("changed", instance)),
             Some(_) => {}
         }
     }
     changes
 }
 
-fn print(format: Format, change: &ChangeShape) -> Result<(), Failure> {
+fn print(format: Format, change: &ChangeView) -> Result<(), Failure> {
     let text = match format {
         Format::Table => {
-            let InstanceShape { id, address, attributes, .. } = &change.instance;
+            let InstanceView { id, address, attributes, .. } = &change.instance;
             let address = or_dash(Some(address).filter(|text| !text.is_empty()));
             format!("{} {id} {address} {}\n", change.change, pairs(attributes))
         }
@@ -103,7 +108,7 @@ fn unprintable(error: impl std::fmt::Display) -> Failure {
     Failure::error(format!("cannot print: {error}"))
 }
 
-fn lines(instances: &[InstanceShape]) -> String {
+fn lines(instances: &[InstanceView]) -> String {
     table(
         &["service", "id", "address", "lease", "attributes"],
         instances.iter().map(|instance| {
@@ -131,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn between_two_lists_instances_come_change_and_go() {
+    fn changes_report_added_changed_and_removed_instances() {
         let instance = |id: &str, address: &str| Instance {
             service: "pricing".into(),
             id: id.into(),
@@ -140,16 +145,16 @@ mod tests {
             lease: Duration::from_secs(10),
         };
         let mut known = BTreeMap::new();
-        let mut told = |list: &[Instance]| -> Vec<String> {
+        let mut describe_changes = |list: &[Instance]| -> Vec<String> {
             let changes = changes(&mut known, list);
             changes.iter().map(|it| format!("{} {}", it.change, it.instance.id)).collect()
         };
-        assert_eq!(told(&[instance("a", "1"), instance("b", "1")]), ["up a", "up b"]);
-        assert_eq!(told(&[instance("a", "1"), instance("b", "1")]), [""; 0]);
+        assert_eq!(describe_changes(&[instance("a", "1"), instance("b", "1")]), ["up a", "up b"]);
+        assert_eq!(describe_changes(&[instance("a", "1"), instance("b", "1")]), [""; 0]);
         assert_eq!(
-            told(&[instance("b", "2"), instance("c", "1")]),
+            describe_changes(&[instance("b", "2"), instance("c", "1")]),
             ["down a", "changed b", "up c"]
         );
-        assert_eq!(told(&[]), ["down b", "down c"]);
+        assert_eq!(describe_changes(&[]), ["down b", "down c"]);
     }
 }

@@ -12,14 +12,14 @@ use crate::deletion::{Loss, can_delete, confirm_or_warn, warn_if_unit_is_missing
 use crate::env;
 use crate::failure::Failure;
 use crate::output::{
-    self, confirm, folded, human_bytes, human_setting, is_interactive, list, notice, or_dash,
-    or_unknown, table,
+    self, confirm, human_bytes, human_setting, is_interactive, list, notice, or_dash, or_unknown,
+    table, wrap_words,
 };
-use crate::position::{Moment, Position};
-use crate::shapes::{OptionShape, TopicListShape, TopicShape, TrimShape};
+use crate::position::{Position, Timestamp};
+use crate::views::{OptionView, TopicListView, TopicView, TrimView};
 
-pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
-    match verb {
+pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Failure> {
+    match subcommand {
         Topic::Create { name, partitions, replication_factor, config, out } => {
             config.iter().for_each(|(key, value)| warn_if_unit_is_missing(&name, key, value));
             let topic = NewTopic {
@@ -28,47 +28,49 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
                 replication_factor: replication_factor.unwrap_or(0),
                 config: config.into_iter().collect(),
             };
-            let doing = format!("creating '{name}'");
+            let context = format!("creating '{name}'");
             let wanted = topic.config.clone();
-            let created = session
-                .change(&doing, async |admin: Admin| admin.create_topic(topic.clone()).await);
-            let topic = TopicShape::from(created.await.map_err(at_a_limit)?);
+            let created = session.change_with_retry(&context, async |admin: Admin| {
+                admin.create_topic(topic.clone()).await
+            });
+            let topic = TopicView::from(created.await.map_err(with_limit_hint)?);
             notice(&format!("created topic {name}"));
             notice_differences(wanted, &topic);
             output::show(session.format(out), &topic, summarize)
         }
         Topic::List { internal, out } => {
             let admin = session.connect().await?.admin();
-            let topics = session.within("listing topics", admin.list_topics(internal)).await?;
-            let topics: Vec<TopicListShape> = topics.into_iter().map(Into::into).collect();
+            let topics =
+                session.with_timeout("listing topics", admin.list_topics(internal)).await?;
+            let topics: Vec<TopicListView> = topics.into_iter().map(Into::into).collect();
             output::show(session.format(out), &topics, |topics| summary(topics))
         }
         Topic::Describe { name, out } => {
             let admin = session.connect().await?.admin();
-            let doing = format!("describing '{name}'");
-            let topic = session.within(&doing, admin.get_topic(&name)).await?;
-            output::show(session.format(out), &TopicShape::from(topic), describe)
+            let context = format!("describing '{name}'");
+            let topic = session.with_timeout(&context, admin.get_topic(&name)).await?;
+            output::show(session.format(out), &TopicView::from(topic), describe)
         }
         Topic::Alter { name, config, unset, partitions, out } => {
             let admin = session.connect().await?.admin();
-            let doing = format!("changing '{name}'");
+            let context = format!("changing '{name}'");
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
                 confirm_change(session, &admin, &name, &config, &unset).await?;
                 let changed = admin.update_topic(&name, config.clone(), unset);
-                topic = Some(session.within(&doing, changed).await?);
+                topic = Some(session.with_timeout(&context, changed).await?);
             }
             if let Some(partitions) = partitions {
-                let added = session.change(&doing, async |admin: Admin| {
+                let added = session.change_with_retry(&context, async |admin: Admin| {
                     admin.add_partitions(&name, partitions).await
                 });
-                topic = Some(added.await.map_err(at_a_limit)?);
+                topic = Some(added.await.map_err(with_limit_hint)?);
             }
             let topic = match topic {
                 Some(topic) => topic,
-                None => session.within(&doing, admin.get_topic(&name)).await?,
+                None => session.with_timeout(&context, admin.get_topic(&name)).await?,
             };
-            let topic = TopicShape::from(topic);
+            let topic = TopicView::from(topic);
             notice(&format!("changed topic {name}"));
             notice_differences(config, &topic);
             output::show(session.format(out), &topic, summarize)
@@ -81,7 +83,7 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             let records = records.await?;
             confirm(session.yes, &format!("deletes topic '{name}' with {records}"))?;
             let admin = session.connect().await?.admin();
-            session.within(&format!("deleting '{name}'"), admin.delete_topic(&name)).await?;
+            session.with_timeout(&format!("deleting '{name}'"), admin.delete_topic(&name)).await?;
             notice(&format!("deleted topic {name}"));
             Ok(())
         }
@@ -89,10 +91,12 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             if let Position::TimeMs(time_ms) = to
                 && time_ms > env::wall_ms()
             {
-                let what =
-                    format!("{} is in the future: that would delete every record", Moment(time_ms));
+                let message = format!(
+                    "{} is in the future: that would delete every record",
+                    Timestamp(time_ms)
+                );
                 return Err(
-                    Failure::usage(what).mend("to delete all current records, use '--to end'")
+                    Failure::usage(message).hint("to delete all current records, use '--to end'")
                 );
             }
             let to = to.start()?;
@@ -101,23 +105,23 @@ pub(crate) async fn run(session: &Session, verb: Topic) -> Result<(), Failure> {
             let loss = format!("deletes {records} in partition {partition} of topic '{name}'");
             confirm(session.yes, &loss)?;
             let admin = session.connect().await?.admin();
-            let doing = format!("trimming '{name}'");
-            let trimmed = session.within(&doing, admin.trim(&name, partition, to)).await;
+            let context = format!("trimming '{name}'");
+            let trimmed = session.with_timeout(&context, admin.trim(&name, partition, to)).await;
             let log_start_offset = trimmed.map_err(|why| {
-                why.mend_if(
+                why.hint_if(
                     reason::OFFSET_OUT_OF_RANGE,
                     "'topic describe' shows where the partition begins and ends",
                 )
             })?;
-            let trim = TrimShape { topic: name, partition, log_start_offset };
+            let trim = TrimView { topic: name, partition, log_start_offset };
             output::show(session.format(out), &trim, |trim| {
                 format!("partition {} begins at offset {}\n", trim.partition, trim.log_start_offset)
             })
         }
         Topic::Options { out } => {
             let admin = session.connect().await?.admin();
-            let options = session.within("listing options", admin.topic_options()).await?;
-            let options: Vec<OptionShape> = options.into_iter().map(Into::into).collect();
+            let options = session.with_timeout("listing options", admin.topic_options()).await?;
+            let options: Vec<OptionView> = options.into_iter().map(Into::into).collect();
             output::show(session.format(out), &options, |options| option_table(options))
         }
     }
@@ -137,7 +141,7 @@ async fn confirm_change(
     }
     set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
     let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
-    let deletion = match session.within(&format!("changing '{name}'"), planned).await {
+    let deletion = match session.with_timeout(&format!("changing '{name}'"), planned).await {
         Ok(planned) => planned.deletion,
         // The first release cannot preview changes.
         Err(failure) if failure.is(reason::UNIMPLEMENTED) => None,
@@ -158,7 +162,7 @@ async fn count_for_prompt(
         return Ok("stored records".to_owned());
     }
     let admin = session.connect().await?.admin();
-    let counted = match session.within("counting records", count(&admin)).await {
+    let counted = match session.with_timeout("counting records", count(&admin)).await {
         // Deleting and reading are separate permissions.
         Err(failure) if failure.is(reason::NOT_ALLOWED) => None,
         counted => counted?,
@@ -192,8 +196,8 @@ async fn trimmed_records(
 
 /// Replaces the default `OVERLOADED` hint, because retrying does not help at a topic or partition
 /// limit.
-fn at_a_limit(why: Failure) -> Failure {
-    why.mend_if(
+fn with_limit_hint(why: Failure) -> Failure {
+    why.hint_if(
         reason::OVERLOADED,
         "delete unused topics, or raise the limit in the configuration of every broker",
     )
@@ -201,23 +205,23 @@ fn at_a_limit(why: Failure) -> Failure {
 
 /// Reports settings that were not stored as requested: a value capped at its maximum, or a Kafka
 /// setting that has no effect here.
-fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic: &TopicShape) {
+fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic: &TopicView) {
     for (key, value) in wanted {
         match topic.config.get(&key) {
             None => notice(&format!(
                 "{key} is a Kafka setting that Highwater does not need; it was ignored"
             )),
-            Some(held) => {
-                let numbers = value.parse::<i64>().ok().zip(held.parse::<i64>().ok());
-                if numbers.is_some_and(|(value, held)| value != held) {
-                    notice(&format!("{key} was set to its maximum, {held}, instead of {value}"));
+            Some(stored) => {
+                let numbers = value.parse::<i64>().ok().zip(stored.parse::<i64>().ok());
+                if numbers.is_some_and(|(value, stored)| value != stored) {
+                    notice(&format!("{key} was set to its maximum, {stored}, instead of {value}"));
                 }
             }
         }
     }
 }
 
-fn summary(topics: &[TopicListShape]) -> String {
+fn summary(topics: &[TopicListView]) -> String {
     table(
         &["name", "partitions", "replicas", "configured"],
         topics.iter().map(|topic| {
@@ -237,7 +241,7 @@ fn summary(topics: &[TopicListShape]) -> String {
 const LISTED_MAX: usize = 20;
 
 /// Formats a topic after a change. Above [`LISTED_MAX`], partitions are only counted by state.
-fn summarize(topic: &TopicShape) -> String {
+fn summarize(topic: &TopicView) -> String {
     if topic.partitions.len() <= LISTED_MAX {
         return describe(topic);
     }
@@ -257,14 +261,14 @@ fn summarize(topic: &TopicShape) -> String {
     )
 }
 
-fn settings(topic: &TopicShape) -> String {
+fn settings(topic: &TopicView) -> String {
     table(
         &["key", "value"],
         topic.config.iter().map(|(key, value)| [key.clone(), human_setting(key, value)]),
     )
 }
 
-fn describe(topic: &TopicShape) -> String {
+fn describe(topic: &TopicView) -> String {
     let partitions = table(
         &["partition", "leader", "epoch", "replicas", "in sync", "from", "to", "size", "state"],
         topic.partitions.iter().map(|partition| {
@@ -301,14 +305,14 @@ fn describe(topic: &TopicShape) -> String {
 }
 
 /// Formats each key with its default, description and allowed values, wrapped to 80 columns.
-fn option_table(options: &[OptionShape]) -> String {
+fn option_table(options: &[OptionView]) -> String {
     let mut text = String::new();
     for option in options {
         let default = human_setting(&option.key, &option.default);
         text += &format!("{} = {default}\n", option.key);
-        for line in folded(&option.description, OPTION_COLUMNS)
+        for line in wrap_words(&option.description, OPTION_COLUMNS)
             .into_iter()
-            .chain(folded(&format!("Values: {}", option.bounds), OPTION_COLUMNS))
+            .chain(wrap_words(&format!("Values: {}", option.bounds), OPTION_COLUMNS))
         {
             text += &format!("    {line}\n");
         }
@@ -322,11 +326,11 @@ const OPTION_COLUMNS: usize = 76;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shapes::PartitionShape;
+    use crate::views::PartitionView;
 
     #[test]
-    fn a_topic_of_many_partitions_is_summed_up_after_it_was_created() {
-        let partition = |partition| PartitionShape {
+    fn summary_counts_the_partitions_of_a_large_topic() {
+        let partition = |partition| PartitionView {
             partition,
             leader: Some(1),
             epoch: 1,
@@ -338,7 +342,7 @@ mod tests {
             state: if partition == 7 { "leaderless" } else { "healthy" }.to_owned(),
             quarantined: vec![],
         };
-        let topic = |partitions| TopicShape {
+        let topic = |partitions| TopicView {
             name: "wide".into(),
             id: "1".into(),
             partitions: (0..partitions).map(partition).collect(),
@@ -353,7 +357,7 @@ mod tests {
 
     #[test]
     fn the_options_fit_a_terminal() {
-        let option = OptionShape {
+        let option = OptionView {
             key: "cleanup.policy".into(),
             default: "delete".into(),
             bounds: "delete, compact (fixed when the topic is created)".into(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::{Acl, Auth, Right, User};
 
-use super::{Act, Change, Step};
+use super::{Action, Change, Step};
 use crate::acl::{self, WILDCARD, is_plain_user_name, principal_of, user_of};
 use crate::failure::Failure;
 use crate::manifest::{AuthSetting, Manifest, UserEntry, covers};
@@ -86,15 +86,15 @@ impl Step {
         let from = AuthSetting::from(now);
         let (what, how) = ("authorization".to_owned(), format!("{from} -> {wanted}"));
         (from != wanted)
-            .then(|| Self::new(Change::Alter, what, how, Act::SetAuth { from, to: wanted }))
+            .then(|| Self::new(Change::Alter, what, how, Action::SetAuth { from, to: wanted }))
     }
 
-    fn for_user(change: Change, name: &str, how: String, act: Act) -> Self {
+    fn for_user(change: Change, name: &str, how: String, act: Action) -> Self {
         Self::new(change, format!("user {}", printable(name)), how, act)
     }
 
     fn remove_rule(acl: &Acl) -> Self {
-        let act = Act::DeleteAcls(vec![acl.clone()]);
+        let act = Action::DeleteAcls(vec![acl.clone()]);
         Self::for_user(Change::Remove, user_of(&acl.principal), acl::describe(acl), act)
     }
 }
@@ -127,14 +127,14 @@ impl<'a> Planner<'a> {
             (false, _) => may_text(&may),
         };
         let password_file = entry.password_file.clone();
-        let act = Act::AddUser { name: name.to_owned(), password_file, may };
+        let act = Action::AddUser { name: name.to_owned(), password_file, may };
         self.steps.push(Step::for_user(Change::Add, name, how, act));
     }
 
     fn alter_user(&mut self, entry: &UserEntry, user: &User) {
         // Passwords cannot be compared, so an existing one stays.
         if let Some(file) = entry.password_file.clone().filter(|_| !user.has_password) {
-            let act = Act::SetPassword { name: user.name.clone(), file };
+            let act = Action::SetPassword { name: user.name.clone(), file };
             let how = "gets a password".to_owned();
             self.steps.push(Step::for_user(Change::Alter, &user.name, how, act));
         }
@@ -146,8 +146,8 @@ impl<'a> Planner<'a> {
             let acls = right.acls(name);
             let act =
                 match self.state.has_acl_service && !is_plain_user_name(name) && !acls.is_empty() {
-                    true => Act::CreateAcls(acls),
-                    false => Act::Grant(name.to_owned(), right.clone()),
+                    true => Action::CreateAcls(acls),
+                    false => Action::Grant(name.to_owned(), right.clone()),
                 };
             self.steps.push(Step::for_user(Change::Add, name, may_text([right]), act));
         }
@@ -156,7 +156,7 @@ impl<'a> Planner<'a> {
     fn add_rules(&mut self) {
         let named: BTreeSet<&Acl> = self.manifest.acls.iter().map(|entry| &entry.0).collect();
         for acl in named.into_iter().filter(|acl| !self.state.acls.contains(acl)) {
-            let (name, act) = (user_of(&acl.principal), Act::CreateAcls(vec![acl.clone()]));
+            let (name, act) = (user_of(&acl.principal), Action::CreateAcls(vec![acl.clone()]));
             self.steps.push(Step::for_user(Change::Add, name, acl::describe(acl), act));
         }
     }
@@ -170,8 +170,8 @@ impl<'a> Planner<'a> {
                 unnamed.extract_if(.., |acl| acls.contains(acl)).cloned().collect();
             let act = match self.state.has_acl_service {
                 _ if removed.is_empty() => continue,
-                true => Act::DeleteAcls(removed),
-                false => Act::Withdraw(user.name.clone(), right.clone()),
+                true => Action::DeleteAcls(removed),
+                false => Action::Withdraw(user.name.clone(), right.clone()),
             };
             self.steps.push(Step::for_user(Change::Remove, &user.name, may_text([right]), act));
         }
@@ -201,10 +201,10 @@ impl<'a> Planner<'a> {
         let act = match self.state.has_acl_service || user.other_rights.is_empty() {
             true => {
                 let drops_denials = removed.iter().any(|acl| acl.is_deny);
-                Act::RemoveUser { name: user.name.clone(), kept, drops_denials }
+                Action::RemoveUser { name: user.name.clone(), kept, drops_denials }
             }
             // The rules that this broker cannot list may be denials.
-            false => Act::Unsupported,
+            false => Action::Unsupported,
         };
         self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), act));
     }

@@ -57,7 +57,7 @@ fn admin(cluster: &Cluster) -> Admin {
 }
 
 /// Runs a command through the admin socket, asserts success, and returns its standard output.
-fn done(cluster: &Cluster, arguments: &[&str]) -> String {
+fn run_ok(cluster: &Cluster, arguments: &[&str]) -> String {
     let server = socket(cluster);
     let arguments = [&["--server", &server, "--timeout", "30s"], arguments].concat();
     let output = cli(cluster.folder.path(), &arguments);
@@ -130,13 +130,13 @@ fn random_rules_survive_export_and_apply() {
         let mut random = SmallRng::seed_from_u64(seed);
         let source_admin = admin(&source);
         source.runtime.block_on(fill(&source_admin, &mut random));
-        let exported = done(&source, &["export"]);
+        let exported = run_ok(&source, &["export"]);
         let path = file(&source, &exported);
-        assert_eq!(done(&source, &["apply", "--plan", &path]), "", "seed {seed}");
+        assert_eq!(run_ok(&source, &["apply", "--plan", &path]), "", "seed {seed}");
 
-        let applied = done(&target, &["apply", &path]);
+        let applied = run_ok(&target, &["apply", &path]);
         assert_eq!(state(&target), state(&source), "seed {seed}");
-        assert_eq!(done(&target, &["export"]), exported, "seed {seed}");
+        assert_eq!(run_ok(&target, &["export"]), exported, "seed {seed}");
         assert!(!applied.contains('\u{1b}'), "seed {seed}");
         let mut after_denials = applied.lines().skip_while(|line| line.contains("  deny "));
         assert!(!after_denials.any(|line| line.contains("  deny ")), "seed {seed}: {applied}");
@@ -146,7 +146,7 @@ fn random_rules_survive_export_and_apply() {
         let target_admin = admin(&target);
         target.runtime.block_on(target_admin.create_acls(&extra)).unwrap();
         let path = file(&source, &(exported + "prune: {users: ['*'], acls: ['*']}\n"));
-        done(&target, &["apply", "--prune", "--yes", &path]);
+        run_ok(&target, &["apply", "--prune", "--yes", &path]);
         assert_eq!(state(&target), state(&source), "seed {seed}");
     }
 }
@@ -182,17 +182,17 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
         "acl add --principal gone --deny read --topic salaries",
         "acl add --principal User:* --deny write --allow describe --topic salaries",
     ] {
-        cluster.done(&words(command));
+        cluster.run_ok(&words(command));
     }
     // A file written for a release that could not express deny rules.
     let released = "users: {named: {may: [consume topic *]}}\nprune: {users: ['*']}\n";
     let path = file(&cluster, released);
-    insta::assert_snapshot!(cluster.done(&["apply", "--prune", "--yes", &path]), @r"
+    insta::assert_snapshot!(cluster.run_ok(&["apply", "--prune", "--yes", &path]), @r"
     - user *      allow describe on topic salaries
     - user gone   may publish topic old; keeps: deny read on topic salaries
     - user named  may publish topic old
     ");
-    insta::assert_snapshot!(cluster.done(&["acl", "list"]), @r"
+    insta::assert_snapshot!(cluster.run_ok(&["acl", "list"]), @r"
     PRINCIPAL   PERMISSION  OPERATION  RESOURCE  NAME      PATTERN  HOST
     User:*      deny        write      topic     salaries  literal  *
     User:gone   deny        read       topic     salaries  literal  *
@@ -200,10 +200,10 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
     User:named  deny        read       topic     salaries  literal  *
     ");
     assert_eq!(cluster.json(&words("user key list gone -o json")), json!([]));
-    assert_eq!(cluster.done(&["apply", "--plan", "--prune", &path]), "");
+    assert_eq!(cluster.run_ok(&["apply", "--plan", "--prune", &path]), "");
 
     let path = file(&cluster, &released.replace("prune: {", "prune: {acls: [gone], "));
-    let pruned = cluster.done(&["apply", "--prune", "--yes", &path]);
+    let pruned = cluster.run_ok(&["apply", "--prune", "--yes", &path]);
     assert!(pruned.contains("deny read on topic salaries") && pruned.lines().count() == 1);
     assert_eq!(cluster.json(&words("acl list --principal gone -o json")), json!([]));
 }
@@ -211,11 +211,11 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
 #[test]
 fn weakening_authorization_needs_confirmation() {
     let cluster = Cluster::start();
-    cluster.done(&["auth", "observe"]);
+    cluster.run_ok(&["auth", "observe"]);
     let path = file(&cluster, "auth: open\n");
     let unconfirmed = cluster.cli(&["apply", &path]);
     assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
-    assert_eq!(cluster.done(&["apply", "--yes", &path]), "~ authorization  observe -> open\n");
+    assert_eq!(cluster.run_ok(&["apply", "--yes", &path]), "~ authorization  observe -> open\n");
 }
 
 #[test]
@@ -228,11 +228,11 @@ fn rules_are_added_explained_and_removed() {
         "resource": "topic", "name": "hr.", "pattern": "prefixed", "host": "::1",
     }]);
     assert_eq!(cluster.json(&words(&format!("acl add {rule} -o json"))), expected);
-    cluster.done(&words("acl add --principal User:* --allow all --topic *"));
-    cluster.done(&words("acl add --principal ops --allow alter,describe --cluster"));
+    cluster.run_ok(&words("acl add --principal User:* --allow all --topic *"));
+    cluster.run_ok(&words("acl add --principal ops --allow alter,describe --cluster"));
     assert_eq!(cluster.json(&words("acl list --topic hr. -o json")), expected);
 
-    let explain = |rest: &str| cluster.done(&words(&format!("auth explain CN=app,OU=x {rest}")));
+    let explain = |rest: &str| cluster.run_ok(&words(&format!("auth explain CN=app,OU=x {rest}")));
     assert!(explain("describe-configs topic hr.pay").starts_with("yes"));
     assert!(explain("consume topic hr.pay --host ::1").starts_with("yes"));
     assert_eq!(
@@ -241,7 +241,7 @@ fn rules_are_added_explained_and_removed() {
     );
 
     let remove = format!("acl remove {rule}");
-    cluster.done(&words(&remove));
+    cluster.run_ok(&words(&remove));
     for (command, exit_code) in [
         (remove.as_str(), 3),
         ("acl add --principal a --topic t", 2),

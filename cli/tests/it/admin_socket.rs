@@ -14,9 +14,9 @@ use crate::{cli, stderr, stdout};
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_reach_partitions_and_groups_on_other_nodes() {
     let secured = Secured::start().await;
-    secured.done(1, &["auth", "on"]);
+    secured.run_ok(1, &["auth", "on"]);
     // With one replica each, a node cannot serve the other two partitions itself.
-    secured.done(1, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
+    secured.run_ok(1, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
     let answer = |_: Payload| async { Ok(Payload::from("250 cents")) };
     let service = secured.client(3).await;
     let _pricing = service.service("pricing").answer_raw(answer).await.unwrap();
@@ -30,28 +30,28 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
             assert!(produced.status.success(), "{}", stderr(&produced));
         }
         let expected = "x\n".repeat(3 * node as usize);
-        assert_eq!(secured.done(node, &["consume", "orders"]), expected);
+        assert_eq!(secured.run_ok(node, &["consume", "orders"]), expected);
 
         // Each node continues where the previous one committed.
         let as_member = ["consume", "orders", "-g", "billing", "-o", "start", "-n", "3"];
-        assert_eq!(secured.done(node, &as_member), "x\nx\nx\n");
+        assert_eq!(secured.run_ok(node, &as_member), "x\nx\nx\n");
         assert_eq!(secured.json(node, &["group", "lag", "billing"])["lag"], 0);
         assert_eq!(secured.json(node, &["group", "list"])[0]["group"], "billing");
 
         let (backup, copy) = (format!("backup-{node}"), format!("copy-{node}"));
-        secured.done(node, &["backup", "create", &backup, "--topics", "orders"]);
-        secured.done(node, &["backup", "restore", &backup, "--as", &copy]);
-        assert_eq!(secured.done(node, &["consume", &copy]), expected);
+        secured.run_ok(node, &["backup", "create", &backup, "--topics", "orders"]);
+        secured.run_ok(node, &["backup", "restore", &backup, "--as", &copy]);
+        assert_eq!(secured.run_ok(node, &["consume", &copy]), expected);
 
         assert_eq!(secured.json(node, &["service", "list"])[0]["service"], "pricing");
-        assert_eq!(secured.done(node, &["service", "ask", "pricing", "tea"]), "250 cents\n");
-        secured.done(node, &["service", "watch", "pricing", "-n", "1"]);
-        secured.done(node, &["cluster", "health", "--wait"]);
+        assert_eq!(secured.run_ok(node, &["service", "ask", "pricing", "tea"]), "250 cents\n");
+        secured.run_ok(node, &["service", "watch", "pricing", "-n", "1"]);
+        secured.run_ok(node, &["cluster", "health", "--wait"]);
     }
     let reset = ["group", "reset-offsets", "billing", "--topic", "orders", "--to", "start"];
-    secured.done(2, &[&reset[..], &["--execute", "--wait"]].concat());
+    secured.run_ok(2, &[&reset[..], &["--execute", "--wait"]].concat());
     assert_eq!(secured.json(3, &["group", "describe", "billing"])["group"], "billing");
-    secured.done(1, &["group", "delete", "billing", "--wait"]);
+    secured.run_ok(1, &["group", "delete", "billing", "--wait"]);
 
     // Moving the socket simulates a mount, where the client's path differs from the broker's.
     let folder = secured.folder.path();
@@ -72,8 +72,8 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_streams_survive_the_loss_of_the_leader() {
     let secured = Secured::start().await;
-    secured.done(1, &["topic", "create", "orders", "-p", "1", "-r", "3"]);
-    secured.done(1, &["auth", "on"]);
+    secured.run_ok(1, &["topic", "create", "orders", "-p", "1", "-r", "3"]);
+    secured.run_ok(1, &["auth", "on"]);
     let admin = secured.client(1).await.admin();
     let leader = async || admin.get_topic("orders").await.ok()?.partitions[0].leader;
     until("a leader", || async { leader().await.is_some() }).await;

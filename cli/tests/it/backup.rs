@@ -19,7 +19,7 @@ use crate::stderr;
 
 /// Returns a topic's records with their partitions, offsets and timestamps.
 fn contents(cluster: &Cluster, topic: &str) -> Vec<String> {
-    let lines = cluster.done(&["consume", topic, "-f", "%p %o %T %k=%v %h\\n"]);
+    let lines = cluster.run_ok(&["consume", topic, "-f", "%p %o %T %k=%v %h\\n"]);
     let mut lines: Vec<String> = lines.lines().map(str::to_owned).collect();
     // Partitions are read concurrently. A stable sort keeps the order within each.
     lines.sort_by_key(|line| line.split(' ').next().map(str::to_owned));
@@ -69,7 +69,7 @@ fn publish(cluster: &Cluster, topic: &str, lines: &str) {
 
 /// Creates a topic with one record for each line.
 fn create(cluster: &Cluster, topic: &str, lines: &str) {
-    cluster.done(&["topic", "create", topic]);
+    cluster.run_ok(&["topic", "create", topic]);
     publish(cluster, topic, lines);
 }
 
@@ -83,17 +83,17 @@ fn admin(cluster: &Cluster) -> Admin {
 }
 
 #[test]
-fn a_backup_brings_topics_and_groups_back() {
+fn backup_restores_topics_and_committed_offsets() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("nightly");
     let path = path.to_str().unwrap();
-    cluster.done(&["topic", "create", "orders", "-p", "2", "-c", "cleanup.policy=compact"]);
+    cluster.run_ok(&["topic", "create", "orders", "-p", "2", "-c", "cleanup.policy=compact"]);
     let keyed = ["produce", "orders", "--key-separator", ":", "-H", "a=b"];
     assert!(cluster.produce(&keyed, b"a:one\nb:two\nc:three\n").status.success());
     let tombstone = ["produce", "orders", "--input", "json"];
     assert!(cluster.produce(&tombstone, b"{\"key\":\"a\",\"value\":null}\n").status.success());
-    cluster.done(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "2"]);
+    cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "2"]);
 
     let first = cluster.cli(&["backup", "create", path]);
     assert!(stderr(&first).contains("4 new; 4 records of 1 topic,"), "{}", stderr(&first));
@@ -104,7 +104,7 @@ fn a_backup_brings_topics_and_groups_back() {
     let taken = cluster.cli(&["backup", "restore", path]);
     assert_eq!(taken.status.code(), Some(1), "{}", stderr(&taken));
     assert!(stderr(&taken).contains("--as"), "{}", stderr(&taken));
-    cluster.done(&["backup", "restore", path, "--as", "old-{topic}"]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "old-{topic}"]);
     assert_eq!(contents(&cluster, "old-orders"), contents(&cluster, "orders"));
     let policy = &cluster.json(&["topic", "describe", "old-orders", "-o", "json"])["config"];
     assert_eq!(policy["cleanup.policy"], "compact");
@@ -124,30 +124,30 @@ fn a_backup_brings_topics_and_groups_back() {
 }
 
 #[test]
-fn offsets_stay_also_where_the_beginning_or_everything_is_gone() {
+fn offsets_are_preserved_for_trimmed_and_empty_partitions() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
     for (topic, to) in [("some", "2"), ("none", "3")] {
-        cluster.done(&["topic", "create", topic]);
+        cluster.run_ok(&["topic", "create", topic]);
         assert!(cluster.produce(&["produce", topic], b"one\ntwo\nthree\n").status.success());
-        cluster.done(&["topic", "trim", topic, "-p", "0", "--to", to, "--yes"]);
+        cluster.run_ok(&["topic", "trim", topic, "-p", "0", "--to", to, "--yes"]);
     }
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     // The second run appends to the data of the first.
     assert!(cluster.produce(&["produce", "some"], b"four\n").status.success());
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     for topic in ["some", "none"] {
-        cluster.done(&["topic", "delete", topic, "--yes"]);
+        cluster.run_ok(&["topic", "delete", topic, "--yes"]);
     }
-    cluster.done(&["backup", "restore", path]);
+    cluster.run_ok(&["backup", "restore", path]);
     let ends = |topic: &str| {
         let described = cluster.json(&["topic", "describe", topic, "-o", "json"]);
         let partition = &described["partitions"][0];
         (partition["log_start_offset"].as_i64(), partition["high_watermark"].as_i64())
     };
     assert_eq!((ends("some"), ends("none")), ((Some(2), Some(4)), (Some(3), Some(3))));
-    assert_eq!(cluster.done(&["consume", "some", "-f", "%o %v\\n"]), "2 three\n3 four\n");
+    assert_eq!(cluster.run_ok(&["consume", "some", "-f", "%o %v\\n"]), "2 three\n3 four\n");
     assert!(cluster.produce(&["produce", "none"], b"four\n").status.success());
-    assert_eq!(cluster.done(&["consume", "none", "-f", "%o %v\\n"]), "3 four\n");
+    assert_eq!(cluster.run_ok(&["consume", "none", "-f", "%o %v\\n"]), "3 four\n");
 }

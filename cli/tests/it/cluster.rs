@@ -46,14 +46,14 @@ impl Cluster {
     }
 
     /// Runs a command, asserts success, and returns its standard output.
-    pub(crate) fn done(&self, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
         let output = self.cli(arguments);
         assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
         stdout(&output)
     }
 
     pub(crate) fn json(&self, arguments: &[&str]) -> serde_json::Value {
-        serde_json::from_str(&self.done(arguments)).expect("JSON")
+        serde_json::from_str(&self.run_ok(arguments)).expect("JSON")
     }
 
     /// Runs a command with `lines` as its standard input.

@@ -11,7 +11,7 @@ use crate::{stderr, stdout};
 
 /// Creates `orders` with these options and publishes the lines to it.
 fn orders(cluster: &Cluster, options: &[&str], lines: &str) {
-    cluster.done(&[&["topic", "create", "orders"], options].concat());
+    cluster.run_ok(&[&["topic", "create", "orders"], options].concat());
     let published =
         cluster.produce(&["produce", "orders", "--key-separator", ":"], lines.as_bytes());
     assert!(published.status.success(), "{}", stderr(&published));
@@ -56,7 +56,7 @@ fn a_shorter_retention_is_counted_and_a_script_is_warned_but_not_stopped() {
 }
 
 #[test]
-fn the_count_for_a_size_limit_is_what_retention_then_deletes() {
+fn count_for_a_size_limit_matches_the_actual_deletion() {
     let cluster = Cluster::start_with(|config| config.topics.retention_check_ms = 100);
     orders(&cluster, &["-c", "segment.bytes=1MiB"], &keyed_lines(600, &"x".repeat(10_000)));
     let planned = planned_step(&cluster, "retention.bytes: 2MiB")["records_deleted"].take();
@@ -77,7 +77,7 @@ fn a_tiny_size_limit_counts_the_active_segment() {
     let cluster = Cluster::start();
     orders(&cluster, &[], &keyed_lines(10, "placed"));
     assert_eq!(planned_step(&cluster, "retention.bytes: 30")["records_deleted"], 10);
-    cluster.done(&["topic", "alter", "orders", "-c", "retention.bytes=30"]);
+    cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.bytes=30"]);
     let step = planned_step(&cluster, "retention.bytes: 30, segment.ms: 1s");
     assert_eq!(step["records_deleted"], 10);
 }
@@ -117,7 +117,7 @@ fn on_terminal(cluster: &Cluster, arguments: &[&str], reply: &str) -> String {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_terminal_is_asked_with_the_count_and_declining_changes_nothing() {
+fn prompt_shows_the_count_and_declining_changes_nothing() {
     let cluster = Cluster::start();
     orders(&cluster, &[], &keyed_lines(10, "placed"));
     let before = described(&cluster)["config"].take();
@@ -129,8 +129,8 @@ fn a_terminal_is_asked_with_the_count_and_declining_changes_nothing() {
         (&["topic", "trim", "orders", "-p", "0", "--to", "4"], "4 of 10 records"),
         (&["topic", "delete", "orders"], "10 records"),
     ] {
-        let shown = on_terminal(&cluster, arguments, "n");
-        assert!(shown.contains(count) && shown.contains("[y/N]"), "{shown}");
+        let screen = on_terminal(&cluster, arguments, "n");
+        assert!(screen.contains(count) && screen.contains("[y/N]"), "{screen}");
         let after = described(&cluster);
         assert_eq!(after["config"], before);
         assert_eq!(after["partitions"][0]["log_start_offset"], 0);

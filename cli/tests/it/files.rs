@@ -16,7 +16,7 @@ prune: {topics: [orders, bills*], users: [billing]}
 ";
 
 #[test]
-fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
+fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.yaml");
@@ -32,22 +32,22 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
     ~ user *        request rate: - -> 500
     ~ user billing  publish rate: - -> 976.6 KiB
     ");
-    assert_eq!(cluster.done(&["topic", "list", "-o", "json"]), "[]\n", "a plan changes nothing");
-    assert_eq!(cluster.done(&["apply", path]), stdout(&plan));
-    assert_eq!(cluster.done(&["apply", "--plan", path]), "");
-    assert_eq!(cluster.done(&["apply", path]), "");
+    assert_eq!(cluster.run_ok(&["topic", "list", "-o", "json"]), "[]\n", "a plan changes nothing");
+    assert_eq!(cluster.run_ok(&["apply", path]), stdout(&plan));
+    assert_eq!(cluster.run_ok(&["apply", "--plan", path]), "");
+    assert_eq!(cluster.run_ok(&["apply", path]), "");
 
     // The output of `export` is valid input for `apply`.
     let export = folder.path().join("export.yaml");
-    fs::write(&export, cluster.done(&["export"])).unwrap();
-    assert_eq!(cluster.done(&["apply", "--plan", export.to_str().unwrap()]), "");
+    fs::write(&export, cluster.run_ok(&["export"])).unwrap();
+    assert_eq!(cluster.run_ok(&["apply", "--plan", export.to_str().unwrap()]), "");
 
     // Change both the cluster and the file.
-    cluster.done(&["topic", "alter", "orders", "-c", "retention.ms=1000"]);
-    cluster.done(&["topic", "create", "bills-old"]);
-    cluster.done(&["topic", "create", "others"]);
+    cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.ms=1000"]);
+    cluster.run_ok(&["topic", "create", "bills-old"]);
+    cluster.run_ok(&["topic", "create", "others"]);
     assert!(cluster.produce(&["produce", "bills-old"], b"one\ntwo\n").status.success());
-    cluster.done(&["user", "may", "billing", "publish", "topic", "orders"]);
+    cluster.run_ok(&["user", "may", "billing", "publish", "topic", "orders"]);
     fs::write(&file, SHOP.replace("partitions: 3", "partitions: 4")).unwrap();
     let plan = cluster.cli(&["apply", "--plan", path]);
     assert_eq!(plan.status.code(), Some(6), "{}", stderr(&plan));
@@ -56,14 +56,14 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
     - user billing     may publish topic orders     only with --prune
     - topic bills-old  2 records     only with --prune
     ");
-    cluster.done(&["apply", path]);
+    cluster.run_ok(&["apply", path]);
     let left = cluster.cli(&["apply", "--plan", path]);
     assert_eq!(left.status.code(), Some(0), "only what --prune would remove: {}", stdout(&left));
     assert_eq!(stdout(&left).lines().count(), 2);
 
-    let unasked = cluster.cli(&["apply", "--prune", path]);
-    assert_eq!(unasked.status.code(), Some(2), "{}", stderr(&unasked));
-    cluster.done(&["apply", "--prune", "--yes", path]);
+    let unconfirmed = cluster.cli(&["apply", "--prune", path]);
+    assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
+    cluster.run_ok(&["apply", "--prune", "--yes", path]);
     let topics = cluster.json(&["topic", "list", "-o", "json"]);
     let names = topics.as_array().unwrap().iter().map(|topic| topic["name"].as_str().unwrap());
     assert_eq!(names.collect::<Vec<_>>(), ["bills", "orders", "others"]);
@@ -73,7 +73,7 @@ fn a_file_says_what_the_cluster_holds_and_a_second_run_changes_nothing() {
 fn a_file_beyond_a_limit_is_rejected_with_the_name_of_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.yaml");
-    let server = crate::nobody();
+    let server = crate::unused_address();
     let apply = |path: &str| crate::cli(folder.path(), &["--server", &server, "apply", path]);
     fs::write(&file, format!("topics: {}{}", "[".repeat(200_000), "]".repeat(200_000))).unwrap();
     for (path, limit) in
@@ -86,11 +86,11 @@ fn a_file_beyond_a_limit_is_rejected_with_the_name_of_the_limit() {
 }
 
 #[test]
-fn what_cannot_be_is_said_before_anything_is_done() {
+fn invalid_changes_are_rejected_before_any_step_runs() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.yaml");
-    cluster.done(&["topic", "create", "orders", "-p", "3"]);
+    cluster.run_ok(&["topic", "create", "orders", "-p", "3"]);
     for (entry, why) in [
         ("orders: {partitions: 2}", "not taken away"),
         ("orders: {replication-factor: 2}", "replication factor from 1 to 2"),
@@ -98,9 +98,9 @@ fn what_cannot_be_is_said_before_anything_is_done() {
         ("a/b: {}", "a/b"),
     ] {
         fs::write(&file, format!("topics:\n  aaa: {{}}\n  {entry}\n")).unwrap();
-        let refused = cluster.cli(&["apply", file.to_str().unwrap()]);
-        assert_eq!(refused.status.code(), Some(2), "{entry}: {}", stderr(&refused));
-        assert!(stderr(&refused).contains(why), "{entry}: {}", stderr(&refused));
+        let rejected = cluster.cli(&["apply", file.to_str().unwrap()]);
+        assert_eq!(rejected.status.code(), Some(2), "{entry}: {}", stderr(&rejected));
+        assert!(stderr(&rejected).contains(why), "{entry}: {}", stderr(&rejected));
     }
     assert_eq!(cluster.json(&["topic", "list", "-o", "json"]).as_array().unwrap().len(), 1);
 }

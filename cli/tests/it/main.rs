@@ -42,7 +42,7 @@ fn stderr(output: &Output) -> String {
 }
 
 /// Returns a loopback address with a port that was just released, so connections are refused.
-fn nobody() -> String {
+fn unused_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("an address").to_string()
 }

@@ -12,8 +12,8 @@ use crate::stderr;
 
 /// Creates `user` with an API key, waits until every node has the key, and connects with it.
 async fn client_of(secured: &Secured, user: &str) -> Client {
-    secured.done(1, &["user", "add", user]);
-    let key = secured.done(1, &["user", "key", "add", user]);
+    secured.run_ok(1, &["user", "add", user]);
+    let key = secured.run_ok(1, &["user", "key", "add", user]);
     for node in 1..=3 {
         let admin = secured.client(node).await.admin();
         until("the key", || async {
@@ -49,17 +49,17 @@ fn paste(secured: &Secured, commands: &Value) {
 async fn every_denial_is_listed_and_the_commands_grant_it() {
     let secured = Secured::start().await;
     for topic in ["orders", "salaries"] {
-        secured.done(1, &["topic", "create", topic, "-p", "3", "-r", "3"]);
+        secured.run_ok(1, &["topic", "create", topic, "-p", "3", "-r", "3"]);
     }
     assert_eq!(secured.json(1, &["auth", "missing"])["complete"], false, "nothing is recorded");
-    secured.done(1, &["auth", "observe"]);
+    secured.run_ok(1, &["auth", "observe"]);
     for (principal, name) in [("User:reports", "sal"), ("User:*", "salar")] {
         let rule = ["--principal", principal, "--deny", "read", "--topic", name, "--prefixed"];
-        secured.done(1, &[&["acl", "add"], &rule[..]].concat());
+        secured.run_ok(1, &[&["acl", "add"], &rule[..]].concat());
     }
     let odd = "-$(exit);`id`";
-    secured.done(1, &["user", "add", "--", odd]);
-    let odd_key = secured.done(1, &["user", "key", "add", "--", odd]);
+    secured.run_ok(1, &["user", "add", "--", odd]);
+    let odd_key = secured.run_ok(1, &["user", "key", "add", "--", odd]);
     let (shop, reports) = (client_of(&secured, "shop").await, client_of(&secured, "reports").await);
     let with_key = |key: &str| Client::builder().servers(secured.cluster.servers()).api_key(key);
     let odd_client = with_key(odd_key.trim()).connect().await.unwrap();
@@ -74,8 +74,8 @@ async fn every_denial_is_listed_and_the_commands_grant_it() {
     };
     work().await;
     shop.admin().list_topics(false).await.unwrap();
-    let stranger = with_key("hw_wrong").connect().await.unwrap();
-    stranger.admin().get_topic("orders").await.unwrap();
+    let unauthenticated = with_key("hw_wrong").connect().await.unwrap();
+    unauthenticated.admin().get_topic("orders").await.unwrap();
 
     let report = secured.json(2, &["auth", "missing", "--since", "1h"]);
     assert_eq!(report["complete"], true, "{report}");
@@ -86,10 +86,10 @@ async fn every_denial_is_listed_and_the_commands_grant_it() {
     assert_eq!(entry("User:reports read topic salaries")["denied_by"].as_array().unwrap().len(), 2);
     assert_eq!(entry(&format!("User:{odd} read topic orders"))["addresses"], json!(["127.0.0.1"]));
     assert_eq!(rows(&report, "hidden"), ["User:shop describe topic salaries"]);
-    let strangers = report["unauthenticated"].as_array().unwrap();
-    assert!(strangers.iter().any(|it| it["credentials"] == "wrong"), "{report}");
-    assert!(strangers.iter().all(|it| it["address"] == "127.0.0.1"), "{report}");
-    let text = secured.done(2, &["auth", "missing"]);
+    let unauthenticated = report["unauthenticated"].as_array().unwrap();
+    assert!(unauthenticated.iter().any(|it| it["credentials"] == "wrong"), "{report}");
+    assert!(unauthenticated.iter().all(|it| it["address"] == "127.0.0.1"), "{report}");
+    let text = secured.run_ok(2, &["auth", "missing"]);
     assert!(text.contains("\nbroker-cli user may shop publish topic orders\n"), "{text}");
     let future = secured.json(2, &["auth", "missing", "--since", "2099-01-01"]);
     assert_eq!(future["missing"], json!([]));
@@ -105,7 +105,7 @@ async fn every_denial_is_listed_and_the_commands_grant_it() {
 
     paste(&secured, &report["commands"]);
     assert_eq!(secured.json(1, &["auth", "missing"])["missing"], json!([]));
-    secured.done(1, &["auth", "on"]);
+    secured.run_ok(1, &["auth", "on"]);
     for node in 1..=3 {
         let admin = secured.client(node).await.admin();
         until("auth on", || async { admin.auth().await.unwrap().0 == highwater_client::Auth::On })

@@ -1,9 +1,9 @@
 //! Behaviour without a reachable cluster.
 
-use crate::{cli, nobody, stderr, stdout};
+use crate::{cli, stderr, stdout, unused_address};
 
 #[test]
-fn a_wrong_command_line_is_exit_code_2() {
+fn invalid_command_line_exits_with_2() {
     let folder = tempfile::tempdir().unwrap();
     for wrong in [
         &["topic", "creat"][..],
@@ -23,9 +23,9 @@ fn a_wrong_command_line_is_exit_code_2() {
 }
 
 #[test]
-fn no_broker_is_exit_code_5_within_the_timeout_and_says_what_to_check() {
+fn unreachable_broker_exits_with_5_and_a_hint() {
     let folder = tempfile::tempdir().unwrap();
-    let server = nobody();
+    let server = unused_address();
     let output = cli(folder.path(), &["--server", &server, "--timeout", "300ms", "topic", "list"]);
     assert_eq!(output.status.code(), Some(5), "{}", stderr(&output));
     assert!(stderr(&output).starts_with("error: "), "{}", stderr(&output));
@@ -35,14 +35,14 @@ fn no_broker_is_exit_code_5_within_the_timeout_and_says_what_to_check() {
 }
 
 #[test]
-fn a_node_that_does_not_run_is_not_ready() {
+fn stopped_node_is_not_ready() {
     let folder = tempfile::tempdir().unwrap();
-    let output = cli(folder.path(), &["cluster", "health", "--readyz", &nobody()]);
+    let output = cli(folder.path(), &["cluster", "health", "--readyz", &unused_address()]);
     assert_eq!(output.status.code(), Some(10), "{}", stderr(&output));
 }
 
 #[test]
-fn deleting_needs_a_yes_where_nobody_can_be_asked() {
+fn deletion_requires_yes_without_a_terminal() {
     let folder = tempfile::tempdir().unwrap();
     for destructive in [
         &["topic", "delete", "t"][..],
@@ -75,16 +75,16 @@ fn version_and_completion_need_no_cluster() {
 fn completed(folder: &std::path::Path, words: &str) -> String {
     let script = folder.join("completion.bash");
     std::fs::write(&script, stdout(&cli(folder, &["completion", "bash"]))).expect("a script");
-    let ask = r#"source "$0"; COMP_WORDS=($1); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+    let driver = r#"source "$0"; COMP_WORDS=($1); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
         $(complete -p broker-cli | grep -o '_broker[^ ]*') broker-cli "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
         echo "${COMPREPLY[*]}""#;
     let mut bash = std::process::Command::new("bash");
-    let output = bash.arg("-c").arg(ask).arg(&script).arg(words).output().expect("bash starts");
+    let output = bash.arg("-c").arg(driver).arg(&script).arg(words).output().expect("bash starts");
     stdout(&output).trim().to_owned()
 }
 
 #[test]
-fn bash_completes_verbs_and_flags_behind_the_first_word() {
+fn bash_completes_nested_subcommands_and_flags() {
     let folder = tempfile::tempdir().unwrap();
     for (words, expected) in [
         ("broker-cli top", "topic"),
@@ -97,7 +97,7 @@ fn bash_completes_verbs_and_flags_behind_the_first_word() {
 }
 
 #[test]
-fn what_people_of_other_brokers_type_gets_an_answer() {
+fn common_mistakes_get_specific_errors() {
     let folder = tempfile::tempdir().unwrap();
     let output = cli(folder.path(), &["produce", "orders", "hello"]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
@@ -129,9 +129,9 @@ fn profiles_are_created_used_listed_and_deleted() {
 }
 
 #[test]
-fn the_profile_in_use_says_which_cluster_is_meant() {
+fn default_profile_selects_the_cluster() {
     let folder = tempfile::tempdir().unwrap();
-    let server = nobody();
+    let server = unused_address();
     assert!(cli(folder.path(), &["profile", "create", "gone", &server]).status.success());
     let output = cli(folder.path(), &["--timeout", "200ms", "cluster", "info"]);
     assert_eq!(output.status.code(), Some(5));

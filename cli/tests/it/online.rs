@@ -7,9 +7,9 @@ use crate::cluster::Cluster;
 use crate::{cli, stderr, stdout};
 
 #[test]
-fn a_topic_lives_from_create_to_delete() {
+fn topic_is_created_described_altered_and_deleted() {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "orders", "-p", "2", "-c", "retention.ms=60000"]);
+    cluster.run_ok(&["topic", "create", "orders", "-p", "2", "-c", "retention.ms=60000"]);
     let again = cluster.cli(&["topic", "create", "orders"]);
     assert_eq!(again.status.code(), Some(1), "{}", stderr(&again));
     let illegal = cluster.cli(&["topic", "create", "a/b"]);
@@ -40,29 +40,29 @@ fn a_topic_lives_from_create_to_delete() {
     );
     assert_eq!(described["partitions"][1]["state"], "healthy");
 
-    cluster.done(&["topic", "alter", "orders", "-c", "retention.bytes=1000000"]);
-    cluster.done(&["topic", "alter", "orders", "--unset", "retention.ms"]);
+    cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.bytes=1000000"]);
+    cluster.run_ok(&["topic", "alter", "orders", "--unset", "retention.ms"]);
     let config = &cluster.json(&["topic", "describe", "orders", "-o", "json"])["config"];
     assert_eq!(config["retention.bytes"], "1000000");
     assert_eq!(config["retention.ms"], "604800000");
 
-    cluster.done(&["topic", "alter", "orders", "-p", "3"]);
+    cluster.run_ok(&["topic", "alter", "orders", "-p", "3"]);
     let described = cluster.json(&["topic", "describe", "orders", "-o", "json"]);
     assert_eq!(described["partitions"][2]["state"], "healthy");
     let fewer = cluster.cli(&["topic", "alter", "orders", "--partitions", "1"]);
     assert_eq!(fewer.status.code(), Some(2), "{}", stderr(&fewer));
     assert!(stderr(&fewer).contains("not taken away"), "{}", stderr(&fewer));
 
-    cluster.done(&["topic", "delete", "orders", "--yes"]);
+    cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
     let gone = cluster.cli(&["topic", "describe", "orders"]);
     assert_eq!(gone.status.code(), Some(3), "{}", stderr(&gone));
     assert!(stderr(&gone).contains("hint: "), "{}", stderr(&gone));
 }
 
 #[test]
-fn what_is_produced_is_consumed_with_keys_headers_and_offsets() {
+fn produced_records_are_consumed_with_keys_headers_and_offsets() {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "orders"]);
+    cluster.run_ok(&["topic", "create", "orders"]);
     let arguments =
         ["produce", "orders", "--key-separator", ":", "-H", "source=shop", "-o", "json"];
     let output = cluster.produce(&arguments, b"a:one\nb:two\nc:\xff\n");
@@ -70,27 +70,27 @@ fn what_is_produced_is_consumed_with_keys_headers_and_offsets() {
     assert_eq!(stdout(&output).lines().count(), 3);
     assert!(stderr(&output).contains("published 3 records"), "{}", stderr(&output));
 
-    let text = cluster.done(&["consume", "orders", "-n", "2", "-f", "%t/%p@%o %k=%v %h\\n"]);
+    let text = cluster.run_ok(&["consume", "orders", "-n", "2", "-f", "%t/%p@%o %k=%v %h\\n"]);
     assert_eq!(text, "orders/0@0 a=one source=shop\norders/0@1 b=two source=shop\n");
-    let line = cluster.done(&["consume", "orders", "-o", "2", "-o", "json"]);
+    let line = cluster.run_ok(&["consume", "orders", "-o", "2", "-o", "json"]);
     let record: serde_json::Value = serde_json::from_str(&line).unwrap();
     assert_eq!(record["offset"], 2);
     assert_eq!(record["key"], "c");
     assert_eq!(record["value"]["base64"], "/w==");
     assert_eq!(record["headers"][0]["value"], "shop");
-    assert_eq!(cluster.done(&["consume", "orders", "-o", "end"]), "");
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-o", "end"]), "");
 
-    cluster.done(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
-    assert_eq!(cluster.done(&["consume", "orders", "-f", "%o "]), "2 ");
+    cluster.run_ok(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-f", "%o "]), "2 ");
     let before = cluster.cli(&["consume", "orders", "-o", "0"]);
     assert_eq!(before.status.code(), Some(1), "{}", stderr(&before));
     assert!(stderr(&before).contains("out of range"), "{}", stderr(&before));
 }
 
 #[test]
-fn a_record_that_is_refused_ends_produce_and_says_which_line() {
+fn rejected_record_fails_produce_with_its_line_number() {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "small", "-c", "max.message.bytes=100"]);
+    cluster.run_ok(&["topic", "create", "small", "-c", "max.message.bytes=100"]);
     let lines = [b"fits\n".as_slice(), &[b'x'; 200], b"\n"].concat();
     let output = cluster.produce(&["produce", "small"], &lines);
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
@@ -102,7 +102,7 @@ fn a_record_that_is_refused_ends_produce_and_says_which_line() {
 }
 
 #[test]
-fn health_ends_with_10_and_says_why_as_nodes_go_away() {
+fn health_exits_with_10_and_lists_problems_as_nodes_fail() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let folder = tempfile::tempdir().expect("a directory");
     runtime.block_on(async {
@@ -110,27 +110,28 @@ fn health_ends_with_10_and_says_why_as_nodes_go_away() {
         cluster.create_topic("orders", 1).await;
         let servers = cluster.servers();
         let health = || cli(folder.path(), &["--server", &servers, "cluster", "health"]);
-        let ends_with = async |code: i32, words: &str| {
+        let wait_for_exit = async |code: i32, words: &str| {
             highwater_testing::until(words, || async {
                 let output = health();
                 output.status.code() == Some(code) && stdout(&output).contains(words)
             })
             .await;
         };
-        ends_with(0, "healthy\n").await;
+        wait_for_exit(0, "healthy\n").await;
         cluster.kill(2).await;
-        ends_with(10, "orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
+        wait_for_exit(10, "orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
         cluster.kill(1).await;
-        ends_with(10, "orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2").await;
+        wait_for_exit(10, "orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2")
+            .await;
     });
 }
 
 #[test]
 fn a_cluster_of_one_is_healthy_ready_and_has_one_member() {
     let cluster = Cluster::start();
-    assert_eq!(cluster.done(&["cluster", "health", "--wait"]), "healthy\n");
+    assert_eq!(cluster.run_ok(&["cluster", "health", "--wait"]), "healthy\n");
     let http = cluster.broker.as_ref().unwrap().http_addr().to_string();
-    assert_eq!(cluster.done(&["cluster", "health", "--readyz", &http]), "ready\n");
+    assert_eq!(cluster.run_ok(&["cluster", "health", "--readyz", &http]), "ready\n");
     let info = cluster.json(&["cluster", "info", "-o", "json"]);
     assert_eq!((&info["nodes"], &info["nodes_alive"]), (&1.into(), &1.into()));
     let members = cluster.json(&["cluster", "members", "-o", "json"]);
@@ -139,14 +140,14 @@ fn a_cluster_of_one_is_healthy_ready_and_has_one_member() {
 }
 
 #[test]
-fn an_even_cluster_needs_no_plan_and_its_last_node_stays() {
+fn balanced_cluster_has_no_moves_and_its_last_node_cannot_be_removed() {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "orders", "-p", "2"]);
-    assert_eq!(cluster.done(&["cluster", "rebalance"]), "already balanced, nothing to move\n");
+    cluster.run_ok(&["topic", "create", "orders", "-p", "2"]);
+    assert_eq!(cluster.run_ok(&["cluster", "rebalance"]), "already balanced, nothing to move\n");
     let plan = cluster.json(&["cluster", "rebalance", "--execute", "-o", "json"]);
     assert_eq!(plan["started"], 0);
-    let unasked = cluster.cli(&["cluster", "remove-node", "1"]);
-    assert_eq!(unasked.status.code(), Some(2), "{}", stderr(&unasked));
+    let unconfirmed = cluster.cli(&["cluster", "remove-node", "1"]);
+    assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
     let last = cluster.cli(&["--yes", "cluster", "remove-node", "1"]);
     assert_eq!(last.status.code(), Some(2), "{}", stderr(&last));
     let unknown = cluster.cli(&["--yes", "cluster", "add-node", "7"]);
@@ -154,26 +155,26 @@ fn an_even_cluster_needs_no_plan_and_its_last_node_stays() {
 }
 
 #[test]
-fn a_group_reads_on_where_it_was_shows_its_lag_and_can_be_reset_and_deleted() {
+fn group_resumes_shows_lag_and_can_be_reset_and_deleted() {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "orders"]);
+    cluster.run_ok(&["topic", "create", "orders"]);
     assert!(cluster.produce(&["produce", "orders"], b"a\nb\nc\n").status.success());
-    assert_eq!(cluster.done(&["consume", "orders", "-g", "billing", "-n", "2"]), "a\nb\n");
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "a\nb\n");
     let lag = cluster.json(&["group", "lag", "billing", "-o", "json"]);
     assert_eq!((&lag["lag"], &lag["partitions"][0]["committed_offset"]), (&1.into(), &2.into()));
     assert!(lag["lag_ms"].as_i64().is_some_and(|ms| ms < 600_000), "{lag}");
-    assert_eq!(cluster.done(&["consume", "orders", "-g", "billing", "-n", "1"]), "c\n");
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "1"]), "c\n");
     let listed = cluster.json(&["group", "list", "-o", "json"]);
     assert_eq!((&listed[0]["group"], &listed[0]["state"]), (&"billing".into(), &"empty".into()));
-    let table = cluster.done(&["group", "describe", "billing"]);
+    let table = cluster.run_ok(&["group", "describe", "billing"]);
     assert!(table.contains("not assigned"), "{table}");
     let reset = ["group", "reset-offsets", "billing", "--to", "1", "-o", "json"];
     let planned = cluster.json(&reset);
     assert_eq!((&planned["executed"], &planned["offsets"][0]["to"]), (&false.into(), &1.into()));
     assert_eq!(cluster.json(&["group", "lag", "billing", "-o", "json"])["lag"], 0);
     cluster.json(&[&reset[..], &["--execute"]].concat());
-    assert_eq!(cluster.done(&["consume", "orders", "-g", "billing", "-n", "2"]), "b\nc\n");
-    cluster.done(&["group", "delete", "billing", "--yes"]);
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "b\nc\n");
+    cluster.run_ok(&["group", "delete", "billing", "--yes"]);
     let gone = cluster.cli(&["group", "describe", "billing"]);
     assert_eq!(gone.status.code(), Some(3), "{}", stderr(&gone));
 }
@@ -182,8 +183,8 @@ fn a_group_reads_on_where_it_was_shows_its_lag_and_can_be_reset_and_deleted() {
 fn services_are_listed_described_and_watched() {
     let cluster = Cluster::start();
     assert_eq!(cluster.json(&["service", "list", "-o", "json"]), serde_json::json!([]));
-    let nobody = cluster.cli(&["service", "describe", "pricing"]);
-    assert_eq!(nobody.status.code(), Some(3), "{}", stderr(&nobody));
+    let no_instances = cluster.cli(&["service", "describe", "pricing"]);
+    assert_eq!(no_instances.status.code(), Some(3), "{}", stderr(&no_instances));
     let registration = cluster.runtime.block_on(async {
         let client = Client::connect(&cluster.server).await.expect("the client connects");
         let instance = NewInstance::at("10.0.0.7:9000").attribute("requests", "pricing.requests");
@@ -200,7 +201,7 @@ fn services_are_listed_described_and_watched() {
     assert_eq!(cluster.json(&["service", "list", "other", "-o", "json"]), serde_json::json!([]));
     let described = cluster.json(&["service", "describe", "pricing", "-o", "json"]);
     assert_eq!(described, serde_json::json!({"service": "pricing", "instances": [instance]}));
-    let table = cluster.done(&["service", "list", "pricing"]);
+    let table = cluster.run_ok(&["service", "list", "pricing"]);
     assert!(table.starts_with("SERVICE") && table.contains("10.0.0.7:9000"), "{table}");
     assert!(table.contains("requests=pricing.requests"), "{table}");
     let watched = cluster.json(&["service", "watch", "pricing", "-n", "1", "-o", "json"]);
@@ -212,22 +213,22 @@ fn services_are_listed_described_and_watched() {
 }
 
 #[test]
-fn a_service_is_asked() {
+fn service_ask_prints_responses_and_errors() {
     let cluster = Cluster::start();
-    let nobody = cluster.cli(&["service", "ask", "pricing", "tea"]);
-    assert_eq!(nobody.status.code(), Some(3), "{}", stderr(&nobody));
-    let _answering = cluster.runtime.block_on(async {
+    let no_instances = cluster.cli(&["service", "ask", "pricing", "tea"]);
+    assert_eq!(no_instances.status.code(), Some(3), "{}", stderr(&no_instances));
+    let _service = cluster.runtime.block_on(async {
         let client = Client::connect(&cluster.server).await.expect("the client connects");
-        let answer = |asked: Payload| async move {
-            match &asked.value[..] {
+        let handler = |request: Payload| async move {
+            match &request.value[..] {
                 b"tea" => Ok(Payload::from("250 cents")),
                 _ => Err(ServiceError::new("UNKNOWN_ITEM", "no such item")),
             }
         };
-        client.service("pricing").answer_raw(answer).await.expect("the instance is registered")
+        client.service("pricing").answer_raw(handler).await.expect("the instance is registered")
     });
-    assert_eq!(cluster.done(&["service", "ask", "pricing", "tea"]), "250 cents\n");
-    assert_eq!(cluster.done(&["service", "ask", "pricing", "tea", "--all"]), "250 cents\n");
+    assert_eq!(cluster.run_ok(&["service", "ask", "pricing", "tea"]), "250 cents\n");
+    assert_eq!(cluster.run_ok(&["service", "ask", "pricing", "tea", "--all"]), "250 cents\n");
     let json = cluster.json(&["service", "ask", "pricing", "tea", "-o", "json"]);
     assert_eq!(json, serde_json::json!({"value": "250 cents", "headers": []}));
     let failed = cluster.cli(&["service", "ask", "pricing", "gold"]);
@@ -236,13 +237,13 @@ fn a_service_is_asked() {
 }
 
 #[test]
-fn variables_that_are_empty_or_in_quotes_are_understood() {
+fn empty_and_quoted_environment_variables_are_accepted() {
     let cluster = Cluster::start();
     let with = |variables: &[(&str, &str)]| {
-        let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
-        tool.env("XDG_CONFIG_HOME", cluster.folder.path()).env("HIGHWATER_CLI_CONFIG", "");
-        tool.envs(variables.iter().copied()).args(["--timeout", "30s", "cluster", "info"]);
-        let output = tool.output().expect("broker-cli starts");
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
+        command.env("XDG_CONFIG_HOME", cluster.folder.path()).env("HIGHWATER_CLI_CONFIG", "");
+        command.envs(variables.iter().copied()).args(["--timeout", "30s", "cluster", "info"]);
+        let output = command.output().expect("broker-cli starts");
         assert!(output.status.success(), "{variables:?}: {}", stderr(&output));
     };
     let servers = ("HIGHWATER_SERVERS", cluster.server.as_str());
@@ -255,38 +256,39 @@ fn variables_that_are_empty_or_in_quotes_are_understood() {
 }
 
 #[test]
-fn a_variable_without_its_last_letter_does_not_go_unnoticed() {
+fn misspelled_servers_variable_prints_a_warning() {
     let folder = tempfile::tempdir().unwrap();
-    let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
-    tool.env("HIGHWATER_CLI_CONFIG", folder.path().join("cli.toml"));
-    tool.env_remove("HIGHWATER_SERVERS").env("HIGHWATER_SERVER", "prod:7420");
-    let output = tool.args(["--server", &crate::nobody(), "--timeout", "1ms", "cluster", "info"]);
-    let said = stderr(&output.output().expect("broker-cli starts"));
-    assert!(said.contains("did you mean HIGHWATER_SERVERS"), "{said}");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
+    command.env("HIGHWATER_CLI_CONFIG", folder.path().join("cli.toml"));
+    command.env_remove("HIGHWATER_SERVERS").env("HIGHWATER_SERVER", "prod:7420");
+    let output =
+        command.args(["--server", &crate::unused_address(), "--timeout", "1ms", "cluster", "info"]);
+    let message = stderr(&output.output().expect("broker-cli starts"));
+    assert!(message.contains("did you mean HIGHWATER_SERVERS"), "{message}");
 }
 
 #[test]
-fn who_may_read_the_data_directory_secures_a_cluster_through_its_socket() {
+fn cluster_can_be_secured_through_the_admin_socket() {
     let cluster = Cluster::start();
     let socket = format!("unix:{}", cluster.folder.path().join("data/admin.sock").display());
-    let done = |arguments: &[&str]| {
+    let run_ok = |arguments: &[&str]| {
         let output = cli(cluster.folder.path(), &[&["--server", &socket], arguments].concat());
         assert!(output.status.success(), "{arguments:?}: {} {}", stdout(&output), stderr(&output));
         stdout(&output)
     };
-    assert_eq!(done(&["cluster", "health"]), "healthy\n");
-    done(&["user", "add", "ada", "--may", "admin cluster"]);
-    done(&["user", "add", "shop", "--may", "publish topic orders"]);
-    done(&["quota", "set", "shop", "connections=20", "publish_bytes_per_s=10MiB"]);
-    let quotas = done(&["quota", "list"]);
+    assert_eq!(run_ok(&["cluster", "health"]), "healthy\n");
+    run_ok(&["user", "add", "ada", "--may", "admin cluster"]);
+    run_ok(&["user", "add", "shop", "--may", "publish topic orders"]);
+    run_ok(&["quota", "set", "shop", "connections=20", "publish_bytes_per_s=10MiB"]);
+    let quotas = run_ok(&["quota", "list"]);
     assert!(quotas.contains("10.0 MiB") && quotas.contains("20"), "{quotas}");
-    done(&["auth", "on"]);
+    run_ok(&["auth", "on"]);
     let key = cluster.folder.path().join("key");
-    std::fs::write(&key, done(&["user", "key", "add", "shop"])).expect("the key is written");
-    let stranger = cluster.cli(&["topic", "list"]);
-    assert_eq!(stranger.status.code(), Some(4), "{}", stderr(&stranger));
-    let shown = key.to_str().expect("a path in UTF-8");
-    let refused = cluster.cli(&["--api-key-file", shown, "topic", "create", "orders"]);
-    assert_eq!(refused.status.code(), Some(4), "{}", stderr(&refused));
-    assert!(stderr(&refused).contains("broker-cli user may shop admin topic orders"));
+    std::fs::write(&key, run_ok(&["user", "key", "add", "shop"])).expect("the key is written");
+    let unauthenticated = cluster.cli(&["topic", "list"]);
+    assert_eq!(unauthenticated.status.code(), Some(4), "{}", stderr(&unauthenticated));
+    let key_path = key.to_str().expect("a path in UTF-8");
+    let rejected = cluster.cli(&["--api-key-file", key_path, "topic", "create", "orders"]);
+    assert_eq!(rejected.status.code(), Some(4), "{}", stderr(&rejected));
+    assert!(stderr(&rejected).contains("broker-cli user may shop admin topic orders"));
 }

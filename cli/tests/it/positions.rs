@@ -7,9 +7,9 @@ use crate::cluster::Cluster;
 use crate::stderr;
 
 /// Starts a broker whose topic `orders` has the records `old`, from 2020, and `new`, from 2026.
-fn with_two_ages() -> Cluster {
+fn with_old_and_new_record() -> Cluster {
     let cluster = Cluster::start();
-    cluster.done(&["topic", "create", "orders", "-c", "retention.ms=-1"]);
+    cluster.run_ok(&["topic", "create", "orders", "-c", "retention.ms=-1"]);
     let lines = br#"{"value": "old", "timestamp_ms": 1577836800000}
         {"value": "new", "timestamp_ms": 1767225600000}"#;
     let output = cluster.produce(&["produce", "orders", "--input", "json"], lines);
@@ -18,8 +18,8 @@ fn with_two_ages() -> Cluster {
 }
 
 #[test]
-fn a_time_may_be_given_as_any_clock_gives_it() {
-    let cluster = with_two_ages();
+fn times_are_accepted_in_every_unit_and_format() {
+    let cluster = with_old_and_new_record();
     // One second later than the old record, in every form.
     for time in [
         "@1577836801",
@@ -29,10 +29,10 @@ fn a_time_may_be_given_as_any_clock_gives_it() {
         "@20200102",
         "@2020-01-01T00:00:01Z",
     ] {
-        assert_eq!(cluster.done(&["consume", "orders", "-o", time]), "new\n", "{time}");
+        assert_eq!(cluster.run_ok(&["consume", "orders", "-o", time]), "new\n", "{time}");
     }
-    assert_eq!(cluster.done(&["consume", "orders", "-o", "@0"]), "old\nnew\n");
-    let table = cluster.done(&["consume", "orders", "-o", "table", "-n", "1"]);
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-o", "@0"]), "old\nnew\n");
+    let table = cluster.run_ok(&["consume", "orders", "-o", "table", "-n", "1"]);
     assert!(table.contains("2020-01-01T00:00:00.000Z"), "{table}");
     let reset = ["group", "reset-offsets", "g", "--topic", "orders", "-o", "json", "--to"];
     let to = |time| cluster.json(&[&reset[..], &[time]].concat())["offsets"][0]["to"].clone();
@@ -40,8 +40,8 @@ fn a_time_may_be_given_as_any_clock_gives_it() {
 }
 
 #[test]
-fn the_last_records_and_the_words_of_other_brokers_are_positions() {
-    let cluster = with_two_ages();
+fn relative_positions_and_kafka_aliases_are_accepted() {
+    let cluster = with_old_and_new_record();
     for (position, expected) in [
         (&["-o", "-1"][..], "new\n"),
         (&["-o", "-5"], "old\nnew\n"),
@@ -50,7 +50,7 @@ fn the_last_records_and_the_words_of_other_brokers_are_positions() {
         (&["--from-beginning"], "old\nnew\n"),
     ] {
         let consume = [&["consume", "orders"], position].concat();
-        assert_eq!(cluster.done(&consume), expected, "{position:?}");
+        assert_eq!(cluster.run_ok(&consume), expected, "{position:?}");
     }
     // `trim` rejects a position relative to the end.
     let trim = cluster.cli(&["topic", "trim", "orders", "-p", "0", "--to=-1", "--yes"]);
@@ -60,9 +60,9 @@ fn the_last_records_and_the_words_of_other_brokers_are_positions() {
 }
 
 /// Kills a child process on drop, even if the test panics.
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // It may have exited already.
         let _ = self.0.kill();
@@ -71,8 +71,8 @@ impl Drop for Killed {
 }
 
 #[test]
-fn a_group_whose_member_was_killed_can_be_waited_for() {
-    let cluster = with_two_ages();
+fn reset_can_wait_for_a_killed_members_session_to_expire() {
+    let cluster = with_old_and_new_record();
     let member = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(["--server", &cluster.server, "consume", "orders", "-g", "billing"])
         .env("HIGHWATER_CLI_CONFIG", cluster.folder.path().join("cli.toml"))
@@ -80,25 +80,25 @@ fn a_group_whose_member_was_killed_can_be_waited_for() {
         .stderr(Stdio::null())
         .spawn()
         .expect("broker-cli starts");
-    let mut member = Killed(member);
+    let mut member = KillOnDrop(member);
     let printed = BufReader::new(member.0.stdout.take().expect("a pipe")).lines().take(2).count();
     assert_eq!(printed, 2);
     let reset =
         ["group", "reset-offsets", "billing", "--topic", "orders", "--to", "start", "--execute"];
-    let refused = cluster.cli(&reset);
-    assert!(stderr(&refused).contains("stop the 1"), "{}", stderr(&refused));
+    let rejected = cluster.cli(&reset);
+    assert!(stderr(&rejected).contains("stop the 1"), "{}", stderr(&rejected));
     drop(member);
     // Wait until the broker detects the disconnect. The session is still valid then.
     let deadline = std::time::Duration::from_secs(20);
-    let mut said = String::new();
+    let mut message = String::new();
     for _ in 0..deadline.as_millis() / 100 {
-        said = stderr(&cluster.cli(&reset));
-        if said.contains("disconnected") {
+        message = stderr(&cluster.cli(&reset));
+        if message.contains("disconnected") {
             break;
         }
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
-    assert!(said.contains("10 s") && said.contains("--wait"), "{said}");
-    cluster.done(&[&reset[..], &["--wait"]].concat());
-    assert_eq!(cluster.done(&["consume", "orders", "-g", "billing", "-n", "2"]), "old\nnew\n");
+    assert!(message.contains("10 s") && message.contains("--wait"), "{message}");
+    cluster.run_ok(&[&reset[..], &["--wait"]].concat());
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "old\nnew\n");
 }

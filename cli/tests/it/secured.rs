@@ -38,7 +38,7 @@ impl Secured {
             config.groups.offsets_partitions = 3;
         });
         let secured = Self { cluster: cluster.start().await, folder };
-        secured.done(1, &["user", "add", "ada", "--may", "admin cluster"]);
+        secured.run_ok(1, &["user", "add", "ada", "--may", "admin cluster"]);
         secured
     }
 
@@ -64,13 +64,13 @@ impl Secured {
 
     /// Runs a command through the socket of `node`, asserts success, and returns its standard
     /// output.
-    pub(crate) fn done(&self, node: u64, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, node: u64, arguments: &[&str]) -> String {
         let output = self.cli(&self.socket(node), arguments);
         assert!(output.status.success(), "node {node}, {arguments:?}: {}", stderr(&output));
         stdout(&output)
     }
 
     pub(crate) fn json(&self, node: u64, arguments: &[&str]) -> Value {
-        serde_json::from_str(&self.done(node, &[arguments, &["-o", "json"]].concat())).unwrap()
+        serde_json::from_str(&self.run_ok(node, &[arguments, &["-o", "json"]].concat())).unwrap()
     }
 }

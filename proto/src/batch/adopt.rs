@@ -17,12 +17,12 @@ use super::{BatchError, BatchLimits};
 pub fn adopt(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
     validate::check_size(&batch, limits)?;
     let stated = header::read_checked(&batch)?;
-    let right = stated.with_create_time();
-    right.compression()?;
-    validate::check_header(&right, limits)?;
-    let max_timestamp_ms = validate::check_body(&batch, &right, limits, HeaderKeys::Anything)?;
-    let right = BatchHeader { max_timestamp_ms, ..right };
-    header::with_right(batch, stated, right)
+    let corrected = stated.with_create_time();
+    corrected.compression()?;
+    validate::check_header(&corrected, limits)?;
+    let max_timestamp_ms = validate::check_body(&batch, &corrected, limits, HeaderKeys::Anything)?;
+    let corrected = BatchHeader { max_timestamp_ms, ..corrected };
+    header::replace_header(batch, stated, corrected)
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ours_would_write_is_taken_without_a_copy() {
+    fn valid_batch_is_adopted_without_a_copy() {
         for compression in Compression::ALL {
             let batch = batch(compression);
             let (taken, header) = adopt(batch.clone(), &BatchLimits::default()).unwrap();
@@ -58,17 +58,17 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_largest_timestamp_and_a_claim_to_append_times_are_put_right() {
+    fn wrong_max_timestamp_and_append_time_flag_are_corrected() {
         for compression in [Compression::None, Compression::Lz4] {
-            let right = batch(compression);
-            let unset = with(&right, |header| header.max_timestamp_ms = -1);
-            let claims = with(&right, |header| header.attributes |= 1 << 3);
+            let corrected = batch(compression);
+            let unset = with(&corrected, |header| header.max_timestamp_ms = -1);
+            let claims = with(&corrected, |header| header.attributes |= 1 << 3);
             for wrong in [unset, claims] {
                 assert!(
                     validate(&wrong, ValidateDepth::Structure, &BatchLimits::default()).is_err()
                 );
                 let (taken, header) = adopt(wrong, &BatchLimits::default()).unwrap();
-                assert_eq!(taken, right, "to the last byte");
+                assert_eq!(taken, corrected, "to the last byte");
                 assert_eq!(header.max_timestamp_ms, 9_000);
                 let times = BatchView::parse(taken).unwrap();
                 let times = times.records().unwrap().map(|record| record.unwrap().timestamp_ms);
@@ -78,18 +78,18 @@ mod tests {
     }
 
     #[test]
-    fn transactions_damage_and_limits_are_refused() {
-        let right = batch(Compression::None);
+    fn transactional_corrupt_and_oversized_batches_are_rejected() {
+        let corrected = batch(Compression::None);
         for flag in [1 << 4, 1 << 5] {
-            let flagged = with(&right, |header| header.attributes |= flag);
+            let flagged = with(&corrected, |header| header.attributes |= flag);
             let error = adopt(flagged, &BatchLimits::default()).unwrap_err();
             assert!(matches!(error, BatchError::ForbiddenAttributes(_)), "{error}");
         }
-        let mut damaged = right.to_vec();
+        let mut damaged = corrected.to_vec();
         damaged[70] ^= 1;
         let error = adopt(damaged.into(), &BatchLimits::default()).unwrap_err();
         assert!(matches!(error, BatchError::ChecksumMismatch { .. }), "{error}");
         let small = BatchLimits { batch_bytes_max: 80, ..BatchLimits::default() };
-        assert!(matches!(adopt(right, &small), Err(BatchError::BatchTooLarge { .. })));
+        assert!(matches!(adopt(corrected, &small), Err(BatchError::BatchTooLarge { .. })));
     }
 }

@@ -58,11 +58,11 @@ impl BatchBuilder {
     /// Sets the limits for later pushes, capped at the defaults. `decompressed_bytes_max` is
     /// ignored.
     pub fn set_limits(&mut self, limits: BatchLimits) {
-        let outermost = BatchLimits::default();
+        let defaults = BatchLimits::default();
         self.limits = BatchLimits {
-            record_bytes_max: limits.record_bytes_max.min(outermost.record_bytes_max),
-            batch_bytes_max: limits.batch_bytes_max.min(outermost.batch_bytes_max),
-            records_max: limits.records_max.min(outermost.records_max),
+            record_bytes_max: limits.record_bytes_max.min(defaults.record_bytes_max),
+            batch_bytes_max: limits.batch_bytes_max.min(defaults.batch_bytes_max),
+            records_max: limits.records_max.min(defaults.records_max),
             ..limits
         };
     }

@@ -63,8 +63,8 @@ pub(super) fn combine(first: u32, second: u32, second_bytes: usize) -> u32 {
     while left != 0 {
         let parts = &SHIFTS[left.trailing_zeros() as usize % SHIFTS.len()];
         left &= left - 1;
-        let part = |sum, (at, becomes): (usize, &[u32; 16])| {
-            sum ^ becomes[(shifted >> (4 * at)) as usize & 15]
+        let part = |sum, (at, table): (usize, &[u32; 16])| {
+            sum ^ table[(shifted >> (4 * at)) as usize & 15]
         };
         shifted = parts.iter().enumerate().fold(0, part);
     }
@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parts_make_the_whole(
+        fn combined_checksum_equals_that_of_the_concatenation(
             first in proptest::collection::vec(any::<u8>(), 0..100),
             second in proptest::collection::vec(any::<u8>(), 0..3_000),
         ) {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn long_parts_too() {
+    fn combine_handles_long_inputs() {
         for bytes in [0, 1, 2, 255, 1 << 20, (4 << 20) - 21, (8 << 20) + 1] {
             let second: Vec<u8> = (0..bytes).map(|at: usize| at.to_le_bytes()[0]).collect();
             let whole = [b"in front", &second[..]].concat();

@@ -154,15 +154,15 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
     let mut rest =
         data.get(XERIAL_HEADER.len()..).ok_or(damaged("the snappy header is truncated"))?;
     while !rest.is_empty() {
-        let (length, behind) =
+        let (length, remainder) =
             rest.split_first_chunk().ok_or(damaged("a snappy length is truncated"))?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (block, behind) =
-            behind.split_at_checked(length).ok_or(damaged("a snappy block is truncated"))?;
+        let (block, remainder) =
+            remainder.split_at_checked(length).ok_or(damaged("a snappy block is truncated"))?;
         if !append_snappy_block(block, bytes_max, &mut out)? {
             return Ok(None);
         }
-        rest = behind;
+        rest = remainder;
     }
     Ok(Some(out))
 }

@@ -44,7 +44,7 @@ impl BatchView {
     ) -> Result<(), BatchError> {
         let data = self.decompressed()?;
         for record in RawRecords::new(self.header(), &data) {
-            if !visit(record?.seen) {
+            if !visit(record?.summary) {
                 break;
             }
         }
@@ -66,7 +66,7 @@ impl BatchView {
         let mut kept = Vec::new();
         let mut has_tombstone = false;
         for record in RawRecords::new(self.header(), &data) {
-            let record = record?.seen;
+            let record = record?.summary;
             let stays = keep(record);
             has_tombstone |= stays && record.is_tombstone;
             kept.push(stays);
@@ -140,7 +140,7 @@ impl BatchView {
 
 /// A parsed record with its encoded bytes.
 pub(super) struct RawRecord<'a> {
-    pub(super) seen: CompactRecord<'a>,
+    pub(super) summary: CompactRecord<'a>,
     pub(super) timestamp_delta: i64,
     attributes: u8,
     pub(super) offset_delta: i32,
@@ -201,7 +201,7 @@ impl<'a> RawRecords<'a> {
         body.varint()?;
         let offset = i64::from(record.offset_delta).checked_add(self.header.base_offset);
         Ok(RawRecord {
-            seen: CompactRecord {
+            summary: CompactRecord {
                 offset: offset.ok_or("its offset overflows")?,
                 key: record.key,
                 is_tombstone: record.value.is_none(),

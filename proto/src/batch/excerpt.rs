@@ -26,7 +26,7 @@ impl BatchView {
         let (mut max_timestamp_ms, mut last_delta) = (i64::MIN, 0);
         for record in RawRecords::new(&old, &self.bytes()[HEADER_BYTES..]) {
             let mut record = record.ok()?;
-            if record.seen.offset < base_offset {
+            if record.summary.offset < base_offset {
                 continue;
             }
             if new.record_count > 0 && batch.len() + record.whole.len() > bytes_max {

@@ -254,8 +254,8 @@ fn crc_of(batch: &[u8]) -> u32 {
 /// Writes `header` to the start of `batch`, filling in the length and checksum. `batch` must be at
 /// least a header and at most `i32::MAX` bytes long, which the builder's limits ensure.
 pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
-    let behind_length = batch.len() - LENGTH_END;
-    let batch_length = i32::try_from(behind_length).expect("a batch is far below 2 GiB");
+    let bytes_after_length = batch.len() - LENGTH_END;
+    let batch_length = i32::try_from(bytes_after_length).expect("a batch is far below 2 GiB");
     batch[..HEADER_BYTES].copy_from_slice(&BatchHeader { batch_length, ..*header }.to_bytes());
     let crc = crc_of(batch);
     batch[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
@@ -263,18 +263,18 @@ pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
 
 /// Replaces the `stated` header of a batch with `corrected`. Copies the batch and recomputes its
 /// checksum only if they differ.
-pub(super) fn with_right(
+pub(super) fn replace_header(
     batch: Bytes,
     stated: BatchHeader,
-    right: BatchHeader,
+    corrected: BatchHeader,
 ) -> Result<(Bytes, BatchHeader), BatchError> {
-    if right == stated {
+    if corrected == stated {
         return Ok((batch, stated));
     }
-    let mut mended = batch.to_vec();
-    seal(&mut mended, &right);
-    let header = BatchHeader::read(&mended)?;
-    Ok((Bytes::from(mended), header))
+    let mut copy = batch.to_vec();
+    seal(&mut copy, &corrected);
+    let header = BatchHeader::read(&copy)?;
+    Ok((Bytes::from(copy), header))
 }
 
 /// Returns the CRC-32C of the whole of `batch` after its first bytes are replaced by `prefix`, from

@@ -30,7 +30,7 @@ fn with_header(batch: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
 /// The expected bytes are derived from the format specification, and the checksum from another
 /// implementation.
 #[test]
-fn a_small_batch_has_these_bytes() {
+fn small_batch_matches_the_golden_bytes() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(9, 1, 70);
     builder.push(1_000, Some(b"k1"), Some(b"one"), &[("h", Some(b"x")), ("n", None)]).unwrap();
@@ -92,12 +92,12 @@ fn restamping_changes_the_producer_and_nothing_else() {
 
     let mut damaged = batch.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    let refused = restamp_producer(&damaged, 2, 3, 0);
-    assert!(matches!(refused, Err(BatchError::ChecksumMismatch { .. })));
+    let result = restamp_producer(&damaged, 2, 3, 0);
+    assert!(matches!(result, Err(BatchError::ChecksumMismatch { .. })));
 }
 
 #[test]
-fn sequences_go_on_at_zero_after_the_largest() {
+fn sequences_wrap_to_zero() {
     assert_eq!(sequence_add(0, 5), 5);
     assert_eq!(sequence_add(i32::MAX, 1), 0);
     assert_eq!(sequence_add(i32::MAX - 2, 5), 2);
@@ -135,7 +135,7 @@ fn a_builder_is_reused_without_traces_of_the_last_batch() {
 }
 
 #[test]
-fn compression_is_used_where_it_helps_and_only_there() {
+fn compression_is_used_only_if_it_reduces_the_size() {
     for compression in Compression::ALL {
         let mut builder = BatchBuilder::new(compression);
         builder.push(0, None, Some(&[0; 100_000]), &[]).unwrap();
@@ -151,28 +151,28 @@ fn compression_is_used_where_it_helps_and_only_there() {
 }
 
 #[test]
-fn a_refused_push_leaves_the_builder_as_it_was() {
+fn rejected_push_leaves_the_builder_unchanged() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(0, Some(b"a"), Some(b"1"), &[]).unwrap();
     let mut twin = BatchBuilder::new(Compression::None);
     twin.push(0, Some(b"a"), Some(b"1"), &[]).unwrap();
 
     let too_large = vec![0; RECORD_BYTES_MAX + 1];
-    let refused = builder.push(9, None, Some(&too_large), &[]);
-    assert!(matches!(refused, Err(BatchError::RecordTooLarge { index: 1, bytes: 1_048_577, .. })));
+    let result = builder.push(9, None, Some(&too_large), &[]);
+    assert!(matches!(result, Err(BatchError::RecordTooLarge { index: 1, bytes: 1_048_577, .. })));
     let headers = vec![("", None); RECORD_HEADERS_MAX as usize + 1];
-    let refused = builder.push(9, None, None, &headers);
-    assert!(matches!(refused, Err(BatchError::TooManyHeaders { index: 1, headers: 4097, .. })));
+    let result = builder.push(9, None, None, &headers);
+    assert!(matches!(result, Err(BatchError::TooManyHeaders { index: 1, headers: 4097, .. })));
     builder.push(i64::MAX, None, None, &[]).unwrap();
     twin.push(i64::MAX, None, None, &[]).unwrap();
-    let refused = builder.push(i64::MIN, None, None, &[]);
-    assert!(refused.is_ok(), "a delta of i64::MIN from a base of 0 can be written");
+    let result = builder.push(i64::MIN, None, None, &[]);
+    assert!(result.is_ok(), "a delta of i64::MIN from a base of 0 can be written");
     twin.push(i64::MIN, None, None, &[]).unwrap();
     assert_eq!(builder.build().unwrap(), twin.build().unwrap());
 
     builder.push(1, None, None, &[]).unwrap();
-    let refused = builder.push(i64::MIN, None, None, &[]);
-    assert!(matches!(refused, Err(BatchError::TimestampOutOfRange { .. })));
+    let result = builder.push(i64::MIN, None, None, &[]);
+    assert!(matches!(result, Err(BatchError::TimestampOutOfRange { .. })));
     assert_eq!(builder.record_count(), 1);
 }
 
@@ -185,7 +185,7 @@ fn the_largest_record_fits_and_passes() {
 }
 
 #[test]
-fn a_full_builder_says_so_and_what_it_holds_passes() {
+fn full_builder_rejects_pushes_and_builds_a_valid_batch() {
     let mut builder = BatchBuilder::new(Compression::None);
     let value = vec![b'x'; 1 << 20];
     let mut pushed = 0;
@@ -208,7 +208,7 @@ fn a_full_builder_says_so_and_what_it_holds_passes() {
 }
 
 #[test]
-fn validation_holds_batches_to_the_limits_it_is_given() {
+fn validation_enforces_the_given_limits() {
     let limits = BatchLimits {
         record_bytes_max: 10,
         batch_bytes_max: 100,
@@ -218,29 +218,29 @@ fn validation_holds_batches_to_the_limits_it_is_given() {
     };
     let check = |batch: &[u8]| validate(batch, STRUCTURE, &limits);
     check(&one_record(b"123456789")).unwrap();
-    let refused = check(&one_record(b"1234567890"));
-    assert!(matches!(refused, Err(BatchError::RecordTooLarge { bytes: 11, bytes_max: 10, .. })));
-    let refused = check(&one_record(&[0; 40]));
-    assert!(matches!(refused, Err(BatchError::BatchTooLarge { bytes: 109, bytes_max: 100 })));
+    let result = check(&one_record(b"1234567890"));
+    assert!(matches!(result, Err(BatchError::RecordTooLarge { bytes: 11, bytes_max: 10, .. })));
+    let result = check(&one_record(&[0; 40]));
+    assert!(matches!(result, Err(BatchError::BatchTooLarge { bytes: 109, bytes_max: 100 })));
 
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.push(0, None, Some(&[0; 5_000]), &[]).unwrap();
-    let refused = check(&builder.build().unwrap());
-    assert!(matches!(refused, Err(BatchError::DecompressedTooLarge { bytes_max: 5_000 })));
+    let result = check(&builder.build().unwrap());
+    assert!(matches!(result, Err(BatchError::DecompressedTooLarge { bytes_max: 5_000 })));
 
     let mut builder = BatchBuilder::new(Compression::None);
     (0..3).for_each(|_| builder.push(0, None, None, &[]).unwrap());
-    let refused = check(&builder.build().unwrap());
-    assert!(matches!(refused, Err(BatchError::TooManyRecords { records: 3, records_max: 2 })));
+    let result = check(&builder.build().unwrap());
+    assert!(matches!(result, Err(BatchError::TooManyRecords { records: 3, records_max: 2 })));
 }
 
 #[test]
-fn attributes_that_clients_may_not_set_are_refused() {
+fn attributes_that_clients_may_not_set_are_rejected() {
     let batch = one_record(b"v");
     for bit in 3..16 {
         let changed = with_header(&batch, |header| header.attributes |= 1_i16 << bit);
-        let refused = validate(&changed, ValidateDepth::Header, &BatchLimits::default());
-        assert!(matches!(refused, Err(BatchError::ForbiddenAttributes(bits)) if bits == 1 << bit));
+        let result = validate(&changed, ValidateDepth::Header, &BatchLimits::default());
+        assert!(matches!(result, Err(BatchError::ForbiddenAttributes(bits)) if bits == 1 << bit));
         // Parsing still succeeds, because stored batches may have attributes that clients may not
         // set.
         let view = BatchView::parse(Bytes::from(changed)).unwrap();
@@ -265,7 +265,7 @@ fn append_time_replaces_the_records_own_timestamps() {
 }
 
 #[test]
-fn header_fields_that_contradict_each_other_are_refused_at_either_depth() {
+fn inconsistent_header_fields_are_rejected_at_either_depth() {
     let batch = one_record(b"v");
     type Change = fn(&mut BatchHeader);
     let cases: [(&str, Change); 9] = [
@@ -295,31 +295,31 @@ fn header_fields_that_contradict_each_other_are_refused_at_either_depth() {
 }
 
 #[test]
-fn a_max_timestamp_that_no_record_has_is_refused() {
-    let lying = with_header(&one_record(b"v"), |header| header.max_timestamp_ms = 1_001);
-    let refused = check(&lying);
+fn wrong_max_timestamp_is_rejected() {
+    let invalid = with_header(&one_record(b"v"), |header| header.max_timestamp_ms = 1_001);
+    let result = check(&invalid);
     assert!(matches!(
-        refused,
+        result,
         Err(BatchError::MaxTimestampMismatch { stated: 1_001, actual: 1_000 })
     ));
 }
 
 #[test]
-fn timestamps_that_overflow_are_refused() {
+fn overflowing_timestamps_are_rejected() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(0, None, None, &[]).unwrap();
     builder.push(1, None, None, &[]).unwrap();
-    let lying = with_header(&builder.build().unwrap(), |header| {
+    let invalid = with_header(&builder.build().unwrap(), |header| {
         header.base_timestamp_ms = i64::MAX;
         header.max_timestamp_ms = i64::MAX;
     });
-    assert!(matches!(check(&lying), Err(BatchError::InvalidRecord { index: 1, .. })));
-    let records: Vec<_> = BatchView::parse(lying.into()).unwrap().records().unwrap().collect();
+    assert!(matches!(check(&invalid), Err(BatchError::InvalidRecord { index: 1, .. })));
+    let records: Vec<_> = BatchView::parse(invalid.into()).unwrap().records().unwrap().collect();
     assert!(matches!(records[..], [Ok(_), Err(BatchError::InvalidRecord { index: 1, .. })]));
 }
 
 #[test]
-fn exactly_one_batch_is_taken() {
+fn input_must_be_exactly_one_batch() {
     let batch = one_record(b"v");
     let two = [&batch[..], &batch[..]].concat();
     let extra = batch.len();
@@ -330,13 +330,13 @@ fn exactly_one_batch_is_taken() {
 }
 
 #[test]
-fn older_formats_are_named_even_where_they_are_shorter_than_a_header() {
+fn unsupported_magic_is_reported_for_input_shorter_than_a_header() {
     for magic in [0_u8, 1, 3, 0xff] {
         let mut old = vec![0; 34];
         old[16] = magic;
-        let refused = check(&old);
+        let result = check(&old);
         assert!(
-            matches!(refused, Err(BatchError::UnsupportedMagic(it)) if it == magic.cast_signed())
+            matches!(result, Err(BatchError::UnsupportedMagic(it)) if it == magic.cast_signed())
         );
     }
 }

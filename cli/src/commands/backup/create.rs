@@ -17,16 +17,16 @@ use serde::Serialize;
 use self::partition::Copied;
 use self::source::{Bounds, Source};
 use super::inspect::RunSummary;
-use super::{PARTITIONS_AT_ONCE, REQUESTS_AT_ONCE, Session};
+use super::{CONCURRENT_PARTITIONS, CONCURRENT_REQUESTS, Session};
 use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
-use crate::args::Out;
+use crate::args::OutputArgs;
 use crate::backup::folder::{Access, Folder};
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::env;
 use crate::failure::{Exit, Failure};
 
 /// The number of concurrent requests for partition bounds. A failure is reported after one round.
-const BOUNDS_AT_ONCE: usize = 256;
+const CONCURRENT_BOUNDS_REQUESTS: usize = 256;
 
 #[derive(Serialize)]
 struct Created {
@@ -40,13 +40,13 @@ pub(super) async fn run(
     session: &Session,
     path: &Path,
     mut selection: Vec<String>,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
     selection.sort();
     selection.dedup();
     let mut run = Run { created_at_ms: env::wall_ms(), selection, ..Run::default() };
     let admin = session.connect().await?.admin();
-    let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
+    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
     run.cluster_id = cluster.broker.cluster_id;
     let topics = list_topics(session, &admin, &run.selection).await?;
     check_visibility(session, &admin, &run.selection, &topics).await?;
@@ -77,7 +77,7 @@ pub(super) async fn run(
     };
     let mut copies: BTreeMap<_, _> = stream::iter(sources.iter().zip(bounds))
         .map(copy)
-        .buffer_unordered(PARTITIONS_AT_ONCE)
+        .buffer_unordered(CONCURRENT_PARTITIONS)
         .try_collect()
         .await
         .map_err(|failure| failure.context("nothing was saved"))?;
@@ -105,8 +105,8 @@ pub(super) async fn run(
         return Ok(());
     }
     let (number, missing) = (run.number, run.missing.join("; "));
-    let what = format!("run {number} is incomplete; deleted while the backup ran: {missing}");
-    Err(Failure::error(what).mend("everything else was saved; run the command again"))
+    let message = format!("run {number} is incomplete; deleted while the backup ran: {missing}");
+    Err(Failure::error(message).hint("everything else was saved; run the command again"))
 }
 
 async fn list_topics(
@@ -114,7 +114,7 @@ async fn list_topics(
     admin: &Admin,
     patterns: &[String],
 ) -> Result<Vec<TopicListing>, Failure> {
-    let mut topics = session.within("listing topics", admin.list_topics_at_leader()).await?;
+    let mut topics = session.with_timeout("listing topics", admin.list_topics_at_leader()).await?;
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     check_patterns(patterns, &names, "the cluster")?;
     topics.retain(|topic| is_selected(patterns, &topic.name));
@@ -137,8 +137,8 @@ async fn check_visibility(
     }
     if patterns.is_empty() && lacks(ALL_TOPICS).await? {
         if topics.is_empty() {
-            let what = "nothing was saved: no topic is visible with the caller's permissions";
-            return Err(Failure::new(Exit::NotAllowed, what).mend("grant 'consume topic *'"));
+            let message = "nothing was saved: no topic is visible with the caller's permissions";
+            return Err(Failure::new(Exit::NotAllowed, message).hint("grant 'consume topic *'"));
         }
         warn(format!("without permission '{ALL_TOPICS}', this run may lack topics"));
     }
@@ -175,13 +175,14 @@ async fn committed_offsets(
     session: &Session,
     admin: &Admin,
 ) -> Result<Vec<(String, Vec<CommittedOffset>)>, Failure> {
-    let groups = session.within("nothing was saved: listing groups", admin.list_groups()).await?;
+    let groups =
+        session.with_timeout("nothing was saved: listing groups", admin.list_groups()).await?;
     let fetch = async |group: String| {
-        let doing = format!("nothing was saved: reading group '{}'", group.escape_debug());
-        let offsets = session.within(&doing, admin.committed_offsets(&group)).await?;
+        let context = format!("nothing was saved: reading group '{}'", group.escape_debug());
+        let offsets = session.with_timeout(&context, admin.committed_offsets(&group)).await?;
         Ok((group, offsets))
     };
-    stream::iter(groups).map(|it| fetch(it.group)).buffered(REQUESTS_AT_ONCE).try_collect().await
+    stream::iter(groups).map(|it| fetch(it.group)).buffered(CONCURRENT_REQUESTS).try_collect().await
 }
 
 /// Adds the offsets that belong to the run's partitions.
@@ -208,7 +209,7 @@ fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
 /// Fetches the bounds of every partition; `None` if its topic was deleted after it was listed.
 async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failure> {
     let mut all = Vec::with_capacity(sources.len());
-    for round in sources.chunks(BOUNDS_AT_ONCE) {
+    for round in sources.chunks(CONCURRENT_BOUNDS_REQUESTS) {
         let mut failed = Vec::new();
         let mut first_failure = None;
         for (source, bounds) in round.iter().zip(join_all(round.iter().map(Source::bounds)).await) {

@@ -6,13 +6,13 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{Session, count, report, warn};
-use crate::args::{Out, RunChoice};
+use crate::args::{OutputArgs, RunChoice};
 use crate::backup::folder::{Access, Folder};
 use crate::backup::manifest::{DataFile, Run};
 use crate::backup::{Damage, data};
 use crate::failure::Failure;
 use crate::output::{self, human_bytes};
-use crate::position::Moment;
+use crate::position::Timestamp;
 
 /// A run as `list` and `create` print it.
 #[derive(Serialize)]
@@ -51,7 +51,7 @@ impl RunSummary {
         let selection = self.selection.join(" ").escape_debug().to_string();
         [
             self.run.to_string(),
-            Moment(self.created_at_ms).to_string(),
+            Timestamp(self.created_at_ms).to_string(),
             if self.missing.is_empty() { "complete" } else { "incomplete" }.to_owned(),
             self.topics.len().to_string(),
             self.groups.to_string(),
@@ -68,7 +68,7 @@ struct Listing {
     damaged: Vec<Damage>,
 }
 
-pub(super) fn list(session: &Session, path: &Path, out: Out) -> Result<(), Failure> {
+pub(super) fn list(session: &Session, path: &Path, out: OutputArgs) -> Result<(), Failure> {
     let folder = Folder::open(path, Access::Read)?;
     let damaged = folder.index_damage().cloned().into_iter().collect();
     let mut listing = Listing { runs: Vec::new(), damaged };
@@ -112,7 +112,7 @@ pub(super) async fn verify(
     session: &Session,
     path: &Path,
     choice: Option<RunChoice>,
-    out: Out,
+    out: OutputArgs,
 ) -> Result<(), Failure> {
     let folder = Folder::open(path, Access::Read)?;
     let runs = match choice {
@@ -166,5 +166,5 @@ pub(super) async fn verify(
     let lines: Vec<String> = verified.damaged.iter().map(describe).collect();
     report(session, out, &verified, &lines.join("\n"))?;
     Err(Failure::error(format!("the backup has {}", count(lines.len(), "damaged file")))
-        .mend("other topics and runs can be restored; 'backup create' makes a new, intact run"))
+        .hint("other topics and runs can be restored; 'backup create' makes a new, intact run"))
 }

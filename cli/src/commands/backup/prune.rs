@@ -23,7 +23,7 @@ struct Pruned {
     deleted_bytes: u64,
 }
 
-/// Decides which runs `--keep-last` and `--keep-within` keep, given the newest run first.
+/// Decides which runs `--keep-last` and `--keep-with_timeout` keep, given the newest run first.
 struct Policy {
     keep_last: u32,
     keep_from_ms: i64,
@@ -62,7 +62,7 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
             // The files that it uses are unknown, so none can be deleted safely.
             Err(damage) => {
                 let hint = format!("restore a copy of it, or delete that run with --run {number}");
-                return Err(Failure::from(damage).context("nothing was deleted").mend(hint));
+                return Err(Failure::from(damage).context("nothing was deleted").hint(hint));
             }
         };
         let topics = run.topics.iter().map(|(name, topic)| (name.clone(), topic.id.clone()));
@@ -78,7 +78,7 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
     }
     if pruned.kept_runs.is_empty() {
         return Err(Failure::usage("nothing was deleted: no run would remain")
-            .mend("to delete the whole backup, delete its directory"));
+            .hint("to delete the whole backup, delete its directory"));
     }
     let files = folder.unused_files(&used_files)?;
     pruned.deleted_topics = pruned_topics.difference(&kept_topics).map(|it| it.0.clone()).collect();

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use self::plan::{Job, Plan, Progress};
 use self::settings::Config;
-use super::{PARTITIONS_AT_ONCE, Session, count, report, warn};
+use super::{CONCURRENT_PARTITIONS, Session, count, report, warn};
 use crate::args::Restore;
 use crate::backup::folder::{Access, Folder};
 use crate::failure::Failure;
@@ -57,7 +57,7 @@ pub(super) async fn run(session: &Session, arguments: &Restore) -> Result<(), Fa
     if !arguments.dry_run {
         restorer.create_topics(&mut plan).await?;
         let filled = restorer.fill(&plan).await;
-        filled.map_err(|failure| failure.and_mend("repeat the command to resume the restore"))?;
+        filled.map_err(|failure| failure.and_hint("repeat the command to resume the restore"))?;
     }
     show(session, arguments, &plan)
 }
@@ -72,9 +72,9 @@ impl Restorer<'_> {
             }
             let config = settings::while_restoring(&job.config, plan.marker);
             let new = NewTopic { config, ..job.new_topic() };
-            let doing = format!("creating '{}'", new.name);
+            let context = format!("creating '{}'", new.name);
             let create = async |admin: Admin| admin.create_topic(new.clone()).await;
-            match self.session.change(&doing, create).await {
+            match self.session.change_with_retry(&context, create).await {
                 Ok(created) => plan.jobs[index].topic_id = created.id,
                 Err(failure) => {
                     self.delete_empty_topics(&plan.jobs[..index]).await;
@@ -121,7 +121,7 @@ impl Restorer<'_> {
         });
         stream::iter(partitions)
             .map(async |(target, position)| target.restore(position).await)
-            .buffer_unordered(PARTITIONS_AT_ONCE)
+            .buffer_unordered(CONCURRENT_PARTITIONS)
             .try_collect::<()>()
             .await?;
         self.commit_offsets(plan).await?;
@@ -132,9 +132,9 @@ impl Restorer<'_> {
                 .chain(self.arguments.config.iter().map(|(key, _)| key.clone()))
                 .partition(|key| job.config.contains_key(key));
             let set = set.into_iter().map(|key| (key.clone(), job.config[&key].clone()));
-            let doing = format!("applying the settings of '{}'", job.topic.name);
+            let context = format!("applying the settings of '{}'", job.topic.name);
             self.session
-                .within(&doing, self.admin.update_topic(&job.topic.name, set, unset))
+                .with_timeout(&context, self.admin.update_topic(&job.topic.name, set, unset))
                 .await?;
         }
         Ok(())
@@ -154,10 +154,10 @@ impl Restorer<'_> {
             }
         }
         for (group, offsets) in groups {
-            let doing = format!("committing the offsets of group '{}'", group.escape_debug());
+            let context = format!("committing the offsets of group '{}'", group.escape_debug());
             for offsets in offsets.chunks(COMMIT_OFFSETS_MAX) {
                 let commit = self.admin.restore_committed_offsets(group, offsets);
-                self.session.within(&doing, commit).await?;
+                self.session.with_timeout(&context, commit).await?;
             }
         }
         Ok(())
@@ -194,6 +194,6 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
     match plan.damaged_topics.join("', '").as_str() {
         "" => Ok(()),
         names => Err(Failure::error(format!("damaged and not restored: '{names}'"))
-            .mend("an earlier run may have an intact copy: use --run with --topics")),
+            .hint("an earlier run may have an intact copy: use --run with --topics")),
     }
 }

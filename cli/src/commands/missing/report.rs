@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::tally::{Seen, Tally, Unauthenticated};
 use crate::acl::{self, AclEntry, WILDCARD, is_plain_user_name, user_of};
 use crate::output::{or_dash, table};
-use crate::position::Moment;
+use crate::position::Timestamp;
 use crate::shell::{printable, quote};
 
 /// What `auth missing` prints.
@@ -82,7 +82,7 @@ impl Report {
         if !self.unauthenticated.is_empty() {
             let row = |Client { client, seen }: &Client| {
                 let user = or_dash(client.user.as_deref().map(printable));
-                let (count, last) = (seen.count.to_string(), Moment(seen.last_ms).to_string());
+                let (count, last) = (seen.count.to_string(), Timestamp(seen.last_ms).to_string());
                 [client.address.clone(), client.credentials.clone(), user, count, last]
             };
             let headings = ["address", "credentials", "user", "count", "last"];
@@ -104,7 +104,7 @@ fn section(title: &str, permissions: &[Permission]) -> String {
             it.operation.to_owned(),
             acl::resource(it.check.resource_type, &it.name),
             it.seen.count.to_string(),
-            Moment(it.seen.last_ms).to_string(),
+            Timestamp(it.seen.last_ms).to_string(),
             match (it.commands.is_empty(), it.denied_by.is_empty()) {
                 (true, _) => "no rule can match only this name",
                 (false, true) => "no allow rule",

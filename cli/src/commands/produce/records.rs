@@ -11,14 +11,14 @@ use serde_json::{Map, Value};
 
 /// Converts lines to records.
 #[derive(Debug)]
-pub(super) struct Records {
-    pub(super) form: Form,
+pub(super) struct RecordParser {
+    pub(super) line_format: LineFormat,
     /// Headers added to every record.
     pub(super) headers: Vec<Header>,
 }
 
 #[derive(Debug)]
-pub(super) enum Form {
+pub(super) enum LineFormat {
     /// The line is the value.
     Value {
         key: Option<Bytes>,
@@ -30,21 +30,21 @@ pub(super) enum Form {
     Json,
 }
 
-impl Records {
+impl RecordParser {
     /// Whether a line is blank. Always false for [`LineFormat::Value`], where an empty line is an
     /// empty value.
     pub(super) fn is_blank(&self, line: &[u8]) -> bool {
-        !matches!(self.form, Form::Value { .. }) && line.trim_ascii().is_empty()
+        !matches!(self.line_format, LineFormat::Value { .. }) && line.trim_ascii().is_empty()
     }
 
     /// Parses a line. The error completes a sentence that starts with "line N".
     pub(super) fn record(&self, line: Vec<u8>) -> Result<Record, String> {
-        let mut record = match &self.form {
-            Form::Value { key } => {
+        let mut record = match &self.line_format {
+            LineFormat::Value { key } => {
                 Record { key: key.clone(), value: Some(line.into()), ..Record::default() }
             }
-            Form::KeyAndValue { separator } => split(line.into(), separator)?,
-            Form::Json => from_json(&line)?,
+            LineFormat::KeyAndValue { separator } => split(line.into(), separator)?,
+            LineFormat::Json => from_json(&line)?,
         };
         record.headers.extend(self.headers.iter().cloned());
         Ok(record)
@@ -104,7 +104,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
 
 /// Parses a JSON string, `null` or `{"base64": ...}` into bytes.
 fn text(field: &str, value: Value) -> Result<Option<Bytes>, String> {
-    let wrong = || {
+    let invalid = || {
         format!(
             r#"has a {field} that is not a string: write "..." (encode nested JSON as a string), null, or {{"base64": "..."}}"#
         )
@@ -112,8 +112,8 @@ fn text(field: &str, value: Value) -> Result<Option<Bytes>, String> {
     match value {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
-        Value::Object(fields) => base64(&fields).map(Some).ok_or_else(wrong),
-        _ => Err(wrong()),
+        Value::Object(fields) => base64(&fields).map(Some).ok_or_else(invalid),
+        _ => Err(invalid()),
     }
 }
 
@@ -123,15 +123,15 @@ fn base64(fields: &Map<String, Value>) -> Option<Bytes> {
 }
 
 fn headers(value: Value) -> Result<Vec<Header>, String> {
-    let wrong = || r#"has invalid headers: write [{"key": "a", "value": "text"}]"#.to_owned();
+    let invalid = || r#"has invalid headers: write [{"key": "a", "value": "text"}]"#.to_owned();
     let Value::Array(all) = value else {
-        return if value.is_null() { Ok(Vec::new()) } else { Err(wrong()) };
+        return if value.is_null() { Ok(Vec::new()) } else { Err(invalid()) };
     };
     let header = |value| {
-        let Value::Object(mut fields) = value else { return Err(wrong()) };
-        let Some(Value::String(key)) = fields.remove("key") else { return Err(wrong()) };
+        let Value::Object(mut fields) = value else { return Err(invalid()) };
+        let Some(Value::String(key)) = fields.remove("key") else { return Err(invalid()) };
         let value = text("header", fields.remove("value").unwrap_or_default())?;
-        if fields.is_empty() { Ok(Header { key, value }) } else { Err(wrong()) }
+        if fields.is_empty() { Ok(Header { key, value }) } else { Err(invalid()) }
     };
     all.into_iter().map(header).collect()
 }
@@ -150,19 +150,19 @@ mod tests {
     use highwater_client::Event;
 
     use super::*;
-    use crate::shapes::RecordShape;
+    use crate::views::RecordView;
 
-    fn records(form: Form) -> Records {
-        Records { form, headers: vec![] }
+    fn records(line_format: LineFormat) -> RecordParser {
+        RecordParser { line_format, headers: vec![] }
     }
 
     fn json(line: &str) -> Result<Record, String> {
-        records(Form::Json).record(line.into())
+        records(LineFormat::Json).record(line.into())
     }
 
     #[test]
-    fn a_separator_splits_at_its_first_place() {
-        let records = records(Form::KeyAndValue { separator: "::".into() });
+    fn line_is_split_at_the_first_separator() {
+        let records = records(LineFormat::KeyAndValue { separator: "::".into() });
         let record = records.record(b"k::v::w".to_vec()).unwrap();
         assert_eq!(record, Record::from(("k", "v::w")));
         let why = records.record(b"no separator".to_vec()).unwrap_err();
@@ -172,13 +172,13 @@ mod tests {
 
     #[test]
     fn without_a_separator_the_line_is_the_value() {
-        let records = records(Form::Value { key: Some("fixed".into()) });
+        let records = records(LineFormat::Value { key: Some("fixed".into()) });
         assert_eq!(records.record(b"k::v".to_vec()).unwrap(), Record::from(("fixed", "k::v")));
         assert!(!records.is_blank(b""), "an empty line is an empty value");
     }
 
     #[test]
-    fn what_consume_prints_as_json_is_the_same_record_again() {
+    fn json_output_of_consume_round_trips() {
         let event = Event {
             topic: "orders".into(),
             partition: 3,
@@ -193,7 +193,7 @@ mod tests {
             ],
         };
         for event in [event.clone(), Event { key: None, value: None, headers: vec![], ..event }] {
-            let line = serde_json::to_string(&RecordShape::from(&event)).unwrap();
+            let line = serde_json::to_string(&RecordView::from(&event)).unwrap();
             let expected = Record {
                 key: event.key,
                 value: event.value,
@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_is_a_value_that_is_null_and_never_one_that_was_forgotten() {
+    fn null_value_is_a_tombstone_and_a_missing_value_is_an_error() {
         assert_eq!(json(r#"{"key": "a", "value": null}"#).unwrap(), Record::tombstone("a"));
         assert!(json(r#"{"key": "a"}"#).unwrap_err().contains(r#""value": null"#));
     }
 
     #[test]
-    fn a_line_that_is_no_record_says_why_without_repeating_it() {
+    fn errors_do_not_quote_the_invalid_line() {
         for (line, why) in [
             ("secret", "not one JSON object (column 1)"),
             (r#"{"value": "secret"#, "not one JSON object"),
@@ -224,8 +224,8 @@ mod tests {
             (r#"{"value": "", "headers": {"a": "secret"}}"#, "headers"),
             (r#"{"value": "", "timestamp_ms": "secret"}"#, "timestamp_ms"),
         ] {
-            let said = json(line).unwrap_err();
-            assert!(said.contains(why) && !said.contains("secret"), "{line}: {said}");
+            let error = json(line).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret"), "{line}: {error}");
         }
     }
 }

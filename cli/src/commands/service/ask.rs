@@ -11,17 +11,17 @@ use crate::args::Ask;
 use crate::commands::Session;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format};
-use crate::shapes::AnswerShape;
+use crate::views::ResponseView;
 
 /// The size limit of standard input, in MiB. The broker enforces its own, lower limit.
-const QUESTION_MIB_MAX: u32 = 16;
+const REQUEST_MIB_MAX: u32 = 16;
 
 pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     let Ask { name, question, all, idempotent, out } = ask;
     let format = session.format(out);
     let question = match question {
         Some(question) => question.into_bytes(),
-        None => bounded::read(std::io::stdin(), QUESTION_MIB_MAX)
+        None => bounded::read(std::io::stdin(), REQUEST_MIB_MAX)
             .map_err(|error| Failure::usage(format!("standard input: {error}")))?,
     };
     let failed = |error: AskError| failed(&name, session.timeout, error);
@@ -32,11 +32,11 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     if !all {
         return print(format, &service.ask_raw(question).await.map_err(failed)?);
     }
-    let mut answers = service.ask_all_raw(question).await.map_err(failed)?;
+    let mut responses = service.ask_all_raw(question).await.map_err(failed)?;
     let mut last = Ok(());
-    while let Some(answer) = answers.next().await {
-        match answer {
-            Ok(answer) => print(format, &answer)?,
+    while let Some(response) = responses.next().await {
+        match response {
+            Ok(response) => print(format, &response)?,
             // Keep printing the responses of the other instances.
             Err(error) => {
                 output::notice(&error.to_string());
@@ -44,32 +44,32 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
             }
         }
     }
-    match answers.silent() {
+    match responses.silent() {
         [] => last,
         silent => {
-            let what = format!("no response in time from: {}", silent.join(", "));
-            Err(Failure::new(Exit::TimedOut, what).context(&format!("calling service '{name}'")))
+            let message = format!("no response in time from: {}", silent.join(", "));
+            Err(Failure::new(Exit::TimedOut, message).context(&format!("calling service '{name}'")))
         }
     }
 }
 
 /// Prints a response. The table format prints only the value, ending with a newline.
-fn print(format: Format, answer: &Payload) -> Result<(), Failure> {
+fn print(format: Format, response: &Payload) -> Result<(), Failure> {
     match format {
         Format::Table => {
-            let mut text = String::from_utf8_lossy(&answer.value).into_owned();
+            let mut text = String::from_utf8_lossy(&response.value).into_owned();
             if !text.ends_with('\n') {
                 text.push('\n');
             }
             output::print(&text)
         }
-        format => output::show(format, &AnswerShape::from(answer), |_| String::new()),
+        format => output::show(format, &ResponseView::from(response), |_| String::new()),
     }
 }
 
 fn failed(name: &str, timeout: Duration, error: AskError) -> Failure {
-    let late = format!("the timeout was {timeout:?}; try a longer --timeout");
+    let timeout_hint = format!("the timeout was {timeout:?}; try a longer --timeout");
     Failure::from(error)
-        .mend_if(reason::DEADLINE_EXCEEDED, &late)
+        .hint_if(reason::DEADLINE_EXCEEDED, &timeout_hint)
         .context(&format!("calling service '{name}'"))
 }

@@ -7,14 +7,14 @@ use super::{assert_exit, create, files, folder_of, publish, topic_names};
 use crate::cluster::Cluster;
 
 #[test]
-fn verify_names_a_change_to_any_file() {
+fn verify_detects_a_change_to_any_file() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     assert_exit(&cluster.cli(&["backup", "verify", path]), 3, "no completed backup");
     create(&cluster, "orders", "one\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     publish(&cluster, "orders", "two\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
 
     let all = files(path);
     assert_eq!(all.len(), 5);
@@ -38,7 +38,7 @@ fn verify_names_a_change_to_any_file() {
         is_named();
         fs::write(file, intact).unwrap();
     }
-    cluster.done(&["backup", "verify", path]);
+    cluster.run_ok(&["backup", "verify", path]);
 
     all.keys().filter(|file| !file.ends_with("backup.json")).for_each(|file| {
         fs::write(file, "garbage").unwrap();
@@ -54,7 +54,7 @@ fn damaged_file_blocks_neither_other_topics_nor_the_next_run() {
     let path = &folder_of(&cluster);
     create(&cluster, "bad", "one\n");
     create(&cluster, "good", "two\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     let (file, _) = files(format!("{path}/topics")).pop_first().unwrap();
     fs::write(file, "garbage").unwrap();
 
@@ -62,13 +62,13 @@ fn damaged_file_blocks_neither_other_topics_nor_the_next_run() {
     assert_exit(&target.cli(&["backup", "restore", path]), 1, "0.log is damaged");
     assert!(topic_names(&target).is_empty());
     assert_exit(&target.cli(&["backup", "restore", path, "--skip-damaged"]), 1, "restored: 'bad'");
-    target.done(&["backup", "restore", path, "--topics", "good", "--as", "copy"]);
+    target.run_ok(&["backup", "restore", path, "--topics", "good", "--as", "copy"]);
     assert_eq!(topic_names(&target), ["copy", "good"]);
 
     assert_exit(&cluster.cli(&["backup", "create", path]), 0, "copies its records again");
-    cluster.done(&["backup", "verify", path, "--run", "latest"]);
-    target.done(&["backup", "restore", path, "--topics", "bad"]);
-    assert_eq!(target.done(&["consume", "bad"]), "one\n");
+    cluster.run_ok(&["backup", "verify", path, "--run", "latest"]);
+    target.run_ok(&["backup", "restore", path, "--topics", "bad"]);
+    assert_eq!(target.run_ok(&["consume", "bad"]), "one\n");
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn either_copy_of_the_newest_manifest_is_enough() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     for (lost, name) in [("runs/000001.json", "a"), ("backup.json", "b")] {
         fs::remove_file(format!("{path}/{lost}")).unwrap();
-        cluster.done(&["backup", "restore", path, "--as", name]);
-        assert_eq!(cluster.done(&["consume", name]), "one\n");
-        cluster.done(&["backup", "create", path, "--topics", "orders"]);
-        cluster.done(&["backup", "verify", path]);
+        cluster.run_ok(&["backup", "restore", path, "--as", name]);
+        assert_eq!(cluster.run_ok(&["consume", name]), "one\n");
+        cluster.run_ok(&["backup", "create", path, "--topics", "orders"]);
+        cluster.run_ok(&["backup", "verify", path]);
     }
 }
 
@@ -91,16 +91,16 @@ fn unreadable_run_is_not_silently_replaced_by_an_older_one_or_pruned() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     publish(&cluster, "orders", "two\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     for file in ["backup.json", "runs/000002.json"] {
         fs::write(format!("{path}/{file}"), "garbage").unwrap();
     }
     assert_exit(&cluster.cli(&["backup", "restore", path, "--as", "copy"]), 1, "--run");
     assert_exit(&cluster.cli(&["backup", "prune", path, "--keep-last", "1", "-y"]), 1, "--run 2");
-    cluster.done(&["backup", "prune", path, "--run", "2", "-y"]);
-    cluster.done(&["backup", "verify", path]);
+    cluster.run_ok(&["backup", "prune", path, "--run", "2", "-y"]);
+    cluster.run_ok(&["backup", "verify", path]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ impl Gated {
 fn partition_that_does_not_respond_fails_the_run() {
     let gated = Gated::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
-    cluster.done(&["topic", "create", "orders", "-p", "2"]);
+    cluster.run_ok(&["topic", "create", "orders", "-p", "2"]);
     gated.budget.store(0, SeqCst);
     let arguments = ["--server", &cluster.server, "--timeout", "3s", "backup", "create", path];
     let failed = crate::cli(cluster.folder.path(), &arguments);
@@ -80,7 +80,7 @@ fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
     let gated = Gated::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
     create(cluster, "a", "one\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     let before = files(path);
     create(cluster, "b", &format!("{}\n", "x".repeat(500_000)).repeat(10));
     // Allow the request for the bounds, and the first of two fetches.
@@ -89,24 +89,24 @@ fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
     assert!(after.len() > before.len());
     after.retain(|file, _| !file.to_string_lossy().contains(".incomplete-run"));
     assert_eq!(after, before);
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     assert!(!fs::exists(format!("{path}/.incomplete-run")).unwrap());
-    cluster.done(&["backup", "verify", path]);
+    cluster.run_ok(&["backup", "verify", path]);
 }
 
 #[test]
-fn records_deleted_during_a_run_are_named_and_the_rest_is_saved() {
+fn records_deleted_during_a_run_are_reported_and_the_rest_is_saved() {
     let gated = Gated::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
     create(cluster, "orders", "one\ntwo\nthree\n");
     create(cluster, "temporary", "one\n");
     let backup = gated.pause_after(2, &["backup", "create", path]);
-    cluster.done(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
-    cluster.done(&["topic", "delete", "temporary", "--yes"]);
+    cluster.run_ok(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
+    cluster.run_ok(&["topic", "delete", "temporary", "--yes"]);
     let missing = "offsets 0 to 1 of partition 0 of 'orders'; topic 'temporary'";
     assert_exit(&gated.resume(backup), 1, missing);
     assert_exit(&cluster.cli(&["backup", "restore", path, "--as", "copy"]), 0, missing);
-    assert_eq!(cluster.done(&["consume", "copy"]), "three\n");
+    assert_eq!(cluster.run_ok(&["consume", "copy"]), "three\n");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
     let settings = ["cleanup.policy=compact", "segment.bytes=1048576", "delete.retention.ms=0"];
     let mut arguments = vec!["topic", "create", "table", "-c", "min.compaction.lag.ms=86400000"];
     arguments.extend(settings.iter().flat_map(|setting| ["-c", setting]));
-    cluster.done(&arguments);
+    cluster.run_ok(&arguments);
     let write = |key: &str, value: Option<&str>| {
         let line = serde_json::json!({"key": key, "value": value}).to_string();
         assert_exit(
@@ -135,15 +135,15 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
     let backup = gated.pause_after(2, &["backup", "create", path]);
     write("updated", Some("2"));
     (0..3).for_each(|_| write("filler", Some(&filler)));
-    cluster.done(&["topic", "alter", "table", "-c", "min.compaction.lag.ms=0", "--yes"]);
+    cluster.run_ok(&["topic", "alter", "table", "-c", "min.compaction.lag.ms=0", "--yes"]);
     // Subscriptions are gated too, so this reads the broker's files.
     cluster.runtime.block_on(until("the tombstone has expired", || async {
         !has_key(&cluster.folder.path().join("data/groups"), b"deleted")
     }));
     assert_exit(&gated.resume(backup), 0, "");
 
-    cluster.done(&["backup", "restore", path, "--as", "copy", "-c", "cleanup.policy=delete"]);
-    let restored = cluster.done(&["consume", "copy", "-f", "%k=%v\\n"]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "copy", "-c", "cleanup.policy=delete"]);
+    let restored = cluster.run_ok(&["consume", "copy", "-f", "%k=%v\\n"]);
     let restored: Vec<&str> = restored.lines().filter(|it| !it.starts_with("filler")).collect();
     assert_eq!(restored, ["updated=2"]);
 }
@@ -162,12 +162,12 @@ fn has_key(directory: &std::path::Path, key: &[u8]) -> bool {
 fn interrupted_restore(gated: &Gated, path: &str) {
     let source = Cluster::start();
     for topic in ["a", "b"] {
-        source.done(&["topic", "create", topic, "-c", "retention.ms=86400000"]);
+        source.run_ok(&["topic", "create", topic, "-c", "retention.ms=86400000"]);
         publish(&source, topic, "one\n");
         publish(&source, topic, "two\n");
     }
-    source.done(&["consume", "a", "-g", "billing", "-o", "start", "-n", "1"]);
-    source.done(&["backup", "create", path]);
+    source.run_ok(&["consume", "a", "-g", "billing", "-o", "start", "-n", "1"]);
+    source.run_ok(&["backup", "create", path]);
     gated.kill(gated.pause_after(0, &["backup", "restore", path]));
 }
 
@@ -200,10 +200,10 @@ fn killed_restore_keeps_retention_suspended_and_resumes() {
     assert_eq!(rewind_b(cluster).len(), 2);
 
     assert_exit(&cluster.cli(&["backup", "restore", path, "--topics", "a"]), 1, "unfinished");
-    cluster.done(&["backup", "restore", path]);
+    cluster.run_ok(&["backup", "restore", path]);
     assert_eq!(contents(cluster, "b"), complete);
     assert_eq!(settings_of(cluster, "a"), [("retention.ms".into(), "86400000".into())]);
-    assert_eq!(cluster.done(&["consume", "a", "-g", "billing", "-n", "1"]), "two\n");
+    assert_eq!(cluster.run_ok(&["consume", "a", "-g", "billing", "-n", "1"]), "two\n");
     assert_exit(&cluster.cli(&["backup", "restore", path]), 1, "already exists");
 }
 
@@ -212,8 +212,8 @@ fn restore_resumes_while_it_applies_the_settings() {
     let gated = Gated::start(FaultPoint::Commit);
     let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
     interrupted_restore(&gated, path);
-    cluster.done(&["topic", "alter", "a", "--unset", "min.compaction.lag.ms", "--yes"]);
-    cluster.done(&["backup", "restore", path]);
+    cluster.run_ok(&["topic", "alter", "a", "--unset", "min.compaction.lag.ms", "--yes"]);
+    cluster.run_ok(&["backup", "restore", path]);
     assert_eq!(settings_of(cluster, "b"), [("retention.ms".into(), "86400000".into())]);
 }
 
@@ -224,6 +224,6 @@ fn restore_does_not_resume_over_another_clients_record() {
     interrupted_restore(&gated, path);
     rewind_b(cluster);
     publish(cluster, "b", "foreign\n");
-    let refused = cluster.cli(&["backup", "restore", path]);
-    assert_exit(&refused, 1, "partition 0 of 'b' differs from the backup");
+    let rejected = cluster.cli(&["backup", "restore", path]);
+    assert_exit(&rejected, 1, "partition 0 of 'b' differs from the backup");
 }

@@ -208,15 +208,16 @@ impl World {
         self.admin().restore_committed_offsets(GROUP, &[offset]).await.expect("a commit");
     }
 
-    fn start(&self, servers: &str, verb: &str, more: &[&str]) -> Child {
+    fn start(&self, servers: &str, subcommand: &str, more: &[&str]) -> Child {
         let folder = self.directory.path().join("backup");
         let folder = folder.to_str().expect("a UTF-8 path");
-        let arguments = ["--server", servers, "--timeout", "30s", "-y", "backup", verb, folder];
+        let arguments =
+            ["--server", servers, "--timeout", "30s", "-y", "backup", subcommand, folder];
         spawn(self.directory.path(), &[&arguments, more].concat())
     }
 
-    fn run(&self, verb: &str, more: &[&str]) -> Output {
-        finish(self.start(&self.cluster.servers(), verb, more))
+    fn run(&self, subcommand: &str, more: &[&str]) -> Output {
+        finish(self.start(&self.cluster.servers(), subcommand, more))
     }
 
     /// If a new run has completed, records the model for it and returns true.

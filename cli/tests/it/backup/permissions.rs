@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::{cli, stderr, stdout};
 
 #[test]
-fn a_limited_user_is_warned_or_rejected_and_the_admin_socket_is_neither() {
+fn backup_warns_or_fails_without_permissions_except_on_the_admin_socket() {
     let cluster = Cluster::start();
     let path = |name: &str| cluster.folder.path().join(name).to_str().unwrap().to_owned();
     let socket = format!("unix:{}", path("data/admin.sock"));
@@ -13,9 +13,9 @@ fn a_limited_user_is_warned_or_rejected_and_the_admin_socket_is_neither() {
         assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
         output
     };
-    cluster.done(&["topic", "create", "orders"]);
+    cluster.run_ok(&["topic", "create", "orders"]);
     assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
-    cluster.done(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
+    cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
     for (user, permission) in [
         ("ada", "admin cluster"),
         ("reader", "consume topic orders"),

@@ -17,8 +17,8 @@ fn commit_metadata_is_restored() {
         ("orders".into(), 1, "checkpoint \"7\"".into());
     let (admin, offsets) = (admin(&cluster), [offset]);
     cluster.runtime.block_on(admin.restore_committed_offsets("billing", &offsets)).unwrap();
-    cluster.done(&["backup", "create", path]);
-    cluster.done(&["backup", "restore", path, "--as", "copy"]);
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
     let found = cluster.runtime.block_on(admin.committed_offsets("billing")).unwrap();
     let copy = found.iter().find(|it| it.topic == "copy").unwrap();
     assert_eq!((copy.offset, &copy.metadata), (1, &offsets[0].metadata));
@@ -30,26 +30,26 @@ fn active_group_stops_a_restore_before_it_begins() {
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\ntwo\n");
     for group in ["billing", "shipping"] {
-        cluster.done(&["consume", "orders", "-g", group, "-o", "start", "-n", "1"]);
+        cluster.run_ok(&["consume", "orders", "-g", group, "-o", "start", "-n", "1"]);
     }
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     let consume = cluster.with_server(&["consume", "orders", "-g", "billing"]);
     let mut member = spawn(cluster.folder.path(), &consume);
     let admin = admin(&cluster);
     cluster.runtime.block_on(until("the member has joined", || async {
         admin.list_groups().await.unwrap().iter().any(|group| group.members > 0)
     }));
-    let refused = cluster.cli(&["backup", "restore", path, "--as", "copy"]);
+    let rejected = cluster.cli(&["backup", "restore", path, "--as", "copy"]);
     let topics = topic_names(&cluster);
     let skipped =
         cluster.cli(&["backup", "restore", path, "--as", "copy", "--skip-groups", "bill*"]);
     member.kill().unwrap();
     member.wait().unwrap();
 
-    assert_exit(&refused, 1, "group 'billing' has active members");
+    assert_exit(&rejected, 1, "group 'billing' has active members");
     assert_eq!(topics, ["orders"]);
     assert_exit(&skipped, 0, "the offsets of 1 group");
-    assert_eq!(cluster.done(&["consume", "copy", "-g", "shipping", "-n", "1"]), "two\n");
+    assert_eq!(cluster.run_ok(&["consume", "copy", "-g", "shipping", "-n", "1"]), "two\n");
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn restore_that_cannot_finish_leaves_no_topics() {
     for topic in ["a", "b", "c"] {
         create(&cluster, topic, "one\n");
     }
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
 
     let target = Cluster::start_with(|config| config.limits.topics = 2);
     let restore = |more: &[&str]| target.cli(&[&["backup", "restore", path], more].concat());
@@ -69,7 +69,7 @@ fn restore_that_cannot_finish_leaves_no_topics() {
     assert_exit(&restore(&["-c", "retention.ms=soon"]), 2, "nothing was restored");
     assert_exit(&restore(&["--topics", "a", "--dry-run"]), 0, "would restore 'a'");
     assert!(topic_names(&target).is_empty());
-    target.done(&["topic", "create", "c"]);
+    target.run_ok(&["topic", "create", "c"]);
     assert_exit(&restore(&[]), 1, "topic 'c' already exists");
     assert_eq!(topic_names(&target), ["c"]);
 }
@@ -78,14 +78,14 @@ fn restore_that_cannot_finish_leaves_no_topics() {
 fn retention_that_would_delete_restored_records_is_held_back() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
-    cluster.done(&["topic", "create", "table", "-c", "cleanup.policy=compact,delete"]);
+    cluster.run_ok(&["topic", "create", "table", "-c", "cleanup.policy=compact,delete"]);
     let old = br#"{"key": "a", "value": "1", "timestamp_ms": 1000}"#;
     assert_exit(&cluster.produce(&["produce", "table", "--input", "json"], old), 0, "");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
 
     let restored = cluster.json(&["backup", "restore", path, "--as", "held", "-o", "json"]);
     assert_eq!(restored["topics"][0]["held_back"], json!({"retention.ms": "604800000"}));
-    cluster.done(&["backup", "restore", path, "--as", "set", "-c", "retention.ms=1d"]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "set", "-c", "retention.ms=1d"]);
     for (topic, retention_ms) in [("held", "-1"), ("set", "86400000")] {
         let config = &cluster.json(&["topic", "describe", topic, "-o", "json"])["config"];
         assert_eq!(

@@ -13,10 +13,10 @@ fn later_runs_add_files_and_each_run_stays_restorable() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\ntwo\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     let first = files(format!("{path}/topics"));
     publish(&cluster, "orders", "three\n");
-    cluster.done(&["topic", "trim", "orders", "-p", "0", "--to", "1", "--yes"]);
+    cluster.run_ok(&["topic", "trim", "orders", "-p", "0", "--to", "1", "--yes"]);
     let second = cluster.json(&["backup", "create", path, "-o", "json"]);
     assert_eq!([&second["run"], &second["new_records"], &second["records"]], [2, 1, 2]);
     assert_eq!(cluster.json(&["backup", "create", path, "-o", "json"])["new_bytes"], 0);
@@ -24,10 +24,10 @@ fn later_runs_add_files_and_each_run_stays_restorable() {
     assert_eq!(all.len(), 2);
     assert!(first.iter().all(|(file, bytes)| all[file] == *bytes));
 
-    cluster.done(&["backup", "restore", path, "--run", "1", "--as", "first"]);
-    cluster.done(&["backup", "restore", path, "--as", "last"]);
-    assert_eq!(cluster.done(&["consume", "first"]), "one\ntwo\n");
-    assert_eq!(cluster.done(&["consume", "last"]), "two\nthree\n");
+    cluster.run_ok(&["backup", "restore", path, "--run", "1", "--as", "first"]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "last"]);
+    assert_eq!(cluster.run_ok(&["consume", "first"]), "one\ntwo\n");
+    assert_eq!(cluster.run_ok(&["consume", "last"]), "two\nthree\n");
     assert_exit(&cluster.cli(&["backup", "restore", path, "--run", "9"]), 3, "no run 9");
 }
 
@@ -36,14 +36,14 @@ fn re_created_topic_is_restored_beside_the_deleted_one() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "old\n");
-    cluster.done(&["backup", "create", path]);
-    cluster.done(&["topic", "delete", "orders", "--yes"]);
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
     create(&cluster, "orders", "new\n");
     assert_exit(&cluster.cli(&["backup", "create", path]), 0, "stays in run 1");
 
     let target = Cluster::start();
-    target.done(&["backup", "restore", path]);
-    let contents = topic_names(&target).into_iter().map(|name| target.done(&["consume", &name]));
+    target.run_ok(&["backup", "restore", path]);
+    let contents = topic_names(&target).into_iter().map(|name| target.run_ok(&["consume", &name]));
     assert_eq!(contents.collect::<Vec<_>>(), ["new\n", "old\n"]);
     let latest = ["backup", "restore", path, "--run", "latest", "--as", "copy", "-o", "json"];
     assert_eq!(target.json(&latest)["topics"].as_array().unwrap().len(), 1);
@@ -55,30 +55,30 @@ fn runs_of_different_topics_are_restored_together_and_pruned_separately() {
     let path = &folder_of(&cluster);
     for topic in ["orders", "bills"] {
         create(&cluster, topic, "one\ntwo\n");
-        cluster.done(&["consume", topic, "-g", "billing", "-o", "start", "-n", "1"]);
-        cluster.done(&["backup", "create", path, "--topics", topic]);
+        cluster.run_ok(&["consume", topic, "-g", "billing", "-o", "start", "-n", "1"]);
+        cluster.run_ok(&["backup", "create", path, "--topics", topic]);
     }
-    cluster.done(&["backup", "create", path, "--topics", "bills"]);
+    cluster.run_ok(&["backup", "create", path, "--topics", "bills"]);
     let pruned = cluster.json(&["backup", "prune", path, "--keep-last", "1", "-y", "-o", "json"]);
     assert_eq!([&pruned["deleted_runs"], &pruned["deleted_files"]], [&json!([2]), &json!(0)]);
 
     let target = Cluster::start();
-    target.done(&["backup", "restore", path]);
+    target.run_ok(&["backup", "restore", path]);
     for topic in ["orders", "bills"] {
-        let next = target.done(&["consume", topic, "-g", "billing", "-o", "start", "-n", "1"]);
+        let next = target.run_ok(&["consume", topic, "-g", "billing", "-o", "start", "-n", "1"]);
         assert_eq!(next, "two\n");
     }
 }
 
 #[test]
-fn prune_asks_first_and_deletes_only_what_no_run_uses() {
+fn prune_needs_confirmation_and_deletes_only_unused_files() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "kept", "one\n");
     create(&cluster, "deleted", "one\n");
-    cluster.done(&["backup", "create", path]);
-    cluster.done(&["topic", "delete", "deleted", "--yes"]);
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["topic", "delete", "deleted", "--yes"]);
+    cluster.run_ok(&["backup", "create", path]);
 
     let before = files(path);
     let prune = |more: &[&str]| cluster.cli(&[&["backup", "prune", path], more].concat());
@@ -90,7 +90,7 @@ fn prune_asks_first_and_deletes_only_what_no_run_uses() {
     assert_eq!(files(path), before);
 
     assert_exit(&prune(&["--keep-last", "1", "-y"]), 0, "deleted run 1 and 1 data file");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     assert_exit(&prune(&["--run", "3", "-y"]), 0, "deleted run 3 and 0 data files");
     assert_eq!(cluster.json(&["backup", "create", path, "-o", "json"])["run"], 4);
     assert_eq!(cluster.json(&["backup", "verify", path, "-o", "json"])["runs"], json!([2, 4]));
@@ -101,20 +101,20 @@ fn locks_keep_writers_apart_and_prune_away_from_readers() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\n");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     let prune = ["backup", "prune", path, "--keep-last", "1", "-y"];
 
     let writer = File::open(path).unwrap();
     writer.lock().unwrap();
     assert_exit(&cluster.cli(&["backup", "create", path]), 1, "is locked");
     assert_exit(&cluster.cli(&prune), 1, "is locked");
-    cluster.done(&["backup", "verify", path]);
+    cluster.run_ok(&["backup", "verify", path]);
     writer.unlock().unwrap();
 
     let reader = File::open(format!("{path}/topics")).unwrap();
     reader.lock_shared().unwrap();
     assert_exit(&cluster.cli(&prune), 1, "is locked");
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn pattern_that_matches_nothing_is_an_error() {
     let patterns = ["--topics", "orders", "--topics", "bill*"];
     assert_exit(&cluster.cli(&[&["backup", "create", path], &patterns[..]].concat()), 3, "bill*");
     assert!(!Path::new(path).exists());
-    cluster.done(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "create", path]);
     assert_exit(&cluster.cli(&[&["backup", "restore", path], &patterns[..]].concat()), 3, "bill*");
 }
 
@@ -134,9 +134,9 @@ fn topic_with_the_longest_name_is_saved() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, &"n".repeat(249), "one\n");
-    cluster.done(&["backup", "create", path]);
-    cluster.done(&["backup", "restore", path, "--as", "copy"]);
-    assert_eq!(cluster.done(&["consume", "copy"]), "one\n");
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
+    assert_eq!(cluster.run_ok(&["consume", "copy"]), "one\n");
 }
 
 /// Copies a backup that a released `broker-cli` wrote in two runs.
@@ -159,13 +159,13 @@ fn format_1_restores_before_and_after_a_new_run_in_its_folder() {
     fs::write(log, [&bytes[..], b"half a batch"].concat()).unwrap();
     let before = files(path);
     let restores = |prefix: &str, more: &[&str]| {
-        cluster.done(&["backup", "verify", path]);
+        cluster.run_ok(&["backup", "verify", path]);
         let template = format!("{prefix}{{topic}}");
-        cluster.done(&[&["backup", "restore", path, "--as", &template], more].concat());
+        cluster.run_ok(&[&["backup", "restore", path, "--as", &template], more].concat());
         let (orders, customers) = (format!("{prefix}orders"), format!("{prefix}customers"));
-        assert_eq!(cluster.done(&["consume", &orders, "-f", "%o %v,"]), "1 two,2 three,3 four,");
-        assert_eq!(cluster.done(&["consume", &customers, "-f", "%k=%v,"]), "a=1,b=2,");
-        assert_eq!(cluster.done(&["consume", &orders, "-g", "billing", "-n", "1"]), "three\n");
+        assert_eq!(cluster.run_ok(&["consume", &orders, "-f", "%o %v,"]), "1 two,2 three,3 four,");
+        assert_eq!(cluster.run_ok(&["consume", &customers, "-f", "%k=%v,"]), "a=1,b=2,");
+        assert_eq!(cluster.run_ok(&["consume", &orders, "-g", "billing", "-n", "1"]), "three\n");
     };
     restores("", &[]);
     assert_eq!(files(path), before);
@@ -181,7 +181,7 @@ fn format_1_file_is_reused_only_if_all_of_it_matches() {
     publish(&cluster, "orders", "two\n");
     for (other_epoch, new_records) in [(false, 0), (true, 2)] {
         let path = &format!("{}-{other_epoch}", folder_of(&cluster));
-        cluster.done(&["backup", "create", path]);
+        cluster.run_ok(&["backup", "create", path]);
         let index = format!("{path}/backup.json");
         let saved: serde_json::Value = serde_json::from_slice(&fs::read(&index).unwrap()).unwrap();
         let old = json!({"format": 1, "created_at_ms": 1, "topics": saved["topics"], "groups": {}});
@@ -194,6 +194,6 @@ fn format_1_file_is_reused_only_if_all_of_it_matches() {
 
         let created = cluster.json(&["backup", "create", path, "-o", "json"]);
         assert_eq!(created["new_records"], new_records);
-        cluster.done(&["backup", "verify", path]);
+        cluster.run_ok(&["backup", "verify", path]);
     }
 }

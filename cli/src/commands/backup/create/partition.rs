@@ -66,10 +66,10 @@ impl Source<'_> {
                 Attempt::Compacted => {}
             }
         }
-        let what =
+        let message =
             format!("retention or compaction changed {self} in each of {ATTEMPTS_MAX} reads");
-        Err(Failure::error(what)
-            .mend("raise its retention or min.compaction.lag.ms, and try again"))
+        Err(Failure::error(message)
+            .hint("raise its retention or min.compaction.lag.ms, and try again"))
     }
 
     async fn attempt(

@@ -70,12 +70,12 @@ impl Source<'_> {
     async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
         let TopicListing { name, id, .. } = self.topic;
         let fetch = self.admin.fetch_batches_by_id(name, id, self.partition, from, bytes_max);
-        self.session.within(&format!("reading {self}"), fetch).await
+        self.session.with_timeout(&format!("reading {self}"), fetch).await
     }
 
     pub(super) fn truncated(&self) -> Failure {
         Failure::error(format!("{self} was truncated while the backup read it"))
-            .mend("run the command again")
+            .hint("run the command again")
     }
 }
 

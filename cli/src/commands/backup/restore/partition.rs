@@ -20,7 +20,7 @@ use crate::failure::Failure;
 const REQUEST_BATCHES_MAX: usize = 1_000;
 const BACKOFF: Duration = Duration::from_millis(200);
 /// The minimum time that a restore waits for a new leader.
-const PATIENCE_MIN: Duration = Duration::from_secs(30);
+const LEADER_WAIT_MIN: Duration = Duration::from_secs(30);
 
 /// A summary of a saved partition whose files are intact.
 pub(super) struct Contents {
@@ -99,7 +99,7 @@ impl Target<'_> {
         }
         if self.start > 0 {
             let trim = self.admin.trim(self.topic, self.partition, Start::Offset(self.start));
-            self.session.within(&format!("trimming {self}"), trim).await?;
+            self.session.with_timeout(&format!("trimming {self}"), trim).await?;
         }
         Ok(())
     }
@@ -111,8 +111,8 @@ impl Target<'_> {
         mut batches: &[StoredBatch],
         to: i64,
     ) -> Result<(), Failure> {
-        let doing = format!("restoring {self}");
-        let deadline = env::now() + self.session.timeout.max(PATIENCE_MIN);
+        let context = format!("restoring {self}");
+        let deadline = env::now() + self.session.timeout.max(LEADER_WAIT_MIN);
         loop {
             let write = self.admin.restore_batches(self.topic, self.partition, from, batches, to);
             let Err(error) = write.await else { return Ok(()) };
@@ -120,7 +120,7 @@ impl Target<'_> {
             // The partition ends elsewhere: an earlier request arrived late, or a producer wrote.
             let may_have_moved = error.reason() == reason::INVALID_ARGUMENT;
             if env::now() >= deadline || !(is_transient || may_have_moved) {
-                return Err(Failure::from(error).context(&doing));
+                return Err(Failure::from(error).context(&context));
             }
             tokio::time::sleep(BACKOFF).await;
             let end = match self.restored_to(from).await {
@@ -133,7 +133,7 @@ impl Target<'_> {
                 return Ok(());
             }
             if end == from && !is_transient {
-                return Err(Failure::from(error).context(&doing));
+                return Err(Failure::from(error).context(&context));
             }
             batches = &batches[batches.partition_point(|batch| batch.next_offset() <= end)..];
             from = end;
@@ -194,11 +194,11 @@ impl Target<'_> {
     async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
         let Self { topic, topic_id, partition, .. } = *self;
         let fetch = self.admin.fetch_batches_by_id(topic, topic_id, partition, from, bytes_max);
-        self.session.within(&format!("reading {self}"), fetch).await
+        self.session.with_timeout(&format!("reading {self}"), fetch).await
     }
 
     pub(super) fn diverged(&self) -> Failure {
         Failure::error(format!("{self} differs from the backup: another client has changed it"))
-            .mend(format!("stop its producers and delete '{}'", self.topic))
+            .hint(format!("stop its producers and delete '{}'", self.topic))
     }
 }

@@ -10,7 +10,9 @@ use super::partition::{self, Contents, Target};
 use super::select::Selected;
 use super::settings::{self, Config, Marker};
 use crate::backup::manifest::is_compacted;
-use crate::commands::backup::{PARTITIONS_AT_ONCE, enforces_permissions, lacks_permission, warn};
+use crate::commands::backup::{
+    CONCURRENT_PARTITIONS, enforces_permissions, lacks_permission, warn,
+};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::notice;
@@ -74,11 +76,11 @@ pub(super) fn groups<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<&'a st
 impl Restorer<'_> {
     pub(super) async fn plan(&self, topics: Vec<Selected>) -> Result<Plan, Failure> {
         let Self { session, admin, .. } = self;
-        let cluster = session.within("describing the cluster", admin.cluster_info()).await?;
+        let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
         if level < FEATURE_LEVEL_MIN {
-            let what = format!("the cluster has feature level {level}, not {FEATURE_LEVEL_MIN}");
-            return Err(Failure::error(what).mend("upgrade all nodes"));
+            let message = format!("the cluster has feature level {level}, not {FEATURE_LEVEL_MIN}");
+            return Err(Failure::error(message).hint("upgrade all nodes"));
         }
         let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
@@ -111,7 +113,7 @@ impl Restorer<'_> {
             let copy = &job.topic.copy;
             let checked: Vec<_> = stream::iter(&copy.partitions)
                 .map(|it| partition::check(&self.arguments.folder, it, is_compacted(&copy.config)))
-                .buffered(PARTITIONS_AT_ONCE)
+                .buffered(CONCURRENT_PARTITIONS)
                 .collect()
                 .await;
             for result in checked {
@@ -131,12 +133,13 @@ impl Restorer<'_> {
         }
         let names = plan.damaged_topics.join("', '");
         Err(Failure::error(format!("the backup of '{names}' is damaged"))
-            .mend("restore the other topics with --skip-damaged, or an earlier run with --run"))
+            .hint("restore the other topics with --skip-damaged, or an earlier run with --run"))
     }
 
     /// Accepts an existing topic only if an earlier attempt at this restore created it.
     async fn check_existing_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
-        let listed = self.session.within("listing topics", self.admin.list_topics_at_leader());
+        let listed =
+            self.session.with_timeout("listing topics", self.admin.list_topics_at_leader());
         let existing: BTreeMap<String, TopicListing> =
             listed.await?.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
         let mut unmarked = Vec::new();
@@ -149,9 +152,10 @@ impl Restorer<'_> {
                     job.progress = Progress::Partial(self.restored_ends(job).await?);
                 }
                 Some(_) => {
-                    let what = format!("'{}' is left from another, unfinished restore", found.name);
-                    return Err(Failure::error(what)
-                        .mend("resume that with its own --run, --topics and --as, or delete it"));
+                    let message =
+                        format!("'{}' is left from another, unfinished restore", found.name);
+                    return Err(Failure::error(message)
+                        .hint("resume that with its own --run, --topics and --as, or delete it"));
                 }
                 None => unmarked.push((index, has_same_partitions)),
             }
@@ -178,7 +182,7 @@ impl Restorer<'_> {
         if taken.is_empty() {
             Ok(())
         } else {
-            Err(Failure::error(taken.join("; ")).mend(EXISTS_HINT))
+            Err(Failure::error(taken.join("; ")).hint(EXISTS_HINT))
         }
     }
 
@@ -216,20 +220,22 @@ impl Restorer<'_> {
     /// Has the cluster validate each topic's name, settings, limits and permissions.
     async fn check_settings(&self, plan: &mut Plan) -> Result<(), Failure> {
         let Self { session, admin, .. } = self;
-        let options = session.within("listing topic settings", admin.topic_options()).await?;
+        let options = session.with_timeout("listing topic settings", admin.topic_options()).await?;
         let defaults: Config = options.into_iter().map(|it| (it.key, it.default_value)).collect();
         let overrides: Config = self.arguments.config.iter().cloned().collect();
         for job in plan.jobs.iter_mut().filter(|job| job.progress != Progress::Finished) {
             let name = &job.topic.name;
-            let doing = format!("checking '{}'", name.escape_debug());
+            let context = format!("checking '{}'", name.escape_debug());
             let planned = match job.progress {
-                Progress::New => session.within(&doing, admin.plan_topic(job.new_topic())).await,
+                Progress::New => {
+                    session.with_timeout(&context, admin.plan_topic(job.new_topic())).await
+                }
                 _ => {
                     let update = admin.plan_topic_update(name, job.config.clone(), [], 0);
-                    session.within(&doing, update).await
+                    session.with_timeout(&context, update).await
                 }
             };
-            let planned = planned.map_err(|it| it.mend_if(reason::TOPIC_EXISTS, EXISTS_HINT))?;
+            let planned = planned.map_err(|it| it.hint_if(reason::TOPIC_EXISTS, EXISTS_HINT))?;
             // The broker returns values such as '7d' in their stored form.
             job.config
                 .extend(planned.config.into_iter().filter(|it| overrides.contains_key(&it.0)));
@@ -251,7 +257,7 @@ impl Restorer<'_> {
         if groups.is_empty() {
             return Ok(());
         }
-        let listed = session.within("listing groups", admin.list_groups()).await?;
+        let listed = session.with_timeout("listing groups", admin.list_groups()).await?;
         let active: Vec<String> = listed
             .iter()
             .filter(|it| it.members > 0 && groups.contains(it.group.as_str()))
@@ -259,17 +265,17 @@ impl Restorer<'_> {
             .collect();
         if !active.is_empty() {
             return Err(Failure::error(active.join("; "))
-                .mend("stop them, or leave a group's offsets alone with --skip-groups NAME"));
+                .hint("stop them, or leave a group's offsets alone with --skip-groups NAME"));
         }
         if !enforces_permissions(session, admin).await? {
             return Ok(());
         }
         for group in groups {
             if lacks_permission(session, admin, &format!("consume group {group}")).await? {
-                let what =
+                let message =
                     format!("permission 'consume group {}' is missing", group.escape_debug());
-                return Err(Failure::new(Exit::NotAllowed, what)
-                    .mend("grant it, or leave the group's offsets alone with --skip-groups NAME"));
+                return Err(Failure::new(Exit::NotAllowed, message)
+                    .hint("grant it, or leave the group's offsets alone with --skip-groups NAME"));
             }
         }
         Ok(())

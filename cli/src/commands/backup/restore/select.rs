@@ -53,7 +53,7 @@ pub(super) fn select(folder: &Folder, arguments: &Restore) -> Result<Vec<Selecte
                     }
                     // Falling back to an older run would silently restore stale data.
                     Err(damage) => {
-                        return Err(Failure::from(damage).mend("choose another run with --run"));
+                        return Err(Failure::from(damage).hint("choose another run with --run"));
                     }
                 }
             }
@@ -67,8 +67,8 @@ pub(super) fn select(folder: &Folder, arguments: &Restore) -> Result<Vec<Selecte
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some([a, b]) = topics.windows(2).find(|pair| pair[0].name == pair[1].name) {
-        let what = format!("'{}' and '{}' would both be named '{}'", a.source, b.source, a.name);
-        return Err(Failure::usage(what).mend("restore them separately, with --topics or --run"));
+        let message = format!("'{}' and '{}' would both be named '{}'", a.source, b.source, a.name);
+        return Err(Failure::usage(message).hint("restore them separately, with --topics or --run"));
     }
     Ok(topics)
 }

@@ -6,11 +6,11 @@ use highwater_client::Instance;
 use highwater_client::ask::Payload;
 use serde::Serialize;
 
-use super::{HeaderShape, Text};
+use super::{HeaderView, Text};
 
 /// One instance: one line of `service list`.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct InstanceShape {
+pub(crate) struct InstanceView {
     pub(crate) service: String,
     pub(crate) id: String,
     pub(crate) address: String,
@@ -18,7 +18,7 @@ pub(crate) struct InstanceShape {
     pub(crate) lease_ms: u64,
 }
 
-impl From<&Instance> for InstanceShape {
+impl From<&Instance> for InstanceView {
     fn from(instance: &Instance) -> Self {
         let Instance { service, id, address, attributes, lease } = instance.clone();
         let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
@@ -28,17 +28,17 @@ impl From<&Instance> for InstanceShape {
 
 /// What `service describe` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct ServiceShape {
+pub(crate) struct ServiceView {
     pub(crate) service: String,
-    pub(crate) instances: Vec<InstanceShape>,
+    pub(crate) instances: Vec<InstanceView>,
 }
 
 /// One line of `service watch`.
 #[derive(Debug, Serialize)]
-pub(crate) struct ChangeShape {
+pub(crate) struct ChangeView {
     /// `up`, `changed` or `down`.
     pub(crate) change: &'static str,
-    pub(crate) instance: InstanceShape,
+    pub(crate) instance: InstanceView,
 }
 
 #[cfg(test)]
@@ -58,17 +58,17 @@ mod tests {
             attributes: BTreeMap::from([("requests".into(), "pricing.requests".into())]),
             lease: Duration::from_secs(10),
         };
-        let instance = InstanceShape::from(&instance);
+        let instance = InstanceView::from(&instance);
         assert_snapshot!(
             serde_json::to_string(&instance).unwrap(),
             @r#"{"service":"pricing","id":"5ca1ab1e","address":"10.0.0.7:9000","attributes":{"requests":"pricing.requests"},"lease_ms":10000}"#
         );
-        let change = ChangeShape { change: "up", instance: instance.clone() };
+        let change = ChangeView { change: "up", instance: instance.clone() };
         assert_snapshot!(
             serde_json::to_string(&change).unwrap(),
             @r#"{"change":"up","instance":{"service":"pricing","id":"5ca1ab1e","address":"10.0.0.7:9000","attributes":{"requests":"pricing.requests"},"lease_ms":10000}}"#
         );
-        let service = ServiceShape { service: "pricing".into(), instances: vec![instance] };
+        let service = ServiceView { service: "pricing".into(), instances: vec![instance] };
         assert_snapshot!(
             serde_json::to_string(&service).unwrap(),
             @r#"{"service":"pricing","instances":[{"service":"pricing","id":"5ca1ab1e","address":"10.0.0.7:9000","attributes":{"requests":"pricing.requests"},"lease_ms":10000}]}"#
@@ -78,14 +78,14 @@ mod tests {
 
 /// A service's response, as `service ask` prints it.
 #[derive(Debug, Serialize)]
-pub(crate) struct AnswerShape<'a> {
+pub(crate) struct ResponseView<'a> {
     value: Text,
-    headers: Vec<HeaderShape<'a>>,
+    headers: Vec<HeaderView<'a>>,
 }
 
-impl<'a> From<&'a Payload> for AnswerShape<'a> {
-    fn from(answer: &'a Payload) -> Self {
-        let headers = answer.headers.iter().map(Into::into).collect();
-        Self { value: Text::from(&answer.value), headers }
+impl<'a> From<&'a Payload> for ResponseView<'a> {
+    fn from(response: &'a Payload) -> Self {
+        let headers = response.headers.iter().map(Into::into).collect();
+        Self { value: Text::from(&response.value), headers }
     }
 }

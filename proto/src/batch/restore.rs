@@ -55,8 +55,9 @@ pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHead
             return Err(BatchError::RecordTooLarge { index, bytes, bytes_max });
         }
     }
-    let right = BatchHeader { producer_id: -1, producer_epoch: -1, base_sequence: -1, ..stated };
-    header::with_right(batch, stated, right)
+    let corrected =
+        BatchHeader { producer_id: -1, producer_epoch: -1, base_sequence: -1, ..stated };
+    header::replace_header(batch, stated, corrected)
 }
 
 /// Returns an empty batch that occupies `offsets` offsets, which must be in `1..=i32::MAX`.
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_compaction_has_left_is_taken_back_without_its_producer() {
+    fn compacted_batch_is_restored_without_its_producer() {
         for compression in [Compression::None, Compression::Zstd] {
             let whole = stored(compression);
             for horizon in [None, Some(20_000)] {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_takes_offsets_and_holds_nothing() {
+    fn gap_occupies_offsets_and_has_no_records() {
         for offsets in [1, 500, i32::MAX.unsigned_abs()] {
             let (gap, header) = take_back(gap(offsets), &BatchLimits::default()).unwrap();
             assert_eq!((header.offset_span(), header.record_count), (offsets, 0));
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_out_of_order_and_more_records_than_offsets_are_refused() {
+    fn inconsistent_headers_and_transaction_flags_are_rejected() {
         let whole = stored(Compression::None);
         let with = |change: fn(&mut BatchHeader)| {
             let mut header = *whole.header();

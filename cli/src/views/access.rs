@@ -4,12 +4,12 @@ use highwater_client::{ApiKey, Auth, Explanation, Quota, User};
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
-pub(crate) struct AuthShape {
+pub(crate) struct AuthView {
     pub(crate) state: &'static str,
     pub(crate) principal: String,
 }
 
-impl AuthShape {
+impl AuthView {
     pub(crate) fn new(auth: Auth, principal: String) -> Self {
         let state = match auth {
             Auth::On => "on",
@@ -30,29 +30,29 @@ impl AuthShape {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct ExplanationShape {
+pub(crate) struct ExplanationView {
     pub(crate) is_allowed: bool,
     pub(crate) why: String,
 }
 
-impl From<Explanation> for ExplanationShape {
-    fn from(told: Explanation) -> Self {
-        Self { is_allowed: told.is_allowed, why: told.why }
+impl From<Explanation> for ExplanationView {
+    fn from(explanation: Explanation) -> Self {
+        Self { is_allowed: explanation.is_allowed, why: explanation.why }
     }
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct UserShape {
+pub(crate) struct UserView {
     pub(crate) name: String,
     pub(crate) has_password: bool,
-    pub(crate) keys: Vec<KeyShape>,
+    pub(crate) keys: Vec<KeyView>,
     pub(crate) rights: Vec<String>,
     pub(crate) other_rights: Vec<String>,
 }
 
-impl UserShape {
+impl UserView {
     /// Describes the credentials that the user can authenticate with.
-    pub(crate) fn shows(&self) -> String {
+    pub(crate) fn credentials(&self) -> String {
         match (self.has_password, self.keys.len()) {
             (false, 0) => "a certificate".to_owned(),
             (true, 0) => "a password".to_owned(),
@@ -65,7 +65,7 @@ impl UserShape {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct QuotaShape {
+pub(crate) struct QuotaView {
     pub(crate) user: String,
     pub(crate) publish_bytes_per_s: Option<u64>,
     pub(crate) consume_bytes_per_s: Option<u64>,
@@ -73,7 +73,7 @@ pub(crate) struct QuotaShape {
     pub(crate) connections: Option<u64>,
 }
 
-impl From<Quota> for QuotaShape {
+impl From<Quota> for QuotaView {
     fn from(quota: Quota) -> Self {
         Self {
             user: quota.user,
@@ -86,15 +86,15 @@ impl From<Quota> for QuotaShape {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct KeyShape {
+pub(crate) struct KeyView {
     pub(crate) id: String,
     pub(crate) created_at_ms: i64,
     pub(crate) expires_at_ms: Option<i64>,
 }
 
-impl From<User> for UserShape {
+impl From<User> for UserView {
     fn from(user: User) -> Self {
-        let key = |key: ApiKey| KeyShape {
+        let key = |key: ApiKey| KeyView {
             id: key.id,
             created_at_ms: key.created_at_ms,
             expires_at_ms: key.expires_at_ms,
@@ -110,7 +110,7 @@ impl From<User> for UserShape {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct NewKeyShape {
+pub(crate) struct NewKeyView {
     pub(crate) id: String,
     pub(crate) key: String,
 }

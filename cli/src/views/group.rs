@@ -5,14 +5,14 @@ use serde::Serialize;
 
 /// One line of `group list`.
 #[derive(Debug, Serialize)]
-pub(crate) struct GroupListShape {
+pub(crate) struct GroupListView {
     pub(crate) group: String,
     pub(crate) state: String,
     pub(crate) members: u32,
     pub(crate) coordinator: u64,
 }
 
-impl From<GroupListing> for GroupListShape {
+impl From<GroupListing> for GroupListView {
     fn from(listing: GroupListing) -> Self {
         let GroupListing { group, state, members, coordinator } = listing;
         Self { group, state: state.to_string(), members, coordinator }
@@ -21,17 +21,17 @@ impl From<GroupListing> for GroupListShape {
 
 /// What `group describe` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct GroupShape {
+pub(crate) struct GroupView {
     pub(crate) group: String,
     pub(crate) state: String,
     pub(crate) epoch: u64,
     pub(crate) coordinator: u64,
-    pub(crate) members: Vec<GroupMemberShape>,
-    pub(crate) partitions: Vec<GroupPartitionShape>,
+    pub(crate) members: Vec<GroupMemberView>,
+    pub(crate) partitions: Vec<GroupPartitionView>,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct GroupMemberShape {
+pub(crate) struct GroupMemberView {
     pub(crate) member_id: String,
     pub(crate) static_id: String,
     pub(crate) client_id: String,
@@ -41,7 +41,7 @@ pub(crate) struct GroupMemberShape {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct GroupPartitionShape {
+pub(crate) struct GroupPartitionView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) member_id: Option<String>,
@@ -55,7 +55,7 @@ pub(crate) struct GroupPartitionShape {
     pub(crate) status: String,
 }
 
-impl From<GroupMember> for GroupMemberShape {
+impl From<GroupMember> for GroupMemberView {
     fn from(member: GroupMember) -> Self {
         Self {
             member_id: member.member_id,
@@ -68,7 +68,7 @@ impl From<GroupMember> for GroupMemberShape {
     }
 }
 
-impl From<GroupPartition> for GroupPartitionShape {
+impl From<GroupPartition> for GroupPartitionView {
     fn from(partition: GroupPartition) -> Self {
         let (offsets, lag) = (partition.offsets(), partition.known_lag());
         Self {
@@ -86,7 +86,7 @@ impl From<GroupPartition> for GroupPartitionShape {
     }
 }
 
-impl From<GroupDescription> for GroupShape {
+impl From<GroupDescription> for GroupView {
     fn from(group: GroupDescription) -> Self {
         Self {
             group: group.group,
@@ -101,15 +101,15 @@ impl From<GroupDescription> for GroupShape {
 
 /// What `group lag` prints: the total lag in records, and the maximum lag in time.
 #[derive(Debug, Serialize)]
-pub(crate) struct LagShape {
+pub(crate) struct LagView {
     pub(crate) group: String,
     pub(crate) lag: i64,
     pub(crate) lag_ms: Option<i64>,
-    pub(crate) partitions: Vec<PartitionLagShape>,
+    pub(crate) partitions: Vec<PartitionLagView>,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct PartitionLagShape {
+pub(crate) struct PartitionLagView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) committed_offset: Option<i64>,
@@ -118,14 +118,14 @@ pub(crate) struct PartitionLagShape {
     pub(crate) lag_ms: Option<i64>,
 }
 
-impl LagShape {
+impl LagView {
     /// Returns `None` if the lag of any partition is unknown.
     pub(crate) fn complete(group: &GroupDescription) -> Option<Self> {
         let lag = group.total_lag()?;
-        let partitions: Vec<PartitionLagShape> = group
+        let partitions: Vec<PartitionLagView> = group
             .partitions
             .iter()
-            .map(|partition| PartitionLagShape {
+            .map(|partition| PartitionLagView {
                 topic: partition.topic.clone(),
                 partition: partition.partition,
                 committed_offset: partition.committed_offset,
@@ -145,14 +145,14 @@ impl LagShape {
 
 /// What `group reset-offsets` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct ResetShape {
+pub(crate) struct ResetView {
     pub(crate) group: String,
     pub(crate) executed: bool,
-    pub(crate) offsets: Vec<MovedShape>,
+    pub(crate) offsets: Vec<OffsetChangeView>,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct MovedShape {
+pub(crate) struct OffsetChangeView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) from: Option<i64>,
@@ -166,8 +166,8 @@ mod tests {
 
     use super::*;
 
-    fn json<T: Serialize>(shape: &T) -> String {
-        serde_json::to_string(shape).unwrap()
+    fn json<T: Serialize>(view: &T) -> String {
+        serde_json::to_string(view).unwrap()
     }
 
     fn group() -> GroupDescription {
@@ -220,25 +220,25 @@ mod tests {
             coordinator: 3,
         };
         assert_snapshot!(
-            json(&GroupListShape::from(listing)),
+            json(&GroupListView::from(listing)),
             @r#"{"group":"billing","state":"empty","members":0,"coordinator":3}"#
         );
         assert_snapshot!(
-            json(&GroupShape::from(group())),
+            json(&GroupView::from(group())),
             @r#"{"group":"billing","state":"stable","epoch":4,"coordinator":2,"members":[{"member_id":"m","static_id":"pod-1","client_id":"billing","connected":true,"topics":["orders"],"partitions":1}],"partitions":[{"topic":"orders","partition":0,"member_id":"m","committed_offset":7,"committed_at_ms":1769860800000,"log_start_offset":1,"high_watermark":9,"lag":2,"lag_ms":1500,"status":"out of credit"},{"topic":"orders","partition":1,"member_id":null,"committed_offset":null,"committed_at_ms":null,"log_start_offset":1,"high_watermark":9,"lag":8,"lag_ms":null,"status":"not assigned"}]}"#
         );
         assert_snapshot!(
-            json(&LagShape::complete(&group())),
+            json(&LagView::complete(&group())),
             @r#"{"group":"billing","lag":10,"lag_ms":1500,"partitions":[{"topic":"orders","partition":0,"committed_offset":7,"high_watermark":9,"lag":2,"lag_ms":1500},{"topic":"orders","partition":1,"committed_offset":null,"high_watermark":9,"lag":8,"lag_ms":null}]}"#
         );
     }
 
     #[test]
-    fn a_reset_says_from_where_and_whether_it_was_done() {
-        let moved = MovedShape { topic: "orders".into(), partition: 0, from: None, to: 3 };
-        let shape = ResetShape { group: "billing".into(), executed: false, offsets: vec![moved] };
+    fn reset_view_keeps_its_keys() {
+        let moved = OffsetChangeView { topic: "orders".into(), partition: 0, from: None, to: 3 };
+        let view = ResetView { group: "billing".into(), executed: false, offsets: vec![moved] };
         assert_snapshot!(
-            json(&shape),
+            json(&view),
             @r#"{"group":"billing","executed":false,"offsets":[{"topic":"orders","partition":0,"from":null,"to":3}]}"#
         );
     }

@@ -18,11 +18,9 @@ use highwater_client::{
 };
 use serde::Serialize;
 
-pub(crate) use access::{
-    AuthShape, ExplanationShape, KeyShape, NewKeyShape, QuotaShape, UserShape,
-};
-pub(crate) use group::{GroupListShape, GroupShape, LagShape, MovedShape, ResetShape};
-pub(crate) use service::{AnswerShape, ChangeShape, InstanceShape, ServiceShape};
+pub(crate) use access::{AuthView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView};
+pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
+pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 
 /// A key, a value or a header's value: text where it is UTF-8, else `{"base64": ...}`.
 #[derive(Debug, Serialize)]
@@ -43,29 +41,29 @@ impl From<&Bytes> for Text {
 
 /// One record, as `consume` prints it.
 #[derive(Debug, Serialize)]
-pub(crate) struct RecordShape<'a> {
+pub(crate) struct RecordView<'a> {
     topic: &'a str,
     partition: u32,
     offset: i64,
     timestamp_ms: i64,
     key: Option<Text>,
     value: Option<Text>,
-    headers: Vec<HeaderShape<'a>>,
+    headers: Vec<HeaderView<'a>>,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct HeaderShape<'a> {
+pub(crate) struct HeaderView<'a> {
     key: &'a str,
     value: Option<Text>,
 }
 
-impl<'a> From<&'a Header> for HeaderShape<'a> {
+impl<'a> From<&'a Header> for HeaderView<'a> {
     fn from(header: &'a Header) -> Self {
         Self { key: &header.key, value: header.value.as_ref().map(Text::from) }
     }
 }
 
-impl<'a> From<&'a Event> for RecordShape<'a> {
+impl<'a> From<&'a Event> for RecordView<'a> {
     fn from(event: &'a Event) -> Self {
         Self {
             topic: &event.topic,
@@ -81,7 +79,7 @@ impl<'a> From<&'a Event> for RecordShape<'a> {
 
 /// An acknowledgement, as `produce` prints it.
 #[derive(Debug, Serialize)]
-pub(crate) struct AckShape<'a> {
+pub(crate) struct AckView<'a> {
     topic: &'a str,
     partition: u32,
     offset: i64,
@@ -90,7 +88,7 @@ pub(crate) struct AckShape<'a> {
     acks: String,
 }
 
-impl<'a> AckShape<'a> {
+impl<'a> AckView<'a> {
     pub(crate) fn new(topic: &'a str, ack: &Ack) -> Self {
         Self {
             topic,
@@ -105,15 +103,15 @@ impl<'a> AckShape<'a> {
 
 /// One topic, as `topic describe` prints it.
 #[derive(Debug, Serialize)]
-pub(crate) struct TopicShape {
+pub(crate) struct TopicView {
     pub(crate) name: String,
     pub(crate) id: String,
-    pub(crate) partitions: Vec<PartitionShape>,
+    pub(crate) partitions: Vec<PartitionView>,
     pub(crate) config: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct PartitionShape {
+pub(crate) struct PartitionView {
     pub(crate) partition: u32,
     pub(crate) leader: Option<u64>,
     pub(crate) epoch: u64,
@@ -125,25 +123,25 @@ pub(crate) struct PartitionShape {
     pub(crate) size_bytes: Option<u64>,
     pub(crate) state: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) quarantined: Vec<QuarantinedShape>,
+    pub(crate) quarantined: Vec<QuarantinedView>,
 }
 
 /// A quarantined replica of a partition.
 #[derive(Debug, Serialize)]
-pub(crate) struct QuarantinedShape {
+pub(crate) struct QuarantinedView {
     pub(crate) node: u64,
     pub(crate) why: String,
     pub(crate) repair: String,
 }
 
-impl From<QuarantinedReplica> for QuarantinedShape {
+impl From<QuarantinedReplica> for QuarantinedView {
     fn from(replica: QuarantinedReplica) -> Self {
         let QuarantinedReplica { node, why, repair } = replica;
         Self { node, why, repair }
     }
 }
 
-impl From<PartitionDescription> for PartitionShape {
+impl From<PartitionDescription> for PartitionView {
     fn from(partition: PartitionDescription) -> Self {
         let offsets = partition.offsets();
         Self {
@@ -161,7 +159,7 @@ impl From<PartitionDescription> for PartitionShape {
     }
 }
 
-impl From<TopicDescription> for TopicShape {
+impl From<TopicDescription> for TopicView {
     fn from(topic: TopicDescription) -> Self {
         Self {
             name: topic.name,
@@ -174,7 +172,7 @@ impl From<TopicDescription> for TopicShape {
 
 /// One line of `topic list`.
 #[derive(Debug, Serialize)]
-pub(crate) struct TopicListShape {
+pub(crate) struct TopicListView {
     pub(crate) name: String,
     pub(crate) id: String,
     pub(crate) partitions: u32,
@@ -182,7 +180,7 @@ pub(crate) struct TopicListShape {
     pub(crate) config: BTreeMap<String, String>,
 }
 
-impl From<TopicListing> for TopicListShape {
+impl From<TopicListing> for TopicListView {
     fn from(topic: TopicListing) -> Self {
         let TopicListing { name, id, partitions, replication_factor, config } = topic;
         Self { name, id, partitions, replication_factor, config }
@@ -191,14 +189,14 @@ impl From<TopicListing> for TopicListShape {
 
 /// One line of `topic options`.
 #[derive(Debug, Serialize)]
-pub(crate) struct OptionShape {
+pub(crate) struct OptionView {
     pub(crate) key: String,
     pub(crate) default: String,
     pub(crate) bounds: String,
     pub(crate) description: String,
 }
 
-impl From<TopicOption> for OptionShape {
+impl From<TopicOption> for OptionView {
     fn from(option: TopicOption) -> Self {
         Self {
             key: option.key,
@@ -211,7 +209,7 @@ impl From<TopicOption> for OptionShape {
 
 /// What `topic trim` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct TrimShape {
+pub(crate) struct TrimView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) log_start_offset: i64,
@@ -219,7 +217,7 @@ pub(crate) struct TrimShape {
 
 /// What `cluster info` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct ClusterShape {
+pub(crate) struct ClusterView {
     pub(crate) cluster_id: String,
     pub(crate) version: String,
     pub(crate) feature_level: u32,
@@ -230,7 +228,7 @@ pub(crate) struct ClusterShape {
     pub(crate) partitions: u32,
 }
 
-impl From<ClusterInfo> for ClusterShape {
+impl From<ClusterInfo> for ClusterView {
     fn from(cluster: ClusterInfo) -> Self {
         Self {
             nodes: cluster.nodes.len(),
@@ -247,7 +245,7 @@ impl From<ClusterInfo> for ClusterShape {
 
 /// What `cluster health` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct HealthShape {
+pub(crate) struct HealthView {
     pub(crate) healthy: bool,
     pub(crate) problems: Vec<String>,
     pub(crate) leaderless_partitions: u32,
@@ -257,7 +255,7 @@ pub(crate) struct HealthShape {
     pub(crate) notices: Vec<String>,
 }
 
-impl From<ClusterHealth> for HealthShape {
+impl From<ClusterHealth> for HealthView {
     fn from(health: ClusterHealth) -> Self {
         Self {
             healthy: health.healthy,
@@ -273,7 +271,7 @@ impl From<ClusterHealth> for HealthShape {
 
 /// One line of `cluster members`.
 #[derive(Debug, Serialize)]
-pub(crate) struct NodeShape {
+pub(crate) struct NodeView {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) internal_address: String,
@@ -285,7 +283,7 @@ pub(crate) struct NodeShape {
     pub(crate) rack: String,
 }
 
-impl NodeShape {
+impl NodeView {
     /// Returns the view of a removed node, for which only the ID is known.
     pub(crate) fn removed(id: u64) -> Self {
         Self {
@@ -302,7 +300,7 @@ impl NodeShape {
     }
 }
 
-impl From<NodeDescription> for NodeShape {
+impl From<NodeDescription> for NodeView {
     fn from(node: NodeDescription) -> Self {
         Self {
             id: node.id,
@@ -320,31 +318,31 @@ impl From<NodeDescription> for NodeShape {
 
 /// What `cluster rebalance` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct PlanShape {
-    pub(crate) moves: Vec<MoveShape>,
+pub(crate) struct PlanView {
+    pub(crate) moves: Vec<MoveView>,
     pub(crate) started: u32,
 }
 
 /// A planned reassignment of one partition.
 #[derive(Debug, Serialize)]
-pub(crate) struct MoveShape {
+pub(crate) struct MoveView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) from: Vec<u64>,
     pub(crate) to: Vec<u64>,
 }
 
-impl From<RebalancePlan> for PlanShape {
+impl From<RebalancePlan> for PlanView {
     fn from(plan: RebalancePlan) -> Self {
-        let shape =
-            |PlannedMove { topic, partition, from, to }| MoveShape { topic, partition, from, to };
-        Self { moves: plan.moves.into_iter().map(shape).collect(), started: plan.started }
+        let view =
+            |PlannedMove { topic, partition, from, to }| MoveView { topic, partition, from, to };
+        Self { moves: plan.moves.into_iter().map(view).collect(), started: plan.started }
     }
 }
 
 /// What `cluster transfer-leader` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct LeaderShape {
+pub(crate) struct LeaderView {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) leader: u64,
@@ -352,7 +350,7 @@ pub(crate) struct LeaderShape {
 
 /// One line of `profile list`.
 #[derive(Debug, Serialize)]
-pub(crate) struct ProfileShape {
+pub(crate) struct ProfileView {
     pub(crate) name: String,
     pub(crate) servers: String,
     pub(crate) current: bool,
@@ -360,7 +358,7 @@ pub(crate) struct ProfileShape {
 
 /// What `version` prints.
 #[derive(Debug, Serialize)]
-pub(crate) struct VersionShape {
+pub(crate) struct VersionView {
     pub(crate) version: &'static str,
 }
 

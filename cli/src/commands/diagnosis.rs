@@ -10,17 +10,17 @@ use tokio::net::TcpStream;
 use crate::failure::Failure;
 
 /// The time limit for a diagnosis.
-pub(super) const LOOK_MAX: Duration = Duration::from_secs(1);
+pub(super) const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends the likely cause to `failure`, if one is found within [`DIAGNOSIS_TIMEOUT`].
-pub(super) async fn explained(client: &Client, failure: Failure) -> Failure {
-    let looks = async { tokio::join!(unreachable(client), problems(client)) };
-    let Ok((unreachable, problems)) = tokio::time::timeout(LOOK_MAX, looks).await else {
+pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
+    let checks = async { tokio::join!(unreachable(client), problems(client)) };
+    let Ok((unreachable, problems)) = tokio::time::timeout(DIAGNOSIS_TIMEOUT, checks).await else {
         return failure;
     };
     if !unreachable.is_empty() {
-        let mend = "check that these brokers are running, and that their listen.advertise (--advertise) is an address that clients can reach";
-        return failure.because(&unreachable.join("; ")).mend(mend);
+        let hint = "check that these brokers are running, and that their listen.advertise (--advertise) is an address that clients can reach";
+        return failure.because(&unreachable.join("; ")).hint(hint);
     }
     match problems.is_empty() {
         true => failure,
@@ -31,22 +31,23 @@ pub(super) async fn explained(client: &Client, failure: Failure) -> Failure {
 /// Describes each node that cannot be reached at its advertised address.
 async fn unreachable(client: &Client) -> Vec<String> {
     let Ok(cluster) = client.admin().cluster_info().await else { return Vec::new() };
-    let is_told = |address: &str| !address.is_empty() && !address.starts_with("unix:");
-    let nodes = cluster.nodes.into_iter().filter(|node| is_told(&node.address));
-    let tries = nodes.map(|node| async move {
+    let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
+    let nodes = cluster.nodes.into_iter().filter(|node| is_advertised(&node.address));
+    let probes = nodes.map(|node| async move {
         // Use half of the time limit, so that one unresponsive node cannot hide the other results.
-        let connecting = tokio::time::timeout(LOOK_MAX / 2, TcpStream::connect(&node.address));
+        let connecting =
+            tokio::time::timeout(DIAGNOSIS_TIMEOUT / 2, TcpStream::connect(&node.address));
         let why = match connecting.await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
-            Err(_late) => "no response".to_owned(),
+            Err(_elapsed) => "no response".to_owned(),
         };
         let (id, address) = (node.id, node.address);
         Some(format!(
             "node {id} advertises {address} to clients, which cannot be reached from here ({why})"
         ))
     });
-    join_all(tries).await.into_iter().flatten().collect()
+    join_all(probes).await.into_iter().flatten().collect()
 }
 
 async fn problems(client: &Client) -> Vec<String> {

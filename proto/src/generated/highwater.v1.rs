@@ -344,8 +344,8 @@ pub mod access_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Manages access control. Changes need admin permission on the cluster. Any caller may use Explain
-    /// to check its own permissions.
+    /// Manages access control. Every call needs admin permission on the cluster, except GetAuth, and
+    /// Explain for the caller's own permissions.
     #[derive(Debug, Clone)]
     pub struct AccessServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -793,8 +793,8 @@ pub mod access_service_server {
             tonic::Status,
         >;
     }
-    /// Manages access control. Changes need admin permission on the cluster. Any caller may use Explain
-    /// to check its own permissions.
+    /// Manages access control. Every call needs admin permission on the cluster, except GetAuth, and
+    /// Explain for the caller's own permissions.
     #[derive(Debug)]
     pub struct AccessServiceServer<T> {
         inner: Arc<T>,

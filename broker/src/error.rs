@@ -3,8 +3,13 @@
 //! Owns: the error enum, its reasons and what they mean for a retry. Never: gRPC statuses (`rpc/status.rs` has the one
 //! table that turns these into them).
 
+mod argument;
+mod capacity;
+
 use highwater_proto::batch::BatchError;
 
+pub(crate) use self::argument::Argument;
+pub(crate) use self::capacity::CapacityLimit;
 use crate::ids::NodeId;
 
 /// A request that could not be answered as asked. [`BrokerError::reason`] is what clients branch on.

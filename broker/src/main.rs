@@ -165,8 +165,7 @@ async fn serve(config: Config) -> ExitCode {
 /// Tells the service manager, until this is dropped.
 async fn say_what_it_waits_for(broker: &Broker) {
     loop {
-        let checks = broker.node().ready_state().checks;
-        if let Some(waiting) = checks.iter().find(|check| check.starts_with("waiting")) {
+        if let Some(waiting) = broker.node().ready_state().first_waiting() {
             service_manager::status(waiting);
         }
         tokio::time::sleep(STATUS_INTERVAL).await;

@@ -5,7 +5,7 @@
 use std::io::{self, Write};
 
 use highwater_client::ask::AskError;
-use highwater_client::{AdminError, ConnectError, ConsumeError, SendError, reason};
+use highwater_client::{AdminError, ConnectError, ConsumeError, Refusal, SendError, reason};
 
 /// Exit codes. Scripts depend on these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,16 +104,19 @@ impl Failure {
         }
     }
 
-    fn by_reason(reason: &str, mut message: String) -> Self {
+    fn by_reason(reason: &str, message: String) -> Self {
         let (exit, hint) = exit_and_hint(reason);
-        // Drop the broker's advice to create the topic, which is wrong for commands such as
-        // `delete`.
-        if let Some((missing, _)) =
-            message.split_once("; create it with").filter(|_| reason == reason::UNKNOWN_TOPIC)
-        {
-            message = missing.to_owned();
-        }
         Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
+    }
+
+    /// Like [`Self::by_reason`], but reports an unknown topic without the broker's advice to
+    /// create it, which does not suit a command such as `topic delete`.
+    fn by_refusal(reason: &str, message: String, refusal: Option<&Refusal>) -> Self {
+        let topic = refusal.and_then(|refusal| refusal.metadata.get("topic"));
+        match topic.filter(|_| reason == reason::UNKNOWN_TOPIC) {
+            Some(topic) => Self::by_reason(reason, format!("topic '{topic}' does not exist")),
+            None => Self::by_reason(reason, message),
+        }
     }
 }
 
@@ -182,7 +185,7 @@ fn exit_and_hint(word: &str) -> (Exit, Option<&'static str>) {
 
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
-        Self::by_reason(error.reason(), error.to_string())
+        Self::by_refusal(error.reason(), error.to_string(), error.refusal())
     }
 }
 
@@ -199,13 +202,18 @@ impl From<AskError> for Failure {
 
 impl From<ConsumeError> for Failure {
     fn from(error: ConsumeError) -> Self {
-        Self::by_reason(error.reason(), error.to_string())
+        let refusal = match &error {
+            ConsumeError::PartitionEnded { refusal, .. }
+            | ConsumeError::CannotSubscribe { refusal, .. } => Some(refusal),
+            _ => None,
+        };
+        Self::by_refusal(error.reason(), error.to_string(), refusal)
     }
 }
 
 impl From<SendError> for Failure {
     fn from(error: SendError) -> Self {
-        Self::by_reason(error.reason(), error.to_string())
+        Self::by_refusal(error.reason(), error.to_string(), error.refusal())
     }
 }
 
@@ -250,9 +258,11 @@ mod tests {
 
     #[test]
     fn who_deletes_a_topic_that_is_not_there_is_not_told_to_create_it() {
-        let said =
-            "topic 'x' does not exist; create it with 'broker-cli topic create x' (UNKNOWN_TOPIC)";
-        let failure = Failure::by_reason(reason::UNKNOWN_TOPIC, said.to_owned());
+        let mut refusal = Refusal::from_detail(&Default::default());
+        refusal.reason = reason::UNKNOWN_TOPIC.to_owned();
+        refusal.message = "no such topic; create it".to_owned();
+        refusal.metadata.insert("topic".to_owned(), "x".to_owned());
+        let failure = Failure::from(AdminError::Refused(refusal));
         assert_eq!(failure.message, "topic 'x' does not exist");
     }
 

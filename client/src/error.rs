@@ -314,16 +314,19 @@ fn classify_code(code: Code) -> (Fault, bool) {
     }
 }
 
-/// The HTTP/2 error for a call that the peer did not accept because it was shutting down gracefully
-/// (GOAWAY with NO_ERROR, RFC 9113, 6.8). It is matched by text because this crate does not depend
-/// on the library that defines the error type.
-const GRACEFUL_GOAWAY: &str = "connection error received: not a result of an error";
+/// Whether the peer closed the connection gracefully before it accepted the call (GOAWAY with
+/// NO_ERROR, RFC 9113, section 6.8).
+fn is_graceful_go_away(error: &h2::Error) -> bool {
+    error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+}
 
 /// Returns whether the call certainly had no effect: connecting failed, or the peer did not accept
 /// it.
 fn was_not_accepted(status: &tonic::Status) -> bool {
     let mut sources = std::iter::successors(std::error::Error::source(status), |it| it.source());
-    sources.any(|it| it.is::<tonic::ConnectError>() || it.to_string().starts_with(GRACEFUL_GOAWAY))
+    sources.any(|it| {
+        it.is::<tonic::ConnectError>() || it.downcast_ref().is_some_and(is_graceful_go_away)
+    })
 }
 
 /// Returns gRPC's name for a status code, such as `NOT_FOUND`.

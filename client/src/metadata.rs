@@ -395,7 +395,8 @@ impl State {
         let text = format!(
             "topic '{topic}' does not exist; create it with 'broker-cli topic create {topic}'"
         );
-        let unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
+        let mut unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
+        unknown.metadata.insert("topic".to_owned(), topic.to_owned());
         let unknown = tally.has_unknown.then_some(unknown);
         // A name that was never seen is usually a typo. A cached topic counts as deleted only if a
         // majority of the nodes agrees.

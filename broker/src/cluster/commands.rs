@@ -20,7 +20,7 @@ use super::peer::PeerError;
 use super::placement::{self, Loads};
 use super::view::TopicView;
 use super::{GroupId, METADATA_GROUP};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError, CapacityLimit};
 
 /// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -203,7 +203,7 @@ impl Node {
             }
             asked if asked <= staying => Ok(asked),
             asked => Err(BrokerError::InvalidArgument {
-                field: "replication_factor".into(),
+                field: Argument::ReplicationFactor.name().into(),
                 why: format!(
                     "{asked} replicas need at least {asked} nodes; this cluster has {staying} active"
                 ),
@@ -246,7 +246,7 @@ impl Node {
         let limit = self.inner.config.topics_max;
         let topics = self.metadata().topics.len();
         if topics >= usize::try_from(limit).unwrap_or(usize::MAX) {
-            return Err(too_many_topics(limit.to_string()));
+            return Err(CapacityLimit::Topics.exceeded(limit.to_string()));
         }
         self.check_partitions_limit(partitions)
     }
@@ -255,7 +255,7 @@ impl Node {
         let limit = self.inner.config.partitions_max;
         let total = self.metadata().topics.partition_count() as u64 + u64::from(more);
         if total > u64::from(limit) {
-            return Err(too_many_partitions(limit.to_string()));
+            return Err(CapacityLimit::Partitions.exceeded(limit.to_string()));
         }
         Ok(())
     }
@@ -308,19 +308,11 @@ impl Node {
     }
 }
 
-fn too_many_topics(limit: String) -> BrokerError {
-    BrokerError::Overloaded { what: "number of topics (limits.topics)", limit }
-}
-
-fn too_many_partitions(limit: String) -> BrokerError {
-    BrokerError::Overloaded { what: "number of partitions (limits.partitions)", limit }
-}
-
 /// Returns how many partitions to add to reach `wanted`. Fails if the topic already has more.
 pub(crate) fn check_partitions(topic: &TopicView, wanted: u32) -> Result<u32, BrokerError> {
     let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
     wanted.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
-        field: "partitions".into(),
+        field: Argument::Partitions.name().into(),
         why: format!(
             "topic '{}' has {has}; partitions can be added, not taken away: their records would be lost",
             topic.name
@@ -400,8 +392,8 @@ fn accepted(
             what: "the registry of services",
             limit: outcome.message,
         }),
-        "TOO_MANY_TOPICS" => Err(too_many_topics(outcome.message)),
-        "TOO_MANY_PARTITIONS" => Err(too_many_partitions(outcome.message)),
+        "TOO_MANY_TOPICS" => Err(CapacityLimit::Topics.exceeded(outcome.message)),
+        "TOO_MANY_PARTITIONS" => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
         "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),
         "NOT_ALLOWED" => Err(BrokerError::NotAllowed { why: outcome.message }),
         REQUEST_EXPIRED => Err(BrokerError::NotReady { why: outcome.message }),

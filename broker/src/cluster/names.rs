@@ -2,7 +2,7 @@
 
 use highwater_proto::typed::excerpt;
 
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
@@ -27,7 +27,7 @@ pub(crate) fn check_topic_name(name: &str) -> Result<(), BrokerError> {
     } else {
         return Ok(());
     };
-    Err(BrokerError::InvalidArgument { field: format!("topic name '{}'", excerpt(name)), why })
+    Err(BrokerError::InvalidArgument { field: Argument::TopicName.with_value(excerpt(name)), why })
 }
 
 #[cfg(test)]

@@ -166,7 +166,8 @@ impl Node {
         let mut ready = true;
         let mut check = |ok: bool, what: &str, detail: String| {
             ready &= ok;
-            checks.push(format!("{} {what}: {detail}", if ok { "ok" } else { "waiting" }));
+            let state = if ok { "ok" } else { ReadyState::WAITING };
+            checks.push(format!("{state} {what}: {detail}"));
         };
         if self.is_stopping() {
             check(false, "process", "the node is stopping".into());

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use highwater_proto::batch::{Compression, RECORD_BYTES_MAX};
 use highwater_proto::typed::excerpt;
 
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::maps::IntoMap;
 use crate::quantity::Quantity;
 use crate::sorting::sort_by_key;
@@ -256,7 +256,7 @@ fn known(name: &str) -> Result<&'static TopicKey, BrokerError> {
     find(name).ok_or_else(|| {
         let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
         BrokerError::InvalidArgument {
-            field: format!("config '{}'", excerpt(name)),
+            field: Argument::TopicConfig.with_value(excerpt(name)),
             why: format!("no such key; there are {}", names.join(", ")),
         }
     })
@@ -272,7 +272,7 @@ pub fn check(config: &BTreeMap<String, String>) -> Result<(), BrokerError> {
 pub(crate) fn check_and_settle(config: &mut BTreeMap<String, String>) -> Result<(), BrokerError> {
     for (name, value) in std::mem::take(config) {
         let refused = |why| BrokerError::InvalidArgument {
-            field: format!("config '{}'", excerpt(&name)),
+            field: Argument::TopicConfig.with_value(excerpt(&name)),
             why,
         };
         let value = match kafka::find(&name) {
@@ -298,7 +298,7 @@ pub fn check_change(
         return Ok(());
     }
     Err(BrokerError::InvalidArgument {
-        field: format!("config '{CLEANUP_POLICY}'"),
+        field: Argument::TopicConfig.with_value(CLEANUP_POLICY),
         why: "is fixed when the topic is created; create another topic".to_owned(),
     })
 }

@@ -106,3 +106,13 @@ pub struct ReadyState {
     /// One human-readable line per check, such as "ok metadata: ..." or "waiting cluster: ...".
     pub checks: Vec<String>,
 }
+
+impl ReadyState {
+    /// The first word of a check that has not passed. It is part of the `/readyz` format.
+    pub(crate) const WAITING: &str = "waiting";
+
+    /// Returns the first check that has not passed.
+    pub fn first_waiting(&self) -> Option<&str> {
+        self.checks.iter().map(String::as_str).find(|check| check.starts_with(Self::WAITING))
+    }
+}

@@ -26,7 +26,7 @@ use super::polled::Polled;
 use super::shard::{Shard, Surroundings};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::maps::IntoMap;
 use crate::metrics::Metrics;
 use crate::sorting::sort_by_key;
@@ -118,7 +118,7 @@ impl Groups {
         mut spec: JoinSpec,
         returns: bool,
     ) -> Result<(MemberLine, mpsc::Receiver<ToMember>), BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         if !spec.static_id.is_empty() {
             check_name("static_id", &spec.static_id)?;
         }
@@ -153,7 +153,7 @@ impl Groups {
         group: &str,
         offsets: Vec<NewOffset>,
     ) -> Result<(), BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
@@ -168,7 +168,7 @@ impl Groups {
         offsets: Vec<NewOffset>,
         dry_run: bool,
     ) -> Result<(), BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
@@ -240,7 +240,7 @@ impl Groups {
 
     /// Returns the node that coordinates a group.
     pub(crate) async fn find(&self, group: &str) -> Result<NodeId, BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         match self.coordinator(group).await {
             Ok(_) => Ok(self.inner.surroundings.node.id()),
             Err(BrokerError::NotCoordinator { leader: Some(leader) }) => Ok(leader),
@@ -254,7 +254,7 @@ impl Groups {
         group: &str,
         request: JoinRequest,
     ) -> Result<Reply, BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         let bytes: usize = request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
         if bytes > CLASSIC_METADATA_BYTES_MAX {
             return Err(BrokerError::TooLarge {
@@ -310,7 +310,7 @@ impl Groups {
         generation: i32,
         offsets: Vec<NewOffset>,
     ) -> Result<Result<Vec<(Place, NotStored)>, Refusal>, BrokerError> {
-        check_name("group", group)?;
+        check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
         let call = |answer| ClassicCall::Commit { member, generation, offsets, answer };
         self.ask_classic(group, call).await

@@ -28,7 +28,7 @@ use super::refused::RefusedGroups;
 use super::state::{GroupState, Message, Outcome, topic_of};
 use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::metrics::{GroupGauges, Metrics};
 use crate::replica::{PartitionHandle, Source};
 
@@ -638,7 +638,10 @@ fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {
         return wrong("offset", format!("{offset} is none: offsets count from 0"));
     }
     if metadata.len() > METADATA_BYTES_MAX {
-        return wrong("metadata", format!("{METADATA_BYTES_MAX} bytes are allowed"));
+        return wrong(
+            Argument::OffsetMetadata.name(),
+            format!("{METADATA_BYTES_MAX} bytes are allowed"),
+        );
     }
     None
 }

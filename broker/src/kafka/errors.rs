@@ -5,7 +5,7 @@
 
 use highwater_proto::batch::BatchError;
 
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::groups::Unpolled;
 use crate::groups::classic::Refusal;
 use crate::service::CallError;
@@ -75,17 +75,13 @@ const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
 /// The code for whoever writes, reads or changes topics.
 pub(super) fn of(error: &BrokerError) -> i16 {
-    match error {
-        BrokerError::InvalidBatch(error) => of_batch(error),
-        BrokerError::InvalidArgument { field, .. } if field.starts_with("topic name") => {
-            INVALID_TOPIC_EXCEPTION
-        }
-        BrokerError::InvalidArgument { field, .. } if field.starts_with("config") => INVALID_CONFIG,
-        BrokerError::InvalidArgument { field, .. } if field == "partitions" => INVALID_PARTITIONS,
-        BrokerError::InvalidArgument { field, .. } if field == "replication_factor" => {
-            INVALID_REPLICATION_FACTOR
-        }
-        error => of_reason(error.reason()),
+    match (error, Argument::of(error)) {
+        (BrokerError::InvalidBatch(error), _) => of_batch(error),
+        (_, Some(Argument::TopicName)) => INVALID_TOPIC_EXCEPTION,
+        (_, Some(Argument::TopicConfig)) => INVALID_CONFIG,
+        (_, Some(Argument::Partitions)) => INVALID_PARTITIONS,
+        (_, Some(Argument::ReplicationFactor)) => INVALID_REPLICATION_FACTOR,
+        _ => of_reason(error.reason()),
     }
 }
 
@@ -168,10 +164,8 @@ pub(super) fn of_group(error: &BrokerError) -> i16 {
     match error {
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
         BrokerError::Overloaded { .. } => COORDINATOR_LOAD_IN_PROGRESS,
-        BrokerError::InvalidArgument { field, .. } if field == "group" => INVALID_GROUP_ID,
-        BrokerError::InvalidArgument { field, .. } if field == "metadata" => {
-            OFFSET_METADATA_TOO_LARGE
-        }
+        _ if Argument::of(error) == Some(Argument::Group) => INVALID_GROUP_ID,
+        _ if Argument::of(error) == Some(Argument::OffsetMetadata) => OFFSET_METADATA_TOO_LARGE,
         BrokerError::TooLarge { .. } => INVALID_REQUEST,
         BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. } => {
             GROUP_AUTHORIZATION_FAILED

@@ -205,14 +205,15 @@ mod tests {
 
     #[test]
     fn a_limit_on_what_there_is_does_not_ask_to_try_again() {
-        let retriable = |what| {
-            let error = BrokerError::Overloaded { what, limit: "5".to_owned() };
+        let retriable = |error: BrokerError| {
             let info = status(&error, &address_of).get_details_error_info().unwrap();
             (info.reason, info.metadata["retriable"] == "true")
         };
         let reason = || "OVERLOADED".to_owned();
-        assert_eq!(retriable("number of topics (limits.topics)"), (reason(), false));
-        assert_eq!(retriable("produce bytes in flight"), (reason(), true));
+        let capacity = crate::error::CapacityLimit::Topics.exceeded("5".to_owned());
+        assert_eq!(retriable(capacity), (reason(), false));
+        let load = BrokerError::Overloaded { what: "bytes in flight", limit: "5".to_owned() };
+        assert_eq!(retriable(load), (reason(), true));
     }
 
     #[test]

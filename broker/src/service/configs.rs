@@ -8,7 +8,7 @@ use super::topic_config::{self, Setting, ValueKind};
 use super::{Service, TopicView};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 
 /// The broker settings that tools ask for, with the values that apply here. All are read-only.
 const BROKER_CONFIG: &[(&str, &str, ValueKind)] = &[
@@ -135,7 +135,7 @@ impl ListChange {
         let settings = topic_config::settings(&topic.config);
         let list = settings.iter().find(|it| it.name == self.key && it.kind == ValueKind::List);
         let list = list.ok_or_else(|| BrokerError::InvalidArgument {
-            field: format!("config '{}'", self.key),
+            field: Argument::TopicConfig.with_value(&self.key),
             why: "is not a list, so items cannot be appended or subtracted".to_owned(),
         })?;
         Ok(changed_list(&list.value, self.is_append, &self.items))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, CapacityLimit};
 use crate::maps::IntoMap;
 
 /// An error from this node, or from the node that the request was forwarded to.
@@ -97,6 +97,7 @@ pub(crate) fn facts(
         BrokerError::ProducerFenced { current, .. } => {
             vec![("current_epoch", current.to_string())]
         }
+        BrokerError::UnknownTopic { topic } => vec![("topic", topic.clone())],
         BrokerError::TopicIdMismatch { found, .. } => vec![("topic_id", found.clone())],
         BrokerError::UnknownPartition { partitions, .. } => {
             vec![("partitions", partitions.to_string())]
@@ -114,7 +115,5 @@ pub(crate) fn facts(
 /// Whether the same request may succeed shortly. A limit on load clears without intervention, but a
 /// limit on the number of resources does not.
 pub(crate) fn may_pass(error: &BrokerError) -> bool {
-    let is_standing =
-        matches!(error, BrokerError::Overloaded { what, .. } if what.contains("(limits."));
-    error.is_retriable() && !is_standing
+    error.is_retriable() && CapacityLimit::of(error).is_none()
 }

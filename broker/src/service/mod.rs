@@ -124,7 +124,7 @@ use crate::cluster::{Node, SharedView};
 pub(crate) use crate::cluster::{NodeId, NodeView, PartitionView, TopicView, topic_config};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::groups::Groups;
 pub(crate) use crate::groups::{holds_dead_letters, returns_of};
 pub(crate) use crate::internal_topics::is_internal;
@@ -349,7 +349,7 @@ pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
         return Ok(());
     }
     Err(BrokerError::InvalidArgument {
-        field: "topic name".to_owned(),
+        field: Argument::TopicName.name().to_owned(),
         why: format!("topic '{name}' is internal and read-only"),
     })
 }

@@ -13,7 +13,7 @@ use super::{Service, is_internal, reject_internal_topic, replication_factor, top
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{self, Node, TopicView, topic_config};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 
 /// A topic as lists show it.
 pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
@@ -154,7 +154,7 @@ impl Service {
         topic_config::check_names(unset)?;
         if let Some(both) = unset.iter().find(|key| set.contains_key(*key)) {
             return Err(BrokerError::InvalidArgument {
-                field: format!("config '{both}'"),
+                field: Argument::TopicConfig.with_value(both),
                 why: "cannot be set and unset in the same request".to_owned(),
             });
         }

@@ -1,0 +1,34 @@
+//! The limits on how much a cluster holds, as opposed to limits on its current load.
+
+use super::BrokerError;
+
+/// A limit that stays reached until an operator raises it or deletes something, so that retrying
+/// is pointless. Clients see it as `OVERLOADED` with `retriable` set to false.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CapacityLimit {
+    Topics,
+    Partitions,
+}
+
+impl CapacityLimit {
+    const ALL: [Self; 2] = [Self::Topics, Self::Partitions];
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::Topics => "number of topics (limits.topics)",
+            Self::Partitions => "number of partitions (limits.partitions)",
+        }
+    }
+
+    /// The error for a request that would exceed this limit, whose value is `limit`.
+    pub(crate) fn exceeded(self, limit: String) -> BrokerError {
+        BrokerError::Overloaded { what: self.description(), limit }
+    }
+
+    /// The inverse of [`Self::exceeded`]. The public error variant has no field for the kind of
+    /// limit, so its description serves as the tag, whatever its wording.
+    pub(crate) fn of(error: &BrokerError) -> Option<Self> {
+        let BrokerError::Overloaded { what, .. } = error else { return None };
+        Self::ALL.into_iter().find(|limit| limit.description() == *what)
+    }
+}

@@ -187,7 +187,7 @@ pub(crate) fn tuples(user: &str, right: &v1::Right) -> Vec<RightImage> {
 
 /// Formats a permission in the syntax of the command line, such as `consume topic orders`.
 pub(crate) fn spoken(right: &v1::Right) -> String {
-    let Some((word, kind)) = read(right) else { return "a right of a later version".to_owned() };
+    let Some((word, kind)) = read(right) else { return "unknown permission".to_owned() };
     let kind = match kind {
         TOPIC => "topic",
         GROUP => "group",
@@ -270,14 +270,14 @@ pub(crate) fn plain(right: &RightImage) -> String {
         10 => "DESCRIBE_CONFIGS",
         11 => "ALTER_CONFIGS",
         12 => "IDEMPOTENT_WRITE",
-        _ => "an operation of a later version",
+        _ => "an unknown operation",
     };
     let kind = match right.kind {
         TOPIC => "topic",
         GROUP => "group",
         CLUSTER => "cluster",
         TRANSACTIONAL_ID => "transactional id",
-        _ => "a resource of a later version",
+        _ => "an unknown resource type",
     };
     let (deny, star) =
         (if right.is_denied { "denied: " } else { "" }, if right.is_prefix { "*" } else { "" });
@@ -314,14 +314,14 @@ mod tests {
         ]);
         let bills = Resource::Topic("bills");
         assert!(may(&rights, "billing", Right::Publish, bills));
-        assert!(may(&rights, "billing", Right::See, bills), "who writes it may look at it");
+        assert!(may(&rights, "billing", Right::See, bills), "publish implies see");
         assert!(!may(&rights, "billing", Right::Consume, bills));
         assert!(!may(&rights, "billing", Right::Admin, bills));
         assert!(may(&rights, "billing", Right::Consume, Resource::Topic("orders.eu")));
         assert!(!may(&rights, "billing", Right::Consume, Resource::Topic("order")));
         assert!(!may(&rights, "billing", Right::Consume, Resource::Group("orders.eu")));
         assert!(may(&rights, "ops", Right::Admin, bills));
-        assert!(!may(&rights, "ops", Right::Publish, bills), "who runs a topic sees no payloads");
+        assert!(!may(&rights, "ops", Right::Publish, bills), "admin does not imply publish");
         for resource in [bills, Resource::Group("g"), Resource::Cluster, Resource::Topic("__audit")]
         {
             for right in [Right::See, Right::Publish, Right::Consume, Right::Admin] {

@@ -84,7 +84,7 @@ impl Hash {
 /// Returns bytes from the system's random source. Panics if it fails: there is no safe fallback.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the system's random source answers");
+    SystemRandom::new().fill(&mut bytes).expect("the system's random source works");
     bytes
 }
 
@@ -284,7 +284,7 @@ mod tests {
             assert!(scram.finish(&right).unwrap().starts_with("v="));
             let doubled = format!("abc{nonce}");
             let doubled = proof(hash, "pencil", first, &server, &doubled);
-            assert!(scram.finish(&doubled).is_ok(), "as old clients say it");
+            assert!(scram.finish(&doubled).is_ok(), "old librdkafka repeats its nonce");
             let wrong = proof(hash, "pen", first, &server, nonce);
             assert_eq!(scram.finish(&wrong), Err(NotProven));
             let replayed = proof(hash, "pencil", first, &server, "abcdef");
@@ -297,7 +297,7 @@ mod tests {
         let begin = || Scram::begin(Hash::Sha256, "n,,n=nobody,r=abc", |_| None).unwrap();
         let ((scram, server), (_, again)) = (begin(), begin());
         let salt = |text: &str| text.split(',').nth(1).unwrap().to_owned();
-        assert_eq!(salt(&server), salt(&again), "a salt that changed would tell");
+        assert_eq!(salt(&server), salt(&again), "a changing salt would reveal an unknown user");
         let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
         let proof = proof(Hash::Sha256, "", "n=nobody,r=abc", &server, nonce);
         assert_eq!(scram.finish(&proof), Err(NotProven));
@@ -333,7 +333,7 @@ mod tests {
         let (id, secret) = split_key(&key).unwrap();
         assert_eq!(id, kept.id);
         assert!(is_secret(&kept, secret, 1_999));
-        assert!(!is_secret(&kept, secret, 2_000), "it has ended");
+        assert!(!is_secret(&kept, secret, 2_000), "the key has expired");
         assert!(!is_secret(&kept, &secret[1..], 1_500));
         assert!(split_key("hwk_").is_none() && split_key("bearer").is_none());
     }

@@ -168,7 +168,7 @@ mod tests {
             ..Default::default()
         };
         let mut access = Access::default();
-        assert_eq!(access.to_image(), None, "nodes of before know nothing of it");
+        assert_eq!(access.to_image(), None, "the default state adds nothing to a snapshot");
         access.change(&add("a", 0)).unwrap();
         let once = access.to_image();
         access.change(&add("a", 0)).unwrap();

@@ -212,13 +212,11 @@ impl KeySet {
             keys: Vec<Value>,
         }
         let document: Document =
-            serde_json::from_slice(document).map_err(|_| "is no JSON object with 'keys'")?;
+            serde_json::from_slice(document).map_err(|_| "is not a JSON object with 'keys'")?;
         let written = document.keys.into_iter().filter_map(|it| serde_json::from_value(it).ok());
         let keys: Vec<Key> = written.filter_map(Written::usable).collect();
         match keys.is_empty() {
-            true => {
-                Err("holds no key for signatures that is known here (RSA, P-256, P-384 or Ed25519)")
-            }
+            true => Err("contains no supported signing key (RSA, P-256, P-384 or Ed25519)"),
             false => Ok(Self(keys)),
         }
     }
@@ -415,7 +413,7 @@ mod tests {
             assert!(check(&provider.keys(), &wrong, &expected()).is_err(), "{wrong}");
         }
         let other = Provider::new().token(&right, &claims());
-        assert!(check(&provider.keys(), &other, &expected()).is_err(), "another's signature");
+        assert!(check(&provider.keys(), &other, &expected()).is_err(), "signed with another key");
         for (claim, value) in [
             ("iss", json!("https://id.example.net")),
             ("iss", Value::Null),

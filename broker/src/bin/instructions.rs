@@ -67,7 +67,7 @@ fn main() -> Outcome<()> {
             println!("operations {}", run(Path::new(&dir))?);
             Ok(())
         }
-        _ => Err("usage: instructions --list | CASE EMPTY_FOLDER".into()),
+        _ => Err("usage: instructions --list | CASE EMPTY_DIRECTORY".into()),
     }
 }
 

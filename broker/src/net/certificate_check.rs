@@ -44,12 +44,12 @@ pub(super) fn objections(
         match parsed.verify_is_valid_for_subject_name(&name) {
             Err(Error::CertNotValidForName(names)) if names.presented.is_empty() => {
                 found.push(
-                    "names no host that clients look at: they read the subject alternative names, not the common name; issue it with subjectAltName=DNS:HOST or IP:ADDRESS".to_owned(),
+                    "has no subject alternative name, and clients ignore the common name: issue it with subjectAltName=DNS:HOST or IP:ADDRESS".to_owned(),
                 );
                 break;
             }
             Err(_) => found.push(format!(
-                "does not name {host}, which {key} tells clients to connect to: issue it for that host too, or tell them another"
+                "is not valid for {host}, which {key} advertises to clients: issue it for that host too, or advertise another host"
             )),
             Ok(()) => {}
         }
@@ -60,14 +60,14 @@ pub(super) fn objections(
 /// Describes a problem that does not depend on the host name.
 fn in_itself(error: &Error) -> String {
     match error {
-        Error::CaUsedAsEndEntity => "is an authority's own certificate (CA:TRUE), as 'openssl req -x509' makes it, and clients do not believe a server that shows one: add -addext basicConstraints=critical,CA:FALSE, or sign another certificate with it".to_owned(),
-        Error::CertExpired { .. } => "has expired: clients refuse it; issue a new one".to_owned(),
-        Error::CertNotValidYet { .. } => "is not valid yet: clients refuse it until then; check this machine's clock".to_owned(),
-        Error::UnsupportedCertVersion => "is not of version 3, and clients read no other: issue it with a subjectAltName, which makes it one".to_owned(),
+        Error::CaUsedAsEndEntity => "is a CA certificate (CA:TRUE, the default of 'openssl req -x509'), which clients reject from a server: add -addext basicConstraints=critical,CA:FALSE, or sign another certificate with it".to_owned(),
+        Error::CertExpired { .. } => "has expired, so clients reject it: issue a new one".to_owned(),
+        Error::CertNotValidYet { .. } => "is not valid yet, so clients reject it: check this machine's clock".to_owned(),
+        Error::UnsupportedCertVersion => "is not an X.509 version 3 certificate, which clients require: issue it with a subjectAltName".to_owned(),
         Error::RequiredEkuNotFoundContext(_) => {
             "is not meant for servers: issue it with extendedKeyUsage=serverAuth, or without that field".to_owned()
         }
-        error => format!("would be refused by clients: {error:?}"),
+        error => format!("would be rejected by clients: {error:?}"),
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     fn each_kind_of_certificate_that_clients_refuse_is_named_with_its_cure() {
         assert_eq!(against(&["broker-1"], |_| ()), "");
         let said = against(&["broker-1", "10.0.0.7"], |_| ());
-        assert!(said.contains("does not name 10.0.0.7, which listen.advertise"), "{said}");
+        assert!(said.contains("is not valid for 10.0.0.7, which listen.advertise"), "{said}");
         let said = against(&["broker-1"], |wanted| wanted.subject_alt_names.clear());
         assert!(said.contains("subjectAltName=DNS:HOST"), "{said}");
         let said = against(&["broker-1"], |wanted| {

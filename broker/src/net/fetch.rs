@@ -107,7 +107,7 @@ impl Fetcher {
     ) -> Result<Bytes, FetchError> {
         let answer = tokio::time::timeout(TIME_MAX, self.exchange(request, address, body)).await;
         let answer =
-            answer.unwrap_or_else(|_| Err(format!("no answer within {TIME_MAX:?}").into()));
+            answer.unwrap_or_else(|_| Err(format!("no response within {TIME_MAX:?}").into()));
         answer
             .map_err(|error| FetchError { why: format!("{}: {error}", redacted(address)), ..error })
     }
@@ -151,7 +151,7 @@ impl Fetcher {
                 let seconds = answer.headers().get(header::RETRY_AFTER);
                 let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
                 return Err(FetchError {
-                    why: format!("answers with status {}", answer.status()),
+                    why: format!("responded with status {}", answer.status()),
                     status: Some(answer.status()),
                     retry_after: seconds.map(Duration::from_secs),
                 });

@@ -118,7 +118,7 @@ mod tests {
         let first = connection.acquire(8).now_or_never().unwrap();
         let mut second = Box::pin(connection.acquire(3));
         assert!(second.as_mut().now_or_never().is_none());
-        assert_eq!(node.available(), 92, "who waits holds nothing of the node's");
+        assert_eq!(node.available(), 92, "a waiting batch holds none of the node's budget");
         drop(first);
         let second = second.now_or_never().unwrap();
         assert_eq!(node.available(), 97);

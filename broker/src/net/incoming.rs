@@ -163,7 +163,7 @@ pub(crate) fn from_clients(
                     Err(why) => {
                         limits.metrics.handshake_failed();
                         limits.refused.say(|times| {
-                            tracing::info!(why, times, "clients did not get in");
+                            tracing::info!(why, times, "TLS handshake with a client failed");
                         });
                         None
                     }
@@ -186,14 +186,14 @@ pub(crate) fn from_administrators(
                 let stream = match listener.accept().await {
                     Ok((stream, _)) => stream,
                     Err(error) => {
-                        tracing::warn!(%error, "a connection to the administrators' socket failed");
+                        tracing::warn!(%error, "cannot accept a connection on the admin socket");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                         continue;
                     }
                 };
                 let own = rustix::process::geteuid().as_raw();
                 if !stream.peer_cred().is_ok_and(|peer| [0, own].contains(&peer.uid())) {
-                    tracing::warn!("somebody else opened the administrators' socket");
+                    tracing::warn!("rejected an admin socket connection from another OS user");
                     continue;
                 }
                 let in_flight = InFlight::new(
@@ -290,7 +290,7 @@ fn admit(
         limits.full.say(|refused| {
             tracing::warn!(
                 refused,
-                "connections are closed at once: limits.connections is reached; raise it, or find out who opens so many"
+                "rejecting connections: limits.connections is reached; raise it, or find the client that opens so many"
             );
         });
         if is_plain && let Ok(mut stream) = stream.into_std() {
@@ -333,7 +333,7 @@ impl AsyncRead for Socket {
             if awaited.bytes_left == 0 {
                 *greeting = None;
             } else if read.is_pending() && awaited.deadline.as_mut().poll(context).is_ready() {
-                let why = format!("it said nothing within {GREETING_MAX:?}");
+                let why = format!("the peer did not start its protocol within {GREETING_MAX:?}");
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));
             }
         }

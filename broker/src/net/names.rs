@@ -59,7 +59,7 @@ impl Names {
         let patience = if known.is_some() { LOOK_AGAIN_MAX } else { LOOKUP_MAX };
         let found = tokio::time::timeout(patience, (self.look_up)(name)).await;
         let found = found.unwrap_or_else(|_| {
-            let why = format!("nobody says within {} s what '{text}' means", patience.as_secs());
+            let why = format!("DNS lookup of '{text}' timed out after {} s", patience.as_secs());
             Err(io::Error::new(io::ErrorKind::TimedOut, why))
         });
         match (found, known) {

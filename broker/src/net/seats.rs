@@ -59,10 +59,10 @@ mod tests {
         let all = Arc::default();
         let seats: Vec<Seat> = (0..3).map(|_| Seat::default()).collect();
         assert!(seats[0].take("shop", &all, 2) && seats[1].take("shop", &all, 2));
-        assert!(seats[0].take("shop", &all, 2), "it has its place");
+        assert!(seats[0].take("shop", &all, 2), "it already holds a slot");
         assert!(!seats[2].take("shop", &all, 2));
         assert!(seats[2].take("other", &all, 2));
-        assert!(seats[0].take("other", &all, 2), "somebody else on the same connection");
+        assert!(seats[0].take("other", &all, 2), "another user on the same connection");
         assert!(seats[2].take("shop", &all, 2));
         drop(seats);
         assert!(all.lock().is_empty());

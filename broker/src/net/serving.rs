@@ -51,7 +51,7 @@ where
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection broke off");
+        tracing::debug!(%error, "a connection closed with an error");
     }
 }
 
@@ -88,7 +88,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), refused).await.expect("it still listens");
+        tokio::time::timeout(Duration::from_secs(10), refused).await.expect("the listener closes");
         assert!(!serving.is_finished());
     }
 }

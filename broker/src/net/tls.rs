@@ -72,7 +72,7 @@ impl NamedFile {
         std::fs::File::open(&self.path).and_then(highwater_proto::bounded::read_config).map_err(
             |error| {
                 self.unusable(format_args!(
-                    "cannot be read: {error}; name a PEM file that this user may read"
+                    "cannot be read: {error}; specify a PEM file that the broker's user can read"
                 ))
             },
         )
@@ -96,7 +96,7 @@ impl NamedFile {
         for (number, certificate) in (1..).zip(self.certificates(content)?) {
             roots.add(certificate).map_err(|error| {
                 self.unusable(format_args!(
-                    "holds a certificate that cannot be an authority's, the {number}. in it: {error}"
+                    "contains an invalid CA certificate (number {number} in the file): {error}"
                 ))
             })?;
         }
@@ -121,7 +121,7 @@ pub(super) fn trusting(
         }
     };
     if roots.is_empty() {
-        let why = "is needed: this machine has no authorities of its own (ca-certificates)";
+        let why = "is required: this machine has no system CA certificates (ca-certificates)";
         return Err(Unusable { key, why: why.to_owned() });
     }
     let config = ClientConfig::builder_with_provider(provider())
@@ -184,7 +184,7 @@ impl Files {
         };
         let mut server = builder.with_single_cert(chain, key).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => self.key.unusable(format_args!(
-                "is not the key of the certificate in {}: give the two that were made together",
+                "is not the key of the certificate in {}: use a matching pair",
                 self.certificate.path.display()
             )),
             error => self.certificate.unusable(format_args!("cannot be used: {error}")),
@@ -448,11 +448,10 @@ impl NodeTls {
     fn look(&self) -> Look {
         self.ends.look(|ends| match ends.node == self.node {
             true => Ok(()),
-            false => Err(self
-                .ends
-                .files
-                .certificate
-                .unusable(format_args!("is node {}'s, and this is node {}", ends.node, self.node))),
+            false => Err(self.ends.files.certificate.unusable(format_args!(
+                "belongs to node {}, but this is node {}",
+                ends.node, self.node
+            ))),
         })
     }
 

@@ -28,7 +28,7 @@ impl PlainOrTls {
         let Self::Tls(stream) = self else { return Ok(None) };
         let (_, state) = stream.get_ref();
         let certificate = state.peer_certificates().and_then(|chain| chain.first());
-        let certificate = certificate.ok_or("it showed no certificate")?;
+        let certificate = certificate.ok_or("the peer presented no certificate")?;
         node_of(certificate).map(Some).map_err(|why| format!("its certificate {why}"))
     }
 }

@@ -123,7 +123,7 @@ impl Service {
             && !self.is_allowed(principal, Operation::IDEMPOTENT_WRITE, Resource::Cluster)
         {
             self.metrics.denied(Right::Publish.word());
-            let why = format!("{principal} has no right to publish to any topic");
+            let why = format!("{principal} does not have permission to publish to any topic");
             let error = BrokerError::NotAllowed { why };
             let operation = Operation::IDEMPOTENT_WRITE;
             self.note(Deed::new(principal, operation, Resource::Cluster, Some(&error)));

@@ -54,7 +54,7 @@ fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
         timeout if timeout <= TIMEOUT_MAX => Ok(timeout),
         timeout => Err(BrokerError::InvalidArgument {
             field: "timeout_ms".to_owned(),
-            why: format!("{timeout:?} is longer than the {TIMEOUT_MAX:?} that anybody may wait"),
+            why: format!("{timeout:?} exceeds the maximum of {TIMEOUT_MAX:?}"),
         }),
     }
 }
@@ -356,7 +356,7 @@ impl Service {
             other => {
                 return Err(BrokerError::InvalidArgument {
                     field: "questions_max".to_owned(),
-                    why: format!("{other} are more than the {QUESTIONS_MAX} allowed"),
+                    why: format!("{other} exceeds the maximum of {QUESTIONS_MAX}"),
                 });
             }
         };
@@ -384,7 +384,7 @@ impl Service {
             };
             if let Err(error) = outcome {
                 let (service, id) = (&instance.service, &instance.id);
-                tracing::debug!(%error, service, id, "an instance cannot be kept announced yet");
+                tracing::debug!(%error, service, id, "cannot renew an instance's lease; retrying");
             }
         }
     }
@@ -394,7 +394,7 @@ impl Service {
         let leaving = self.node.end_instance(instance);
         if !matches!(tokio::time::timeout(FAREWELL_MAX, leaving).await, Ok(Ok(()))) {
             let (service, id) = (&instance.service, &instance.id);
-            tracing::debug!(service, id, "an instance is not taken out; its lease will end");
+            tracing::debug!(service, id, "cannot deregister an instance; its lease will expire");
         }
     }
 }

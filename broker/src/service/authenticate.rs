@@ -157,7 +157,7 @@ impl Service {
             Some((owner, key)) => {
                 Ok(Principal::proved(&owner.name, Proof::Key(key.id.as_str().into())))
             }
-            None => self.unproven("the API key is wrong, has ended or was revoked"),
+            None => self.unproven("the API key is wrong, has expired or was revoked"),
         }
     }
 
@@ -181,4 +181,4 @@ fn basic(authorization: &str) -> Option<(String, String)> {
 }
 
 /// The error message for a secret that was sent over an unencrypted connection.
-pub(crate) const READABLE: &str = "others can read a password, key or token on this port, so it is not taken: use one with TLS (docs/security.md)";
+pub(crate) const READABLE: &str = "passwords, keys and tokens are not accepted on this unencrypted port: use a port with TLS (docs/security.md)";

@@ -22,8 +22,7 @@ const CACHED_TOPICS_MAX: usize = 64;
 /// Clients choose names of any length; a log line and its throttle key are cut to this.
 const LOGGED_BYTES_MAX: usize = 1_024;
 
-const CREDENTIALS_REQUIRED: &str =
-    "say who calls: an API key, a user and its password, a token, or a client certificate";
+const CREDENTIALS_REQUIRED: &str = "credentials are required: an API key, a user name and password, a token, or a client certificate";
 
 /// The topics that one principal's stream or connection may publish to. It is valid until users or
 /// permissions change.
@@ -253,7 +252,7 @@ fn denial(
         }
     };
     BrokerError::NotAllowed {
-        why: format!("{principal} has no right to {word} {resource}. {remedy}"),
+        why: format!("{principal} does not have permission to {word} {resource}. {remedy}"),
     }
 }
 

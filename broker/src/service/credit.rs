@@ -64,7 +64,7 @@ mod tests {
         credits.spend(1_000, 1);
         assert!(!credits.allows());
         credits.add(&v1::Credit { bytes: 990, records: 0 });
-        assert!(!credits.allows(), "exactly paid back is still nothing to spend");
+        assert!(!credits.allows(), "a balance of zero allows nothing");
         credits.add(&v1::Credit { bytes: 1, records: 0 });
         assert!(credits.allows());
         assert_eq!(credits.bytes_to_read(100), 1);

@@ -118,11 +118,13 @@ impl Service {
         };
         if partitions.len() > CURSOR_PARTITIONS_MAX {
             return refuse(format!(
-                "the topic has {count}, and at most {CURSOR_PARTITIONS_MAX} are read together: name one"
+                "the topic has {count} partitions, and at most {CURSOR_PARTITIONS_MAX} can be read together: specify one"
             ));
         }
         if partitions.len() > 1 && matches!(position.at, Some(v1::position::At::Offset(_))) {
-            return refuse(format!("the topic has {count}, and an offset is one's own: name one"));
+            return refuse(format!(
+                "an offset needs a partition, and the topic has {count}: specify one"
+            ));
         }
         let found = &found;
         let positions: Vec<(u32, LogPosition)> = stream::iter(partitions)

@@ -69,7 +69,7 @@ pub(crate) fn from_leader(error: PeerError) -> CallError {
     match error {
         refused @ PeerError::Refused { .. } => from_peer(refused),
         PeerError::Unreachable { .. } => {
-            let why = "the leader did not answer the call that was passed on to it";
+            let why = "the leader did not respond to the forwarded request";
             BrokerError::OutcomeUnknown { why }.into()
         }
     }

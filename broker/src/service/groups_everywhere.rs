@@ -159,7 +159,7 @@ impl Service {
 fn silent(node: NodeId, error: &PeerError) -> String {
     match error {
         PeerError::Refused { message, .. } => format!("node {node} refused: {message}"),
-        PeerError::Unreachable { why, .. } => format!("node {node} did not answer: {why}"),
+        PeerError::Unreachable { why, .. } => format!("node {node} did not respond: {why}"),
     }
 }
 

@@ -64,7 +64,7 @@ impl From<Health> for v1::CheckHealthResponse {
     }
 }
 
-const OPEN: &str = "whoever reaches a port of this cluster may do everything: 'broker-cli auth on' ends that (docs/security.md)";
+const OPEN: &str = "any client that can reach this cluster has full access: run 'broker-cli auth on' to require credentials (docs/security.md)";
 
 /// Whether authorization is off although other machines can reach the nodes.
 fn is_open(view: &SharedView) -> bool {
@@ -90,7 +90,7 @@ impl Service {
     async fn look(&self, principal: &Principal) -> Health {
         let mut health = Health::default();
         if self.node.shared_view().cluster_id.is_empty() {
-            health.problem("the node that answers belongs to no cluster yet");
+            health.problem("the responding node has not joined a cluster yet");
             self.node.ready_state().checks.into_iter().for_each(|check| health.problem(check));
             return health;
         }
@@ -107,14 +107,14 @@ impl Service {
         }
         for node in self.node.awaited_nodes() {
             health.problem(format!(
-                "node {node} is awaited with an empty data directory: start it with one"
+                "node {node} has not joined yet: start it with an empty data directory"
             ));
         }
         match metadata_group {
             Ok(None) => {}
             Ok(Some(shortfall)) => health.problem(shortfall),
             Err(why) => health.problem(format!(
-                "the metadata group has no leader that answers ({why}): topics cannot be changed"
+                "the metadata group has no responding leader ({why}): topics cannot be changed"
             )),
         }
         health.notices = self.node.other_clusters();
@@ -165,7 +165,8 @@ impl Service {
                 v1::PartitionState::Unspecified => {
                     health.under_replicated += 1;
                     let leader = partition.leader;
-                    health.problem(format!("{name} is led by node {leader}, which did not answer"));
+                    health
+                        .problem(format!("{name} is led by node {leader}, which did not respond"));
                 }
             }
             for replica in &partition.quarantined {
@@ -192,7 +193,7 @@ impl Service {
         }
         let mut health = Health::default();
         if let Err(why) = self.node.catch_up_with_metadata().await {
-            health.problem(format!("the metadata group has no leader that answers ({why})"));
+            health.problem(format!("the metadata group has no responding leader ({why})"));
             return Ok(health);
         }
         for why in
@@ -217,8 +218,8 @@ impl Service {
         let lost = self.node.given_up_on(place);
         (place.replicas.len() - lost.len() <= place.replicas.len() / 2).then(|| {
             format!(
-                "has lost {} of {} replicas for good, and with them its majority: 'broker-cli cluster recover {shown} -p {partition}' \
-                 shows what is left and brings it back",
+                "has permanently lost {} of {} replicas, and with them its majority: 'broker-cli cluster recover {shown} -p {partition}' \
+                 lists the surviving replicas and recovers from one",
                 lost.len(),
                 place.replicas.len()
             )
@@ -245,9 +246,9 @@ impl Service {
             if !self.node.is_alive(*node) {
                 Some(format!("node {node} is unreachable"))
             } else if quarantined.iter().any(|replica| replica.node == *node) {
-                Some(format!("the one on node {node} is quarantined"))
+                Some(format!("the replica on node {node} is quarantined"))
             } else if !partition.in_sync.contains(node) {
-                Some(format!("the one on node {node} is catching up"))
+                Some(format!("the replica on node {node} is catching up"))
             } else {
                 None
             }
@@ -261,6 +262,6 @@ impl Service {
 
 fn quarantine_line(name: &str, replica: &v1::QuarantinedReplica) -> String {
     let v1::QuarantinedReplica { node, why, repair } = replica;
-    let repair = if repair.is_empty() { "not begun" } else { repair };
+    let repair = if repair.is_empty() { "not started" } else { repair };
     format!("{name} is quarantined on node {node}: {why}; repair: {repair}")
 }

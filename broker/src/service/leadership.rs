@@ -92,7 +92,10 @@ impl Service {
                 place.replicas.iter().map(|(_, node)| node.to_string()).collect();
             return Err(BrokerError::InvalidArgument {
                 field: "to_node_id".to_owned(),
-                why: format!("node {to_node_id} has no replica; nodes {} have", nodes.join(", ")),
+                why: format!(
+                    "node {to_node_id} has no replica; the replicas are on nodes {}",
+                    nodes.join(", ")
+                ),
             }
             .into());
         }

@@ -187,8 +187,8 @@ pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>,
 fn meaningless<T>() -> Result<T, BrokerError> {
     invalid(
         "right",
-        "takes see|publish|consume|admin and topic|group|cluster where that means something: \
-         topics are published to and consumed, groups consumed, the cluster seen and administered",
+        "is not a valid combination: a topic supports see, publish, consume and admin; \
+         a group supports see, consume and admin; the cluster supports see and admin",
     )
 }
 

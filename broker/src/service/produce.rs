@@ -146,7 +146,7 @@ impl Service {
                 if acks.is_empty() {
                     return Err(error);
                 }
-                let why = "some partitions took their records and others failed";
+                let why = "some partitions accepted their records and others failed";
                 Err(BrokerError::OutcomeUnknown { why }.into())
             }
         }
@@ -200,7 +200,7 @@ impl Service {
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let partition = request.partition.ok_or_else(|| BrokerError::InvalidArgument {
             field: "partition".to_owned(),
-            why: "an encoded batch needs one".to_owned(),
+            why: "is required for an encoded batch".to_owned(),
         })?;
         let batch = v1::ProduceBatch {
             request_id: 0,
@@ -223,8 +223,8 @@ impl Service {
         };
         match (request.batch.is_empty(), request.records.is_empty(), request.partition) {
             (true, true, _) => return refuse("records", "there is nothing to publish"),
-            (false, false, _) => return refuse("batch", "give either records or a batch"),
-            (false, true, None) => return refuse("partition", "an encoded batch needs one"),
+            (false, false, _) => return refuse("batch", "set either records or batch, not both"),
+            (false, true, None) => return refuse("partition", "is required for an encoded batch"),
             (false, true, Some(partition)) => {
                 let batches = vec![(partition, request.batch.clone())];
                 return Ok(Spread { batches, places: Vec::new() });

@@ -336,7 +336,7 @@ mod tests {
         let answer = first.answer().now_or_never().unwrap().unwrap().unwrap();
         assert_eq!(answer.instance_id, "a");
         assert_eq!(answer.answer, reply(0, "7").answer);
-        assert!(waits.now_or_never().is_some(), "who waits is told");
+        assert!(waits.now_or_never().is_some(), "the waiting request is woken");
         assert!(told(&mut line).is_none() && line.is_done());
         assert!(matches!(responders.give(&question("2"), LEFT), Given::To(_)));
     }

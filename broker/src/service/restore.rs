@@ -65,7 +65,7 @@ impl Service {
         let (batches, ends) =
             handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
         if to < ends {
-            return Err(refused("to", format!("the batches end at offset {ends}, behind {to}")));
+            return Err(refused("to", format!("the batches end at offset {ends}, after {to}")));
         }
         let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
         let _permit = in_flight.acquire(bytes).await;
@@ -133,7 +133,7 @@ fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerEr
         end = behind.filter(|end| i64::try_from(*end).is_ok()).ok_or(BatchError::InvalidField {
             field: "base offset",
             value: header.base_offset,
-            problem: "it does not follow what is before it",
+            problem: "it overlaps the preceding records or is out of range",
         })?;
         checked.push((batch, header));
     }
@@ -141,11 +141,11 @@ fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerEr
 }
 
 fn in_part() -> BrokerError {
-    BrokerError::OutcomeUnknown { why: "a part of it was put back" }
+    BrokerError::OutcomeUnknown { why: "only some of the batches were restored" }
 }
 
 fn offset(field: &str, value: i64) -> Result<u64, BrokerError> {
-    u64::try_from(value).map_err(|_| refused(field, format!("{value} is no offset")))
+    u64::try_from(value).map_err(|_| refused(field, format!("{value} is not a valid offset")))
 }
 
 fn refused(field: &str, why: String) -> BrokerError {

@@ -183,7 +183,7 @@ impl Subscription {
         if !init.group.is_empty() {
             let field = "group".to_owned();
             let why =
-                "members have a stream of their own (GroupService.Join), which says what to read"
+                "must be empty: group members receive their assignments from GroupService.Join"
                     .to_owned();
             return Err(BrokerError::InvalidArgument { field, why });
         }
@@ -192,7 +192,7 @@ impl Subscription {
         if count == 0 || u32::try_from(count).map_or(true, |count| count > partitions_max) {
             return Err(BrokerError::InvalidArgument {
                 field: "partitions".to_owned(),
-                why: format!("{count} given; a stream takes from 1 to {partitions_max}"),
+                why: format!("{count} given; a stream accepts 1 to {partitions_max}"),
             });
         }
         let mut credits = Credits::default();

@@ -132,7 +132,7 @@ impl Service {
         let position = request.to.as_ref().filter(|position| position.at.is_some());
         let position = position.ok_or_else(|| BrokerError::InvalidArgument {
             field: "to".to_owned(),
-            why: "say which record is the first to keep".to_owned(),
+            why: "specify the first record to keep".to_owned(),
         })?;
         let (topic, handle) = self.node.route(&request.name, "", request.partition)?;
         if !TopicConfig::read(&topic.config).delete {

@@ -62,7 +62,7 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
         let word = match state {
-            AuthState::Unspecified => return invalid("state", "takes open, observe or on"),
+            AuthState::Unspecified => return invalid("state", "must be open, observe or on"),
             AuthState::Open => "open",
             AuthState::Observe => "observe",
             AuthState::On => "on",
@@ -72,7 +72,7 @@ impl Service {
         if state == AuthState::On && self.config.internal_tls.cert_file.is_none() && !is_alone {
             return invalid(
                 "state",
-                "anyone who reaches the nodes' own port could do everything: first set \
+                "the internal port would bypass authorization: first set \
                  internal_tls on every node (docs/security.md)",
             );
         }
@@ -94,7 +94,7 @@ impl Service {
         let check_name = if has_password { check_password_user_name } else { check_user_name };
         check_name(&name).or_else(|error| invalid("user", error.to_string()))?;
         if has_password && !PASSWORD_BYTES.contains(&password.len()) {
-            return invalid("password", "takes 8 to 1024 bytes");
+            return invalid("password", "must be 8 to 1024 bytes long");
         }
         let mut rules = Vec::new();
         for right in &rights {

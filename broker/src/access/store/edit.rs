@@ -52,7 +52,7 @@ impl Access {
             if change.state() == AuthState::On {
                 return reject(
                     "state",
-                    "nobody could change anything any more: first give a user 'admin' on the \
+                    "the cluster would have no administrator: first give a user 'admin' on the \
                      cluster (broker-cli user add NAME --may 'admin cluster')",
                 );
             }
@@ -60,7 +60,7 @@ impl Access {
             if self.rights.has_master() {
                 return reject(
                     "user",
-                    "nobody else has 'admin' on the cluster: give it to another user first",
+                    "no other user has 'admin' on the cluster: give it to another user first",
                 );
             }
         }
@@ -109,7 +109,7 @@ impl Access {
     fn put_user(&self, put: &PutUser) -> Result<ChangeAccess, Rejection> {
         let is_stored = self.users.get(&put.name).is_some();
         if put.must_exist == Some(false) && is_stored {
-            return reject("user", format!("'{}' exists already", put.name));
+            return reject("user", format!("'{}' already exists", put.name));
         }
         let mut user = self.user(&put.name, put.must_exist == Some(true))?;
         if !put.scram.is_empty() {
@@ -141,11 +141,11 @@ impl Access {
     fn add_key(&self, add: &AddKey) -> Result<UserImage, Rejection> {
         let mut user = self.user(&add.user, true)?;
         let Some(key) = add.key.as_ref().filter(|key| self.users.key(&key.id).is_none()) else {
-            return reject("key", "its random id is taken; try again");
+            return reject("key", "the generated key ID is already in use; try again");
         };
         user.keys.retain(|old| secrets::lasts(old, key.created_at_ms));
         if user.keys.len() >= KEYS_MAX {
-            return reject("user", format!("it has {KEYS_MAX} keys already; revoke one first"));
+            return reject("user", format!("already has {KEYS_MAX} keys; revoke one first"));
         }
         user.keys.push(key.clone());
         Ok(user)

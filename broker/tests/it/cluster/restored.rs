@@ -66,9 +66,9 @@ async fn records_come_back_at_their_offsets_on_every_replica() {
     };
     let far = FAR + 10;
     assert!(refused(600, stored(600, 1, &[0]), 601).await.contains(&format!("at offset {far}")));
-    assert!(refused(far, stored(FAR, 1, &[0]), far + 1).await.contains("does not follow"));
-    assert!(refused(far, stored(far, 3, &[0, 1, 2]), far + 1).await.contains("behind"));
-    assert!(refused(-1, stored(far, 1, &[0]), far + 1).await.contains("no offset"));
+    assert!(refused(far, stored(FAR, 1, &[0]), far + 1).await.contains("overlaps the preceding"));
+    assert!(refused(far, stored(far, 3, &[0, 1, 2]), far + 1).await.contains(", after "));
+    assert!(refused(-1, stored(far, 1, &[0]), far + 1).await.contains("not a valid offset"));
 
     let mut expected = vec![501, 502, 510, FAR, FAR + 1];
     assert_eq!(offsets(&read_all(&client, TOPIC).await[0]), expected);

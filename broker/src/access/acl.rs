@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn administrator_who_is_denied_everywhere_does_not_count() {
+    fn administrator_denied_from_every_host_does_not_count() {
         let administrator = allow(CLUSTER, CLUSTER_NAME, Operation::ALL);
         let denial = |principal: &str, host: &str| RightImage {
             principal: principal.to_owned(),

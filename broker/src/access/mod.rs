@@ -20,7 +20,7 @@ const USER_PREFIX: &str = "User:";
 pub(crate) struct Principal {
     /// The name with its type, as in ACL rules: `User:ada`.
     qualified_name: Arc<str>,
-    proof: Proof,
+    auth_method: Proof,
     /// The client's IP address.
     host: Arc<str>,
     /// The method or protocol in use, for the audit log.
@@ -51,9 +51,9 @@ impl Principal {
     }
 
     /// Returns the principal of an authenticated user.
-    pub(crate) fn proved(name: &str, proof: Proof) -> Self {
+    pub(crate) fn proved(name: &str, auth_method: Proof) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
-        Self { qualified_name, proof, host: "".into(), call: "" }
+        Self { qualified_name, auth_method, host: "".into(), call: "" }
     }
 
     /// Sets the client's address.
@@ -71,7 +71,7 @@ impl Principal {
     }
 
     pub(crate) fn proof(&self) -> &Proof {
-        &self.proof
+        &self.auth_method
     }
 
     pub(crate) fn host(&self) -> &str {

@@ -46,10 +46,11 @@ impl Operation {
 
     /// Whether a rule that allows this operation also allows `other`.
     pub(crate) fn implies(self, other: Self) -> bool {
-        let shows = matches!(self, Self::READ | Self::WRITE | Self::DELETE | Self::ALTER);
+        let implies_describe =
+            matches!(self, Self::READ | Self::WRITE | Self::DELETE | Self::ALTER);
         self == other
             || self == Self::ALL
-            || (other == Self::DESCRIBE && shows)
+            || (other == Self::DESCRIBE && implies_describe)
             || (other == Self::DESCRIBE_CONFIGS && self == Self::ALTER_CONFIGS)
     }
 }
@@ -217,14 +218,14 @@ pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
 /// Converts ACL rules to permissions. Rules that no permission expresses exactly are returned as
 /// text.
 pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
-    let mut left: Vec<&RightImage> = tuples.iter().collect();
+    let mut remaining: Vec<&RightImage> = tuples.iter().collect();
     let mut words = Vec::new();
-    let mut places: Vec<(u32, &str, bool)> =
+    let mut resources: Vec<(u32, &str, bool)> =
         tuples.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
     // The cluster comes first, because `admin cluster` absorbs the wildcard rules granted with it.
-    sort_by_key(&mut places, |place| (place.0 != CLUSTER, *place));
-    places.dedup();
-    for (kind, name, is_prefix) in &places {
+    sort_by_key(&mut resources, |place| (place.0 != CLUSTER, *place));
+    resources.dedup();
+    for (kind, name, is_prefix) in &resources {
         let kinds = [
             (TOPIC, v1::ResourceKind::Topic),
             (GROUP, v1::ResourceKind::Group),
@@ -247,13 +248,13 @@ pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
             let right = v1::Right { word: word.into(), kind: named.into(), name };
             let user = tuples.first().map_or("", |it| it.principal.trim_start_matches("User:"));
             let whole = self::tuples(user, &right);
-            if !whole.is_empty() && whole.iter().all(|it| left.contains(&it)) {
-                left.retain(|it| !whole.contains(it));
+            if !whole.is_empty() && whole.iter().all(|it| remaining.contains(&it)) {
+                remaining.retain(|it| !whole.contains(it));
                 words.push(right);
             }
         }
     }
-    (words, left.into_iter().map(plain).collect())
+    (words, remaining.into_iter().map(plain).collect())
 }
 
 /// Formats an ACL rule in Kafka's terms.
@@ -304,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn each_word_allows_what_it_says_and_no_more() {
+    fn each_permission_allows_exactly_its_operations() {
         use v1::{ResourceKind as Kind, RightWord as Word};
         let rights = rights(&[
             ("billing", right(Word::Publish, Kind::Topic, "bills")),
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_is_not_the_brokers_own_and_deny_wins() {
+    fn wildcard_excludes_internal_topics_and_deny_wins() {
         use v1::{ResourceKind as Kind, RightWord as Word};
         let mut rights = rights(&[("a", right(Word::Consume, Kind::Topic, "*"))]);
         assert!(may(&rights, "a", Right::Consume, Resource::Topic("orders")));
@@ -345,25 +346,25 @@ mod tests {
     }
 
     #[test]
-    fn words_come_back_as_they_were_said_and_other_tuples_as_they_are() {
+    fn permissions_round_trip_and_other_rules_become_text() {
         use v1::{ResourceKind as Kind, RightWord as Word};
-        let said = [
+        let granted = [
             right(Word::Admin, Kind::Cluster, ""),
             right(Word::Publish, Kind::Topic, "bills"),
             right(Word::Consume, Kind::Topic, "orders.*"),
             right(Word::See, Kind::Group, "g"),
         ];
-        let mut kept: Vec<RightImage> = said.iter().flat_map(|it| tuples("a", it)).collect();
+        let mut kept: Vec<RightImage> = granted.iter().flat_map(|it| tuples("a", it)).collect();
         let mut odd = kept[0].clone();
         (odd.kind, odd.name, odd.operation, odd.host) = (TOPIC, "x".into(), 12, "10.0.0.7".into());
         kept.push(odd);
         let (words, others) = in_words(&kept);
-        assert_eq!(words, said);
+        assert_eq!(words, granted);
         assert_eq!(others, ["IDEMPOTENT_WRITE on topic x from 10.0.0.7"]);
     }
 
     #[test]
-    fn a_word_that_means_nothing_there_is_no_right() {
+    fn permission_must_apply_to_the_resource_type() {
         use v1::{ResourceKind as Kind, RightWord as Word};
         assert!(read(&right(Word::Publish, Kind::Group, "g")).is_none());
         assert!(read(&right(Word::Consume, Kind::Cluster, "")).is_none());

@@ -69,7 +69,7 @@ impl Hash {
         hmac::sign(&hmac::Key::new(algorithm, key), data)
     }
 
-    fn stretch(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+    fn salt_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let (algorithm, bytes) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
             Self::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, 64),
@@ -90,14 +90,14 @@ fn random<const N: usize>() -> [u8; N] {
 
 /// Hashes a password for storage, once for each SCRAM mechanism.
 pub(crate) fn keep(password: &str) -> Vec<ScramImage> {
-    let keep = |hash: Hash| {
+    let derive = |hash: Hash| {
         let salt: [u8; SALT_BYTES] = random();
-        hash.keep(&hash.stretch(password, &salt, ITERATIONS), &salt, ITERATIONS)
+        hash.keep(&hash.salt_password(password, &salt, ITERATIONS), &salt, ITERATIONS)
     };
-    Hash::ALL.map(keep).into()
+    Hash::ALL.map(derive).into()
 }
 
-fn kept(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
+fn stored(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
     user.scram.iter().find(|it| it.bits == hash.bits())
 }
 
@@ -105,15 +105,15 @@ fn kept(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
     // Kafka's tools set each hash on its own, and the one set last is the current password.
     let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
-    let Some((hash, kept)) = known else {
+    let Some((hash, stored)) = known else {
         // Hash anyway, so that this takes as long as for a user with a password.
-        std::hint::black_box(Hash::Sha512.stretch(password, &[0; SALT_BYTES], ITERATIONS));
+        std::hint::black_box(Hash::Sha512.salt_password(password, &[0; SALT_BYTES], ITERATIONS));
         return false;
     };
-    let salted = hash.stretch(password, &kept.salt, kept.iterations);
+    let salted = hash.salt_password(password, &stored.salt, stored.iterations);
     let client_key = hash.mac(&salted, b"Client Key");
     let stored_key = hash.digest(client_key.as_ref());
-    stored_key.as_ref().ct_eq(&kept.stored_key).into()
+    stored_key.as_ref().ct_eq(&stored.stored_key).into()
 }
 
 /// Generates an API key, and returns it with the record to store.
@@ -133,8 +133,8 @@ pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
 /// Whether `secret` matches the key and the key has not expired.
 pub(crate) fn is_secret(key: &KeyImage, secret: &str, now_ms: i64) -> bool {
     let hash = Hash::Sha256.digest(secret.as_bytes());
-    let is_it: bool = hash.as_ref().ct_eq(&key.secret_hash).into();
-    is_it && lasts(key, now_ms)
+    let is_match: bool = hash.as_ref().ct_eq(&key.secret_hash).into();
+    is_match && lasts(key, now_ms)
 }
 
 /// Whether the key has not expired.
@@ -151,7 +151,7 @@ pub(crate) struct Scram {
     first: String,
     server_first: String,
     nonce: String,
-    kept: Option<ScramImage>,
+    stored: Option<ScramImage>,
 }
 
 /// A failed SCRAM exchange. It deliberately omits the cause.
@@ -196,27 +196,27 @@ impl Scram {
         if !authzid.is_empty() && authzid != user {
             return Err(InvalidScram::OtherIdentity);
         }
-        let kept = user_of(&user).and_then(|it| kept(it, hash)).cloned();
-        let made_up = hash.digest(user.as_bytes());
-        let (salt, iterations) = match &kept {
-            Some(kept) => (&kept.salt[..], kept.iterations),
-            None => (&made_up.as_ref()[..SALT_BYTES], ITERATIONS),
+        let stored = user_of(&user).and_then(|it| stored(it, hash)).cloned();
+        let fake_salt = hash.digest(user.as_bytes());
+        let (salt, iterations) = match &stored {
+            Some(stored) => (&stored.salt[..], stored.iterations),
+            None => (&fake_salt.as_ref()[..SALT_BYTES], ITERATIONS),
         };
         let nonce = format!("{client_nonce}{}", BASE64_URL_SAFE_NO_PAD.encode(random::<18>()));
         let salt = BASE64_STANDARD.encode(salt);
         let server_first = format!("r={nonce},s={salt},i={iterations}");
-        let answer = server_first.clone();
-        Ok((Self { hash, user, first: first.to_owned(), server_first, nonce, kept }, answer))
+        let challenge = server_first.clone();
+        Ok((Self { hash, user, first: first.to_owned(), server_first, nonce, stored }, challenge))
     }
 
     /// The credential on which the challenge is based.
     pub(crate) fn credential(&self) -> Option<&ScramImage> {
-        self.kept.as_ref()
+        self.stored.as_ref()
     }
 
     /// Whether the credential on which the challenge is based is still that of `user`.
     pub(crate) fn is_current(&self, user: &UserImage) -> bool {
-        self.kept.as_ref() == kept(user, self.hash)
+        self.stored.as_ref() == stored(user, self.hash)
     }
 
     /// Verifies the client's final message, and returns the server's signature.
@@ -230,9 +230,9 @@ impl Scram {
             return Err(NotProven);
         }
         let proof = BASE64_STANDARD.decode(proof).map_err(|_| NotProven)?;
-        let kept = self.kept.as_ref().ok_or(NotProven)?;
-        let said = format!("{},{},{without_proof}", self.first, self.server_first);
-        let signature = self.hash.mac(&kept.stored_key, said.as_bytes());
+        let stored = self.stored.as_ref().ok_or(NotProven)?;
+        let auth_message = format!("{},{},{without_proof}", self.first, self.server_first);
+        let signature = self.hash.mac(&stored.stored_key, auth_message.as_bytes());
         if proof.len() != signature.as_ref().len() {
             return Err(NotProven);
         }
@@ -242,10 +242,10 @@ impl Scram {
             .map(|(proof, signature)| proof ^ signature)
             .collect();
         let stored_key = self.hash.digest(&client_key);
-        if !bool::from(stored_key.as_ref().ct_eq(&kept.stored_key)) {
+        if !bool::from(stored_key.as_ref().ct_eq(&stored.stored_key)) {
             return Err(NotProven);
         }
-        let proof = self.hash.mac(&kept.server_key, said.as_bytes());
+        let proof = self.hash.mac(&stored.server_key, auth_message.as_bytes());
         Ok(format!("v={}", BASE64_STANDARD.encode(proof.as_ref())))
     }
 }
@@ -262,18 +262,19 @@ mod tests {
     fn proof(hash: Hash, password: &str, first: &str, server: &str, nonce: &str) -> String {
         let part = |name: &str| server.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
         let salt = BASE64_STANDARD.decode(part("s=")).unwrap();
-        let salted = hash.stretch(password, &salt, part("i=").parse().unwrap());
+        let salted = hash.salt_password(password, &salt, part("i=").parse().unwrap());
         let client_key = hash.mac(&salted, b"Client Key");
         let without = format!("c=biws,r={nonce}");
-        let said = format!("{first},{server},{without}");
-        let signature = hash.mac(hash.digest(client_key.as_ref()).as_ref(), said.as_bytes());
+        let auth_message = format!("{first},{server},{without}");
+        let signature =
+            hash.mac(hash.digest(client_key.as_ref()).as_ref(), auth_message.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
         format!("{without},p={}", BASE64_STANDARD.encode(proof))
     }
 
     #[test]
-    fn who_knows_the_password_proves_it_without_saying_it() {
+    fn scram_accepts_only_the_correct_password_and_nonce() {
         let known = user("pencil");
         for hash in Hash::ALL {
             let first = "n=user,r=abc";
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_there_is_not_is_answered_in_the_same_form_and_refused_in_the_end() {
+    fn unknown_user_gets_a_stable_challenge_and_then_fails() {
         let begin = || Scram::begin(Hash::Sha256, "n,,n=nobody,r=abc", |_| None).unwrap();
         let ((scram, server), (_, again)) = (begin(), begin());
         let salt = |text: &str| text.split(',').nth(1).unwrap().to_owned();
@@ -315,26 +316,26 @@ mod tests {
 
     /// The example of RFC 7677, 3.
     #[test]
-    fn the_example_of_the_standard_holds() {
+    fn server_signature_matches_rfc_7677() {
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
-        let salted = Hash::Sha256.stretch("pencil", &salt, 4_096);
-        let said = "n=user,r=rOprNGfwEbeRWgbNEkqO,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+        let salted = Hash::Sha256.salt_password("pencil", &salt, 4_096);
+        let auth_message = "n=user,r=rOprNGfwEbeRWgbNEkqO,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let server_key = Hash::Sha256.mac(&salted, b"Server Key");
-        let proof = Hash::Sha256.mac(server_key.as_ref(), said.as_bytes());
+        let proof = Hash::Sha256.mac(server_key.as_ref(), auth_message.as_bytes());
         let expected = "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
         assert_eq!(BASE64_STANDARD.encode(proof.as_ref()), expected);
     }
 
     #[test]
-    fn passwords_and_keys_are_known_again_and_nothing_else_is() {
+    fn only_correct_passwords_and_unexpired_keys_verify() {
         let user = user("pencil");
         assert!(is_password(&user, "pencil") && !is_password(&user, "pencils"));
-        let (key, kept) = new_key(1_000, 2_000);
+        let (key, stored) = new_key(1_000, 2_000);
         let (id, secret) = split_key(&key).unwrap();
-        assert_eq!(id, kept.id);
-        assert!(is_secret(&kept, secret, 1_999));
-        assert!(!is_secret(&kept, secret, 2_000), "the key has expired");
-        assert!(!is_secret(&kept, &secret[1..], 1_500));
+        assert_eq!(id, stored.id);
+        assert!(is_secret(&stored, secret, 1_999));
+        assert!(!is_secret(&stored, secret, 2_000), "the key has expired");
+        assert!(!is_secret(&stored, &secret[1..], 1_500));
         assert!(split_key("hwk_").is_none() && split_key("bearer").is_none());
     }
 }

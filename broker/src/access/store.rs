@@ -27,7 +27,7 @@ pub(crate) struct Access {
 }
 
 /// The user name of the default quota.
-const ALL_OTHERS: &str = "*";
+const DEFAULT_QUOTA_USER: &str = "*";
 
 impl Access {
     /// Whether authorization is off, observed or enforced.
@@ -41,7 +41,7 @@ impl Access {
         if self.quotas.len() == 0 {
             return None;
         }
-        let (own, default) = (self.quotas.get(user), self.quotas.get(ALL_OTHERS));
+        let (own, default) = (self.quotas.get(user), self.quotas.get(DEFAULT_QUOTA_USER));
         own.or(default)?;
         let limit = |of: fn(&Quota) -> u64| {
             own.into_iter().chain(default).map(of).find(|limit| *limit > 0).unwrap_or(0)
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_goes_with_its_rights_and_a_name_is_given_once() {
+    fn user_names_are_unique_and_removal_deletes_rules_and_quota() {
         let user = |name: &str| UserImage { name: name.into(), ..Default::default() };
         let add = |name: &str, keys: u8| ChangeAccess {
             users: vec![UserImage { keys: vec![Default::default(); keys.into()], ..user(name) }],

@@ -96,11 +96,11 @@ struct Key {
     id: Option<String>,
     /// The only algorithm that the key may be used with, if it specifies one.
     algorithm: Option<String>,
-    public: Public,
+    public: PublicKey,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Public {
+enum PublicKey {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
     P384(Vec<u8>),
@@ -109,7 +109,7 @@ enum Public {
 
 /// A JSON Web Key (RFC 7517).
 #[derive(Deserialize)]
-struct Written {
+struct Jwk {
     kty: String,
     kid: Option<String>,
     #[serde(rename = "use")]
@@ -157,7 +157,7 @@ fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Valu
     })
 }
 
-impl Written {
+impl Jwk {
     /// Returns the key, unless it is malformed, unsupported or not meant for signatures.
     fn usable(self) -> Option<Key> {
         if self.purpose.is_some_and(|purpose| purpose != "sig") {
@@ -172,11 +172,11 @@ impl Written {
             ("RSA", _) => {
                 // Some providers add a leading zero, as for a signed integer.
                 let n = bytes(&self.n)?.into_iter().skip_while(|byte| *byte == 0).collect();
-                Public::Rsa { n, e: bytes(&self.e)? }
+                PublicKey::Rsa { n, e: bytes(&self.e)? }
             }
-            ("EC", Some("P-256")) => Public::P256(point(32)?),
-            ("EC", Some("P-384")) => Public::P384(point(48)?),
-            ("OKP", Some("Ed25519")) => Public::Ed25519(bytes(&self.x)?),
+            ("EC", Some("P-256")) => PublicKey::P256(point(32)?),
+            ("EC", Some("P-384")) => PublicKey::P384(point(48)?),
+            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(bytes(&self.x)?),
             _ => return None,
         };
         Some(Key { id: self.kid, algorithm: self.alg, public })
@@ -193,12 +193,12 @@ impl Key {
             UnparsedPublicKey::new(how, key).verify(text, signature).is_ok()
         };
         match (token.algorithm, &self.public) {
-            (Algorithm::Rsa(parameters), Public::Rsa { n, e }) => {
+            (Algorithm::Rsa(parameters), PublicKey::Rsa { n, e }) => {
                 RsaPublicKeyComponents { n, e }.verify(parameters, text, signature).is_ok()
             }
-            (Algorithm::P256, Public::P256(key)) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            (Algorithm::P384, Public::P384(key)) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            (Algorithm::Ed25519, Public::Ed25519(key)) => by(&signature::ED25519, key),
+            (Algorithm::P256, PublicKey::P256(key)) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
+            (Algorithm::P384, PublicKey::P384(key)) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
+            (Algorithm::Ed25519, PublicKey::Ed25519(key)) => by(&signature::ED25519, key),
             _ => false,
         }
     }
@@ -213,8 +213,8 @@ impl KeySet {
         }
         let document: Document =
             serde_json::from_slice(document).map_err(|_| "is not a JSON object with 'keys'")?;
-        let written = document.keys.into_iter().filter_map(|it| serde_json::from_value(it).ok());
-        let keys: Vec<Key> = written.filter_map(Written::usable).collect();
+        let jwks = document.keys.into_iter().filter_map(|it| serde_json::from_value(it).ok());
+        let keys: Vec<Key> = jwks.filter_map(Jwk::usable).collect();
         match keys.is_empty() {
             true => Err("contains no supported signing key (RSA, P-256, P-384 or Ed25519)"),
             false => Ok(Self(keys)),
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_names_its_user_until_it_ends() {
+    fn valid_token_yields_its_user_and_expiry() {
         let provider = Provider::new();
         for header in [json!({"alg": "EdDSA", "kid": "one"}), json!({"alg": "EdDSA"})] {
             let named = provider.check(&header, &claims()).unwrap();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_believed_but_the_provider_and_its_signature() {
+    fn invalid_headers_signatures_and_claims_are_rejected() {
         let provider = Provider::new();
         let right = json!({"alg": "EdDSA", "kid": "one"});
         for header in [
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_elliptic_curves_are_read_as_they_are_written() {
+    fn elliptic_curve_keys_are_parsed() {
         let random = SystemRandom::new();
         let how = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
         let document = EcdsaKeyPair::generate_pkcs8(how, &random).unwrap();

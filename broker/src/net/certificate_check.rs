@@ -10,36 +10,36 @@ use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
 /// A host that is advertised to clients, with the configuration key that sets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ToldHost {
+pub(super) struct AdvertisedHost {
     pub(super) host: String,
     pub(super) key: String,
 }
 
 /// Returns the reasons for which clients would reject this chain. Each completes a sentence that
 /// starts with the certificate's path.
-pub(super) fn objections(
+pub(super) fn rejection_reasons(
     chain: &[CertificateDer<'_>],
-    hosts: &[ToldHost],
+    hosts: &[AdvertisedHost],
     now: UnixTime,
 ) -> Vec<String> {
-    let Some((own, intermediates)) = chain.split_first() else { return Vec::new() };
-    let parsed = match EndEntityCert::try_from(own) {
+    let Some((leaf, intermediates)) = chain.split_first() else { return Vec::new() };
+    let parsed = match EndEntityCert::try_from(leaf) {
         Ok(parsed) => parsed,
-        Err(error) => return vec![in_itself(&error)],
+        Err(error) => return vec![describe_error(&error)],
     };
     // The clients' trusted CAs are unknown here, so only the chain's consistency is checked.
     let anchors: Vec<_> =
         chain.iter().filter_map(|link| anchor_from_trusted_cert(link).ok()).collect();
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
     let usage = KeyUsage::server_auth();
-    let judged =
+    let verified =
         parsed.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None);
-    let mut found = match judged {
+    let mut found = match verified {
         // A missing CA shows up as a bad signature if a certificate in the chain has the same name.
         Ok(_) | Err(Error::UnknownIssuer | Error::InvalidSignatureForPublicKey) => Vec::new(),
-        Err(error) => vec![in_itself(&error)],
+        Err(error) => vec![describe_error(&error)],
     };
-    for ToldHost { host, key } in hosts {
+    for AdvertisedHost { host, key } in hosts {
         let Ok(name) = ServerName::try_from(host.as_str()) else { continue };
         match parsed.verify_is_valid_for_subject_name(&name) {
             Err(Error::CertNotValidForName(names)) if names.presented.is_empty() => {
@@ -58,7 +58,7 @@ pub(super) fn objections(
 }
 
 /// Describes a problem that does not depend on the host name.
-fn in_itself(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     match error {
         Error::CaUsedAsEndEntity => "is a CA certificate (CA:TRUE, the default of 'openssl req -x509'), which clients reject from a server: add -addext basicConstraints=critical,CA:FALSE, or sign another certificate with it".to_owned(),
         Error::CertExpired { .. } => "has expired, so clients reject it: issue a new one".to_owned(),
@@ -77,47 +77,49 @@ mod tests {
 
     use super::*;
 
-    fn told(host: &str) -> ToldHost {
-        ToldHost { host: host.to_owned(), key: "listen.advertise".to_owned() }
+    fn advertised(host: &str) -> AdvertisedHost {
+        AdvertisedHost { host: host.to_owned(), key: "listen.advertise".to_owned() }
     }
 
-    fn against(hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> String {
-        let mut wanted = CertificateParams::new(vec!["broker-1".to_owned()]).unwrap();
-        change(&mut wanted);
-        let certificate = wanted.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        let hosts: Vec<_> = hosts.iter().map(|host| told(host)).collect();
-        objections(&[certificate.der().clone()], &hosts, UnixTime::now()).join("; ")
-    }
-
-    #[test]
-    fn each_kind_of_certificate_that_clients_refuse_is_named_with_its_cure() {
-        assert_eq!(against(&["broker-1"], |_| ()), "");
-        let said = against(&["broker-1", "10.0.0.7"], |_| ());
-        assert!(said.contains("is not valid for 10.0.0.7, which listen.advertise"), "{said}");
-        let said = against(&["broker-1"], |wanted| wanted.subject_alt_names.clear());
-        assert!(said.contains("subjectAltName=DNS:HOST"), "{said}");
-        let said = against(&["broker-1"], |wanted| {
-            wanted.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        });
-        assert!(said.contains("CA:FALSE"), "{said}");
-        let said = against(&["broker-1"], |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1));
-        assert!(said.contains("has expired"), "{said}");
-        let said = against(&["broker-1"], |it| it.not_before = rcgen::date_time_ymd(2999, 1, 1));
-        assert!(said.contains("not valid yet"), "{said}");
-        let said = against(&["broker-1"], |wanted| {
-            wanted.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        });
-        assert!(said.contains("serverAuth"), "{said}");
+    fn reasons_for(hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> String {
+        let mut params = CertificateParams::new(vec!["broker-1".to_owned()]).unwrap();
+        change(&mut params);
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let hosts: Vec<_> = hosts.iter().map(|host| advertised(host)).collect();
+        rejection_reasons(&[certificate.der().clone()], &hosts, UnixTime::now()).join("; ")
     }
 
     #[test]
-    fn a_certificate_of_an_authority_that_is_not_in_the_file_is_fine() {
+    fn each_problem_is_reported_with_its_fix() {
+        assert_eq!(reasons_for(&["broker-1"], |_| ()), "");
+        let reasons = reasons_for(&["broker-1", "10.0.0.7"], |_| ());
+        assert!(reasons.contains("is not valid for 10.0.0.7, which listen.advertise"), "{reasons}");
+        let reasons = reasons_for(&["broker-1"], |params| params.subject_alt_names.clear());
+        assert!(reasons.contains("subjectAltName=DNS:HOST"), "{reasons}");
+        let reasons = reasons_for(&["broker-1"], |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        });
+        assert!(reasons.contains("CA:FALSE"), "{reasons}");
+        let reasons =
+            reasons_for(&["broker-1"], |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1));
+        assert!(reasons.contains("has expired"), "{reasons}");
+        let reasons =
+            reasons_for(&["broker-1"], |it| it.not_before = rcgen::date_time_ymd(2999, 1, 1));
+        assert!(reasons.contains("not valid yet"), "{reasons}");
+        let reasons = reasons_for(&["broker-1"], |params| {
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        });
+        assert!(reasons.contains("serverAuth"), "{reasons}");
+    }
+
+    #[test]
+    fn chain_may_omit_its_ca() {
         let authority = CertificateParams::new(Vec::new()).unwrap();
         let authority =
             rcgen::CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-        let wanted = CertificateParams::new(vec!["broker-1".to_owned()]).unwrap();
-        let certificate = wanted.signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
+        let params = CertificateParams::new(vec!["broker-1".to_owned()]).unwrap();
+        let certificate = params.signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
         let chain = [certificate.der().clone()];
-        assert_eq!(objections(&chain, &[told("broker-1")], UnixTime::now()), [""; 0]);
+        assert_eq!(rejection_reasons(&chain, &[advertised("broker-1")], UnixTime::now()), [""; 0]);
     }
 }

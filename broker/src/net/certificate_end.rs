@@ -37,19 +37,19 @@ fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
         }
         _ => return None,
     };
-    let (held, rest) = rest.split_at_checked(length)?;
-    Some((tag, held, rest))
+    let (content, rest) = rest.split_at_checked(length)?;
+    Some((tag, content, rest))
 }
 
 fn expect(der: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
-    element(der).filter(|(tag, _, _)| *tag == wanted).map(|(_, held, rest)| (held, rest))
+    element(der).filter(|(tag, _, _)| *tag == wanted).map(|(_, content, rest)| (content, rest))
 }
 
 /// Returns the content of the next element, which must have this tag, and advances `der` past it.
 fn take<'a>(der: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
-    let (held, rest) = expect(der, wanted)?;
+    let (content, rest) = expect(der, wanted)?;
     *der = rest;
-    Some(held)
+    Some(content)
 }
 
 /// Parses the two date formats of certificates: `YYMMDDHHMMSSZ` until 2049, then `YYYYMMDDHHMMSSZ`.
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_read_in_both_forms_of_a_date() {
+    fn expiry_is_parsed_in_both_date_formats() {
         // Expected values are from `date -u -d YYYY-MM-DD +%s`.
         let ends = [
             ((1999, 12, 31), 946_598_400),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_end() {
+    fn malformed_certificate_has_no_expiry() {
         let whole = certificate(2030, 1, 1);
         assert_eq!(certificate_end(b""), None);
         assert_eq!(certificate_end(b"-----BEGIN CERTIFICATE-----"), None);

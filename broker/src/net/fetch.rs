@@ -21,7 +21,7 @@ use super::tls::{Unusable, trusting};
 use super::url::redacted;
 
 /// Timeout of a request.
-const TIME_MAX: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 256 << 10;
 /// Web application firewalls reject requests without one.
 pub(super) const USER_AGENT: &str = concat!("highwater/", env!("CARGO_PKG_VERSION"));
@@ -105,10 +105,10 @@ impl Fetcher {
         address: &str,
         body: Bytes,
     ) -> Result<Bytes, FetchError> {
-        let answer = tokio::time::timeout(TIME_MAX, self.exchange(request, address, body)).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(format!("no response within {TIME_MAX:?}").into()));
-        answer
+        let response = tokio::time::timeout(TIMEOUT, self.exchange(request, address, body)).await;
+        let response =
+            response.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}").into()));
+        response
             .map_err(|error| FetchError { why: format!("{}: {error}", redacted(address)), ..error })
     }
 
@@ -145,23 +145,23 @@ impl Fetcher {
             .header(header::ACCEPT, ACCEPT)
             .body(Full::new(body))
             .map_err(text)?;
-        let answer = async move {
-            let answer = sender.send_request(request).await.map_err(text)?;
-            if !answer.status().is_success() {
-                let seconds = answer.headers().get(header::RETRY_AFTER);
+        let response = async move {
+            let response = sender.send_request(request).await.map_err(text)?;
+            if !response.status().is_success() {
+                let seconds = response.headers().get(header::RETRY_AFTER);
                 let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
                 return Err(FetchError {
-                    why: format!("responded with status {}", answer.status()),
-                    status: Some(answer.status()),
+                    why: format!("responded with status {}", response.status()),
+                    status: Some(response.status()),
                     retry_after: seconds.map(Duration::from_secs),
                 });
             }
-            let body = Limited::new(answer.into_body(), BYTES_MAX).collect().await;
+            let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
             Ok(body.map_err(text)?.to_bytes())
         };
         // The connection makes progress only while it is polled.
-        let (answer, _) = tokio::join!(answer, connection);
-        answer
+        let (response, _) = tokio::join!(response, connection);
+        response
     }
 }
 

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_is_idle_once_all_its_answers_are_out() {
+    fn connection_is_idle_once_all_permits_are_dropped() {
         let node = Arc::new(ByteBudget::new(100));
         let (one, other) = (in_flight(10, &node), in_flight(10, &node));
         assert!(one.is_idle());
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_waits_for_its_own_answers() {
+    fn connection_at_its_limit_holds_no_further_node_budget() {
         let node = Arc::new(ByteBudget::new(100));
         let connection = in_flight(10, &node);
         let first = connection.acquire(8).now_or_never().unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn all_connections_together_stay_within_the_node() {
+    fn connections_share_the_node_limit() {
         let node = Arc::new(ByteBudget::new(10));
         let (one, two) = (in_flight(10, &node), in_flight(10, &node));
         let first = one.acquire(6).now_or_never().unwrap();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_larger_than_the_bound_takes_all_of_it_and_does_not_wait_for_ever() {
+    fn oversized_batch_takes_the_whole_budget() {
         let node = Arc::new(ByteBudget::new(10));
         let connection = in_flight(5, &node);
         let all = connection.acquire(50).now_or_never().unwrap();

@@ -24,23 +24,23 @@ use crate::cluster::NodeId;
 use crate::metrics::{GaugeGuard, Metrics};
 
 /// Backoff after a failed accept, for example when file descriptors run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Concurrent TLS handshakes per listener. Further connections wait in the accept queue.
 const HANDSHAKES_MAX: usize = 1_024;
 
 /// Timeout of a TLS handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a client has to send its protocol's first bytes.
-const GREETING_MAX: Duration = Duration::from_secs(5);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The protocol-specific settings for the start of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opening {
     /// The ALPN protocol ID.
     pub(crate) protocol: &'static [u8],
-    /// The bytes that a client must send within [`GREETING_MAX`], or be disconnected.
+    /// The bytes that a client must send within [`GREETING_TIMEOUT`], or be disconnected.
     pub(crate) greeting_bytes: usize,
     /// Builds the message that a rejected plaintext client receives, so that it can report the
     /// cause.
@@ -122,7 +122,7 @@ struct Greeting {
 
 impl Greeting {
     fn awaited(bytes_left: usize) -> Option<Self> {
-        let deadline = Box::pin(tokio::time::sleep(GREETING_MAX));
+        let deadline = Box::pin(tokio::time::sleep(GREETING_TIMEOUT));
         (bytes_left > 0).then_some(Self { bytes_left, deadline })
     }
 }
@@ -153,7 +153,7 @@ pub(crate) fn from_clients(
             let acceptor = tls.as_ref().map(|tls| tls.acceptor(opening.protocol));
             let limits = Arc::clone(&shared);
             async move {
-                match shake_hands(stream, acceptor).await {
+                match handshake(stream, acceptor).await {
                     Ok(wire) => {
                         let (user, is_private) = (wire.user(), info.is_private || !is_plain);
                         let greeting = Greeting::awaited(opening.greeting_bytes);
@@ -187,7 +187,7 @@ pub(crate) fn from_administrators(
                     Ok((stream, _)) => stream,
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection on the admin socket");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                        tokio::time::sleep(ACCEPT_BACKOFF).await;
                         continue;
                     }
                 };
@@ -222,7 +222,7 @@ pub(crate) fn from_nodes(
         let acceptor = tls.as_ref().map(|tls| tls.acceptor());
         let metrics = Arc::clone(&metrics);
         async move {
-            let identified = shake_hands(stream, acceptor).await.and_then(|wire| {
+            let identified = handshake(stream, acceptor).await.and_then(|wire| {
                 let node = wire.node()?;
                 let greeting = Greeting::awaited(opening.greeting_bytes);
                 Ok((Caller { node }, Socket { wire, greeting, _counted: None }))
@@ -253,7 +253,7 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
                 Ok((stream, _)) => return Some((stream, listener)),
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -261,20 +261,17 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
 }
 
 /// Sets TCP_NODELAY and performs the TLS handshake, if any. The error is human-readable.
-async fn shake_hands(
-    stream: TcpStream,
-    acceptor: Option<TlsAcceptor>,
-) -> Result<PlainOrTls, String> {
+async fn handshake(stream: TcpStream, acceptor: Option<TlsAcceptor>) -> Result<PlainOrTls, String> {
     if let Err(error) = stream.set_nodelay(true) {
         // The connection may be closed already; the first read will report that.
         tracing::debug!(%error, "TCP_NODELAY could not be set");
     }
     let Some(acceptor) = acceptor else { return Ok(PlainOrTls::Plain(stream)) };
     let peer = stream.peer_addr().map_or_else(|_| "a peer".to_owned(), |peer| peer.to_string());
-    match tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => Ok(PlainOrTls::Tls(Box::new(TlsStream::Server(stream)))),
         Ok(Err(error)) => Err(format!("{peer}: {error}")),
-        Err(_) => Err(format!("{peer}: no TLS handshake within {HANDSHAKE_MAX:?}")),
+        Err(_) => Err(format!("{peer}: no TLS handshake within {HANDSHAKE_TIMEOUT:?}")),
     }
 }
 
@@ -333,7 +330,8 @@ impl AsyncRead for Socket {
             if awaited.bytes_left == 0 {
                 *greeting = None;
             } else if read.is_pending() && awaited.deadline.as_mut().poll(context).is_ready() {
-                let why = format!("the peer did not start its protocol within {GREETING_MAX:?}");
+                let why =
+                    format!("the peer did not start its protocol within {GREETING_TIMEOUT:?}");
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));
             }
         }

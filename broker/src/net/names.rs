@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use tower::Service;
 
 /// Timeout of a lookup. If its first server is down, a resolver tries the second after 5 s.
-const LOOKUP_MAX: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a lookup for which a cached result exists.
-const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Found = io::Result<Vec<SocketAddr>>;
 
@@ -56,10 +56,10 @@ impl Names {
     async fn find(self, name: Name) -> Found {
         let text = name.as_str().to_owned();
         let known = self.known.lock().get(&text).cloned();
-        let patience = if known.is_some() { LOOK_AGAIN_MAX } else { LOOKUP_MAX };
-        let found = tokio::time::timeout(patience, (self.look_up)(name)).await;
+        let time_max = if known.is_some() { REFRESH_TIMEOUT } else { LOOKUP_TIMEOUT };
+        let found = tokio::time::timeout(time_max, (self.look_up)(name)).await;
         let found = found.unwrap_or_else(|_| {
-            let why = format!("DNS lookup of '{text}' timed out after {} s", patience.as_secs());
+            let why = format!("DNS lookup of '{text}' timed out after {} s", time_max.as_secs());
             Err(io::Error::new(io::ErrorKind::TimedOut, why))
         });
         match (found, known) {
@@ -96,13 +96,13 @@ mod tests {
 
     use super::*;
 
-    const TWICE: &str = "two-addresses";
+    const TWO_ADDRESSES: &str = "two-addresses";
 
     /// A resolver that knows only `two-addresses`, as 127.0.0.2 and 127.0.0.3.
     fn names() -> Names {
         Names::by(|name| {
             let found = match name.as_str() {
-                TWICE => Ok(vec![([127, 0, 0, 2], 0).into(), ([127, 0, 0, 3], 0).into()]),
+                TWO_ADDRESSES => Ok(vec![([127, 0, 0, 2], 0).into(), ([127, 0, 0, 3], 0).into()]),
                 _ => Err(io::Error::other("no such name")),
             };
             std::future::ready(found).boxed()
@@ -124,12 +124,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_silent_address_of_two_does_not_keep_from_the_other() {
+    async fn dead_address_does_not_block_the_other() {
         for (good, bad) in [(2, 3), (3, 2)] {
             let serves = TcpListener::bind((Ipv4Addr::new(127, 0, 0, good), 0)).await.unwrap();
             let port = serves.local_addr().unwrap().port();
             let _silent = silent(([127, 0, 0, bad], port).into()).await;
-            let to = format!("http://{TWICE}:{port}").parse().unwrap();
+            let to = format!("http://{TWO_ADDRESSES}:{port}").parse().unwrap();
             let mut connector = names().connector(Duration::from_secs(2));
             let stream = connector.call(to).await.unwrap().into_inner();
             assert_eq!(stream.peer_addr().unwrap(), serves.local_addr().unwrap());
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_name_meant_holds_as_long_as_nobody_knows_better() {
+    async fn cached_result_is_used_until_a_lookup_succeeds() {
         let names = names();
         let known: Vec<SocketAddr> = vec![([127, 0, 0, 9], 0).into()];
         let name = |text| Name::from_str(text).unwrap();
@@ -145,8 +145,8 @@ mod tests {
         names.known.lock().insert("gone".into(), known.clone());
         assert_eq!(names.clone().find(name("gone")).await.unwrap(), known);
         // A successful lookup replaces the cached result.
-        names.known.lock().insert(TWICE.into(), known.clone());
-        assert_eq!(names.clone().find(name(TWICE)).await.unwrap().len(), 2);
-        assert_eq!(names.known.lock()[TWICE].len(), 2);
+        names.known.lock().insert(TWO_ADDRESSES.into(), known.clone());
+        assert_eq!(names.clone().find(name(TWO_ADDRESSES)).await.unwrap().len(), 2);
+        assert_eq!(names.known.lock()[TWO_ADDRESSES].len(), 2);
     }
 }

@@ -11,7 +11,7 @@ pub(crate) struct Seat(Mutex<Option<Taken>>);
 
 #[derive(Debug)]
 struct Taken {
-    by: String,
+    user: String,
     all: Arc<Seats>,
 }
 
@@ -21,31 +21,31 @@ pub(crate) type Seats = Mutex<HashMap<String, u64>>;
 impl Drop for Taken {
     fn drop(&mut self) {
         let mut all = self.all.lock();
-        if let Some(count) = all.get_mut(&self.by) {
+        if let Some(count) = all.get_mut(&self.user) {
             *count -= 1;
             if *count == 0 {
-                all.remove(&self.by);
+                all.remove(&self.user);
             }
         }
     }
 }
 
 impl Seat {
-    /// Takes one of the `limit` slots of the user `by`, unless it holds one already. Returns false
-    /// if none is free.
-    pub(crate) fn take(&self, by: &str, all: &Arc<Seats>, limit: u64) -> bool {
+    /// Takes one of the `limit` slots of the user `user`, unless it holds one already. Returns
+    /// false if none is free.
+    pub(crate) fn take(&self, user: &str, all: &Arc<Seats>, limit: u64) -> bool {
         let mut taken = self.0.lock();
-        if taken.as_ref().is_some_and(|taken| taken.by == by) {
+        if taken.as_ref().is_some_and(|taken| taken.user == user) {
             return true;
         }
         *taken = None;
         let mut counts = all.lock();
-        let count = counts.get(by).copied().unwrap_or_default();
+        let count = counts.get(user).copied().unwrap_or_default();
         if count >= limit {
             return false;
         }
-        counts.insert(by.to_owned(), count + 1);
-        *taken = Some(Taken { by: by.to_owned(), all: Arc::clone(all) });
+        counts.insert(user.to_owned(), count + 1);
+        *taken = Some(Taken { user: user.to_owned(), all: Arc::clone(all) });
         true
     }
 }
@@ -55,16 +55,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_too_many_gets_no_place_until_another_has_ended() {
+    fn connection_over_the_limit_gets_no_slot_until_one_is_freed() {
         let all = Arc::default();
-        let seats: Vec<Seat> = (0..3).map(|_| Seat::default()).collect();
-        assert!(seats[0].take("shop", &all, 2) && seats[1].take("shop", &all, 2));
-        assert!(seats[0].take("shop", &all, 2), "it already holds a slot");
-        assert!(!seats[2].take("shop", &all, 2));
-        assert!(seats[2].take("other", &all, 2));
-        assert!(seats[0].take("other", &all, 2), "another user on the same connection");
-        assert!(seats[2].take("shop", &all, 2));
-        drop(seats);
+        let slots: Vec<Seat> = (0..3).map(|_| Seat::default()).collect();
+        assert!(slots[0].take("shop", &all, 2) && slots[1].take("shop", &all, 2));
+        assert!(slots[0].take("shop", &all, 2), "it already holds a slot");
+        assert!(!slots[2].take("shop", &all, 2));
+        assert!(slots[2].take("other", &all, 2));
+        assert!(slots[0].take("other", &all, 2), "another user on the same connection");
+        assert!(slots[2].take("shop", &all, 2));
+        drop(slots);
         assert!(all.lock().is_empty());
     }
 }

@@ -16,25 +16,26 @@ pub(crate) struct Seldom {
 }
 
 impl Seldom {
-    const PAUSE: Duration = Duration::from_secs(60);
+    const INTERVAL: Duration = Duration::from_secs(60);
 
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, state: Mutex::default() }
     }
 
-    /// Counts an occurrence. If a log line is due, calls `how` with the count since the last one.
-    pub(crate) fn say(&self, how: impl FnOnce(u64)) {
+    /// Counts an occurrence. If a log line is due, calls `write_line` with the count since the last
+    /// one.
+    pub(crate) fn say(&self, write_line: impl FnOnce(u64)) {
         let now = self.clock.monotonic();
         let times = {
             let mut state = self.state.lock();
             state.1 += 1;
-            if state.0.is_some_and(|last| now < last + Self::PAUSE) {
+            if state.0.is_some_and(|last| now < last + Self::INTERVAL) {
                 return;
             }
             state.0 = Some(now);
             std::mem::take(&mut state.1)
         };
-        how(times);
+        write_line(times);
     }
 }
 
@@ -44,13 +45,13 @@ mod tests {
     use crate::env::SystemClock;
 
     #[test]
-    fn what_happens_all_the_time_is_said_once() {
-        let seldom = Seldom::new(Arc::new(SystemClock::new()));
-        let mut said = Vec::new();
+    fn frequent_event_is_logged_once() {
+        let throttle = Seldom::new(Arc::new(SystemClock::new()));
+        let mut logged = Vec::new();
         for _ in 0..1_000 {
-            seldom.say(|times| said.push(times));
+            throttle.say(|times| logged.push(times));
         }
-        assert_eq!(said, [1]);
-        assert_eq!(seldom.state.lock().1, 999, "the others are counted for the next time");
+        assert_eq!(logged, [1]);
+        assert_eq!(throttle.state.lock().1, 999, "the others are counted for the next time");
     }
 }

@@ -66,7 +66,7 @@ mod tests {
     use crate::net::from_probes;
 
     #[tokio::test]
-    async fn who_comes_after_closing_is_refused_while_others_are_still_served() {
+    async fn shutdown_refuses_new_connections_and_drains_open_ones() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (closing, seen) = watch::channel(false);

@@ -20,7 +20,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, S
 use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 use webpki::EndEntityCert;
 
-use super::certificate_check::{ToldHost, objections};
+use super::certificate_check::{AdvertisedHost, rejection_reasons};
 use super::certificate_end::certificate_end;
 use crate::cluster::{NodeId, StartError};
 use crate::config::{Config, DEFAULT_LISTENER, InternalTlsSection, TlsSection};
@@ -202,12 +202,12 @@ fn provider() -> Arc<CryptoProvider> {
 struct Watched<T> {
     files: Files,
     make: fn(&Files, &Contents) -> Result<T, Unusable>,
-    held: RwLock<T>,
-    last: Mutex<LastLook>,
+    current: RwLock<T>,
+    last: Mutex<LastReload>,
 }
 
 /// The state that the next reload compares the files with.
-struct LastLook {
+struct LastReload {
     /// The contents from which the current value was built.
     contents: Contents,
     /// Why the last reload failed, if it did.
@@ -220,12 +220,12 @@ impl<T: Clone> Watched<T> {
         make: fn(&Files, &Contents) -> Result<T, Unusable>,
     ) -> Result<Self, Unusable> {
         let contents = files.read()?;
-        let held = RwLock::new(make(&files, &contents)?);
-        Ok(Self { files, make, held, last: Mutex::new(LastLook { contents, refused: None }) })
+        let current = RwLock::new(make(&files, &contents)?);
+        Ok(Self { files, make, current, last: Mutex::new(LastReload { contents, refused: None }) })
     }
 
-    fn held(&self) -> T {
-        self.held.read().clone()
+    fn current(&self) -> T {
+        self.current.read().clone()
     }
 
     /// Returns the expiry of the certificate in use.
@@ -235,12 +235,12 @@ impl<T: Clone> Watched<T> {
 
     /// Reloads the files if they have changed. Rejected files are retried every time, because a
     /// certificate may become valid later.
-    fn look(&self, fits: impl FnOnce(&T) -> Result<(), Unusable>) -> Look {
+    fn reload(&self, fits: impl FnOnce(&T) -> Result<(), Unusable>) -> Reload {
         let mut last = self.last.lock();
         let contents = match self.files.read() {
             Ok(contents) if contents == last.contents => {
                 last.refused = None;
-                return Look::Same;
+                return Reload::Unchanged;
             }
             read => read,
         };
@@ -251,22 +251,22 @@ impl<T: Clone> Watched<T> {
         });
         match made {
             Ok((made, contents)) => {
-                *self.held.write() = made;
-                *last = LastLook { contents, refused: None };
-                Look::Changed(self.files.certificate.path.clone())
+                *self.current.write() = made;
+                *last = LastReload { contents, refused: None };
+                Reload::Changed(self.files.certificate.path.clone())
             }
             Err(why) => {
                 let is_new = last.refused.as_ref() != Some(&why);
                 last.refused = Some(why.clone());
-                Look::Refused { why, is_new }
+                Reload::Refused { why, is_new }
             }
         }
     }
 }
 
 /// The outcome of a reload.
-enum Look {
-    Same,
+enum Reload {
+    Unchanged,
     /// The new files are in use. Holds the certificate's path.
     Changed(PathBuf),
     /// The files are invalid and the old value stays in use. `is_new` is false if the last reload
@@ -293,28 +293,30 @@ impl Certificates {
     }
 
     /// Reloads the files periodically, forever. Changes apply only to new connections.
-    pub(crate) async fn keep_up(self, pause: Duration, tasks: Tasks, metrics: Arc<Metrics>) {
+    pub(crate) async fn keep_up(self, interval: Duration, tasks: Tasks, metrics: Arc<Metrics>) {
         if self.clients.is_none() && self.nodes.is_none() {
             std::future::pending::<()>().await;
         }
         self.warn();
         loop {
-            self.show_ends(&metrics);
-            tokio::time::sleep(pause).await;
-            let looking = self.clone();
+            self.export_expiry(&metrics);
+            tokio::time::sleep(interval).await;
+            let certificates = self.clone();
             // Reading files blocks.
-            let Ok(looks) = tasks.run_blocking(move || looking.look()).await else { continue };
+            let Ok(reloads) = tasks.run_blocking(move || certificates.reload()).await else {
+                continue;
+            };
             metrics.set_tls_files_refused(
-                looks.iter().any(|look| matches!(look, Look::Refused { .. })),
+                reloads.iter().any(|reload| matches!(reload, Reload::Refused { .. })),
             );
-            for look in looks {
-                match look {
-                    Look::Same | Look::Refused { is_new: false, .. } => {}
-                    Look::Changed(path) => {
+            for reload in reloads {
+                match reload {
+                    Reload::Unchanged | Reload::Refused { is_new: false, .. } => {}
+                    Reload::Changed(path) => {
                         tracing::info!(certificate = %path.display(), "new certificates are in use");
                         self.warn();
                     }
-                    Look::Refused { why, is_new: true } => {
+                    Reload::Refused { why, is_new: true } => {
                         tracing::error!(%why, "new certificates cannot be used; the old ones stay");
                     }
                 }
@@ -324,14 +326,14 @@ impl Certificates {
 
     /// Logs the reasons for which clients would reject the certificate.
     fn warn(&self) {
-        for warning in self.clients.iter().flat_map(|tls| tls.objections()) {
+        for warning in self.clients.iter().flat_map(|tls| tls.rejection_reasons()) {
             tracing::warn!("{warning}");
         }
     }
 
-    fn show_ends(&self, metrics: &Metrics) {
+    fn export_expiry(&self, metrics: &Metrics) {
         let clients = self.clients.as_ref().and_then(|tls| tls.server.expires());
-        let nodes = self.nodes.as_ref().and_then(|tls| tls.ends.expires());
+        let nodes = self.nodes.as_ref().and_then(|tls| tls.configs.expires());
         for (port, end) in [("clients", clients), ("nodes", nodes)] {
             if let Some(end) = end {
                 metrics.set_tls_certificate_expires(port, end);
@@ -339,9 +341,9 @@ impl Certificates {
         }
     }
 
-    fn look(&self) -> Vec<Look> {
-        let clients = self.clients.as_ref().map(|tls| tls.server.look(|_| Ok(())));
-        let nodes = self.nodes.as_ref().map(|tls| tls.look());
+    fn reload(&self) -> Vec<Reload> {
+        let clients = self.clients.as_ref().map(|tls| tls.server.reload(|_| Ok(())));
+        let nodes = self.nodes.as_ref().map(|tls| tls.reload());
         clients.into_iter().chain(nodes).collect()
     }
 }
@@ -350,7 +352,7 @@ impl Certificates {
 pub(crate) struct ClientTls {
     server: Watched<Arc<ServerConfig>>,
     /// The hosts that are advertised to clients.
-    told: Vec<ToldHost>,
+    advertised: Vec<AdvertisedHost>,
 }
 
 impl ClientTls {
@@ -363,34 +365,38 @@ impl ClientTls {
             authority: client_ca_file.as_ref().map(|it| NamedFile::new("tls.client_ca_file", it)),
         };
         let make = |files: &Files, contents: &Contents| files.server(contents).map(Arc::new);
-        Ok(Some(Arc::new(Self { server: Watched::load(files, make)?, told: told_hosts(config) })))
+        Ok(Some(Arc::new(Self {
+            server: Watched::load(files, make)?,
+            advertised: advertised_hosts(config),
+        })))
     }
 
     /// Returns the reasons for which clients would reject the certificate in use.
-    fn objections(&self) -> Vec<String> {
+    fn rejection_reasons(&self) -> Vec<String> {
         let file = &self.server.files.certificate;
         let chain = file.certificates(&self.server.last.lock().contents.certificate);
-        let found = objections(&chain.unwrap_or_default(), &self.told, UnixTime::now());
+        let found =
+            rejection_reasons(&chain.unwrap_or_default(), &self.advertised, UnixTime::now());
         found.into_iter().map(|why| file.unusable(why).to_string()).collect()
     }
 
     /// Returns an acceptor with the current certificate that offers `protocol` through ALPN.
     pub(super) fn acceptor(&self, protocol: &'static [u8]) -> TlsAcceptor {
-        let held = self.server.held();
-        if held.alpn_protocols.iter().any(|known| known == protocol) {
-            return TlsAcceptor::from(held);
+        let current = self.server.current();
+        if current.alpn_protocols.iter().any(|known| known == protocol) {
+            return TlsAcceptor::from(current);
         }
-        let mut other = (*held).clone();
+        let mut other = (*current).clone();
         other.alpn_protocols = vec![protocol.to_vec()];
         TlsAcceptor::from(Arc::new(other))
     }
 }
 
 /// Returns the hosts that the TLS listeners advertise, as far as they are known before binding.
-fn told_hosts(config: &Config) -> Vec<ToldHost> {
+fn advertised_hosts(config: &Config) -> Vec<AdvertisedHost> {
     let encrypted =
         config.client_listeners().into_iter().filter(|(name, ..)| !config.is_plain(name));
-    let mut told: Vec<ToldHost> = Vec::new();
+    let mut advertised: Vec<AdvertisedHost> = Vec::new();
     for (name, bind, advertise, bind_key) in encrypted {
         let key = match (&advertise, name.as_str()) {
             (None, _) => bind_key,
@@ -400,30 +406,30 @@ fn told_hosts(config: &Config) -> Vec<ToldHost> {
         let address = advertise.unwrap_or(bind);
         let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        if !told.iter().any(|known| known.host == host) {
-            told.push(ToldHost { host, key });
+        if !advertised.iter().any(|known| known.host == host) {
+            advertised.push(AdvertisedHost { host, key });
         }
     }
-    told
+    advertised
 }
 
 /// Returns human-readable reasons for which clients would reject the configured certificate. Empty
 /// if TLS is off or the certificate cannot be loaded.
 pub fn certificate_warnings(config: &Config) -> Vec<String> {
     let clients = ClientTls::load(config).ok().flatten();
-    clients.map(|clients| clients.objections()).unwrap_or_default()
+    clients.map(|clients| clients.rejection_reasons()).unwrap_or_default()
 }
 
 /// Mutual TLS between nodes. Each side presents a certificate from the cluster's CA that contains
 /// its node ID.
 pub(crate) struct NodeTls {
     node: NodeId,
-    ends: Watched<Ends>,
+    configs: Watched<NodeConfigs>,
 }
 
 /// This node's server and client configurations.
 #[derive(Clone)]
-struct Ends {
+struct NodeConfigs {
     /// The node ID in the certificate.
     node: NodeId,
     server: Arc<ServerConfig>,
@@ -441,16 +447,16 @@ impl NodeTls {
             key: NamedFile::new("internal_tls.key_file", key),
             authority: Some(NamedFile::new("internal_tls.ca_file", authority)),
         };
-        let ends = Watched::load(files, Files::ends)?;
-        Ok(Some(Arc::new(Self { node: ends.held().node, ends })))
+        let configs = Watched::load(files, Files::configs)?;
+        Ok(Some(Arc::new(Self { node: configs.current().node, configs })))
     }
 
-    fn look(&self) -> Look {
-        self.ends.look(|ends| match ends.node == self.node {
+    fn reload(&self) -> Reload {
+        self.configs.reload(|configs| match configs.node == self.node {
             true => Ok(()),
-            false => Err(self.ends.files.certificate.unusable(format_args!(
+            false => Err(self.configs.files.certificate.unusable(format_args!(
                 "belongs to node {}, but this is node {}",
-                ends.node, self.node
+                configs.node, self.node
             ))),
         })
     }
@@ -462,18 +468,18 @@ impl NodeTls {
 
     /// Returns an acceptor with the current certificate.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(self.ends.held().server)
+        TlsAcceptor::from(self.configs.current().server)
     }
 
     /// Returns a connector with the current certificate.
     pub(crate) fn connector(&self) -> TlsConnector {
-        TlsConnector::from(self.ends.held().client)
+        TlsConnector::from(self.configs.current().client)
     }
 }
 
 impl Files {
     /// Builds the server and client configurations for connections between nodes.
-    fn ends(&self, contents: &Contents) -> Result<Ends, Unusable> {
+    fn configs(&self, contents: &Contents) -> Result<NodeConfigs, Unusable> {
         let server = self.server(contents)?;
         let chain = self.certificate.certificates(&contents.certificate)?;
         let key = self.key.private_key(&contents.key)?;
@@ -507,7 +513,7 @@ impl Files {
         client.alpn_protocols = vec![ALPN_H2.to_vec()];
         // A node is identified by its certificate, not by its host name.
         client.enable_sni = false;
-        Ok(Ends { node, server: Arc::new(server), client: Arc::new(client) })
+        Ok(NodeConfigs { node, server: Arc::new(server), client: Arc::new(client) })
     }
 }
 

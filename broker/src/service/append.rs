@@ -77,10 +77,10 @@ impl Service {
         allowed: &mut Allowed,
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
-        customs: Customs,
+        origin: Customs,
     ) -> Result<Enqueued, BrokerError> {
         self.authorize_batch(allowed, principal, &produce.topic)?;
-        let may_create = match customs {
+        let may_create = match origin {
             Customs::Kafkas { .. } => {
                 self.config.topics.auto_create && self.may_create(principal, &produce.topic)
             }
@@ -90,7 +90,7 @@ impl Service {
                 true
             }
         };
-        self.enqueue(in_flight, produce, customs, may_create).await
+        self.enqueue(in_flight, produce, origin, may_create).await
     }
 
     /// Whether the topic is missing and may be created implicitly, by Kafka's rule.
@@ -137,12 +137,12 @@ impl Service {
         &self,
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
-        customs: Customs,
+        origin: Customs,
         may_create: bool,
     ) -> Result<Enqueued, BrokerError> {
         let acks = acks(produce.acks)?;
         check_batch_bytes(produce.batch.len())?;
-        if customs != Customs::Brokers {
+        if origin != Customs::Brokers {
             reject_internal_topic(&produce.topic)?;
         }
         self.check(FaultPoint::Publish, &produce.topic)?;
@@ -151,16 +151,16 @@ impl Service {
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);
         let (batch, header) =
-            self.checked(&topic.name, &handle, produce.batch, &config, customs).await?;
+            self.checked(&topic.name, &handle, produce.batch, &config, origin).await?;
         let bytes = batch.len();
         // A producer that pipelines batches gains more from group commit than from an inline fsync.
         // This thread would sync each batch separately, delaying responses and the readers that it
         // has woken.
-        let stay = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
+        let may_sync = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
         let permit = in_flight.acquire(bytes).await;
-        let first_sequence = self.first_sequence(&produce.topic, &header, customs);
+        let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let conditions = Conditions { first_sequence, ..Conditions::default() };
-        let ticket = handle.append_on(batch, &header, acks, conditions, stay)?;
+        let ticket = handle.append_on(batch, &header, acks, conditions, may_sync)?;
         Ok(Enqueued {
             ticket,
             records: header.offset_span(),
@@ -172,8 +172,8 @@ impl Service {
         })
     }
 
-    fn first_sequence(&self, topic: &str, header: &BatchHeader, customs: Customs) -> FirstSequence {
-        if customs != (Customs::Kafkas { may_resume: true }) {
+    fn first_sequence(&self, topic: &str, header: &BatchHeader, origin: Customs) -> FirstSequence {
+        if origin != (Customs::Kafkas { may_resume: true }) {
             FirstSequence::Zero
         } else if self.node.may_have_lost_producer(topic, header.producer_id) {
             FirstSequence::Any
@@ -219,9 +219,9 @@ impl Service {
         handle: &PartitionHandle,
         batch: Bytes,
         config: &TopicConfig,
-        customs: Customs,
+        origin: Customs,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
-        let limits = match customs {
+        let limits = match origin {
             Customs::Ours | Customs::Brokers => batch_limits(config),
             Customs::Kafkas { .. } => BatchLimits {
                 batch_bytes_max: batch_limits(config).record_bytes_max + KAFKA_OVERHEAD_BYTES,
@@ -233,11 +233,11 @@ impl Service {
         let header = BatchHeader::read(&batch)?;
         let compression = header.compression()?;
         if compression == Compression::None && codec.is_none_or(|codec| codec == compression) {
-            return check(batch, codec, &limits, customs);
+            return check(batch, codec, &limits, origin);
         }
         let bytes = batch.len();
         let check_within = move |decompressed_bytes_max| {
-            check(batch.clone(), codec, &BatchLimits { decompressed_bytes_max, ..limits }, customs)
+            check(batch.clone(), codec, &BatchLimits { decompressed_bytes_max, ..limits }, origin)
         };
         handle.decompressor().check_published(&self.tasks, topic, bytes, check_within).await
     }
@@ -247,9 +247,9 @@ fn check(
     batch: Bytes,
     codec: Option<Compression>,
     limits: &BatchLimits,
-    customs: Customs,
+    origin: Customs,
 ) -> Result<(Bytes, BatchHeader), BrokerError> {
-    let (batch, header) = match customs {
+    let (batch, header) = match origin {
         Customs::Kafkas { .. } => batch::adopt(batch, limits)?,
         Customs::Ours | Customs::Brokers => {
             let header = batch::validate(&batch, ValidateDepth::Structure, limits)?;
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn another_codec_changes_the_bytes_but_neither_records_nor_producer() {
+    fn recompression_keeps_records_and_producer() {
         let plain = one_batch(Compression::None);
         let limits = BatchLimits::default();
         let (stored, header) =
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_fits_the_topic_is_stored_as_it_came() {
+    fn batch_in_the_topic_codec_is_not_copied() {
         let batch = one_batch(Compression::Lz4);
         for codec in [None, Some(Compression::Lz4)] {
             let (stored, _) =
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_beyond_the_topics_limit_is_refused() {
+    fn record_over_the_topic_limit_is_rejected() {
         let limits = BatchLimits { record_bytes_max: 50, ..BatchLimits::default() };
         let error = check(one_batch(Compression::None), None, &limits, Customs::Ours).unwrap_err();
         assert!(matches!(error, BrokerError::InvalidBatch(ref batch) if batch.is_over_limit()));

@@ -13,7 +13,7 @@ use futures::stream::{self, Stream, StreamExt};
 use highwater_proto::{internal, v1};
 use litemap::LiteMap;
 use prost::Message;
-use v1::ask_all_response::Message as Heard;
+use v1::ask_all_response::Message as AskAllMessage;
 
 use super::accounts::Limit;
 use super::error::{CallError, from_peer};
@@ -30,21 +30,21 @@ use crate::maps::IntoMap;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 /// Concurrent deliveries of one broadcast request.
-const ASKED_AT_ONCE: usize = 1_000;
+const BROADCAST_CONCURRENCY: usize = 1_000;
 /// The default and maximum number of concurrent requests per instance.
-const QUESTIONS: u32 = 16;
+const QUESTIONS_DEFAULT: u32 = 16;
 const QUESTIONS_MAX: u32 = 1_000;
 /// The initial and maximum backoff between attempts to find capacity on other nodes.
-const LOOK_FIRST: Duration = Duration::from_millis(5);
-const LOOK_MAX: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// The instance attribute that holds the ID of the node it is connected to.
-const NODE: &str = "highwater.node";
+const NODE_ATTRIBUTE: &str = "highwater.node";
 /// Lease renewals per lease period.
 const RENEWALS: u32 = 3;
 /// The lease of an instance. It removes the registration if the instance's node crashes.
 const LEASE_MS: u32 = 10_000;
 /// Timeout for deregistering an instance.
-const FAREWELL_MAX: Duration = Duration::from_secs(5);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
     check_service_name(&question.service)?;
@@ -98,7 +98,7 @@ impl AskPermit<'_> {
         self,
         question: v1::AskRequest,
         answers_max: u32,
-    ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
+    ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
         service.settle(self.deposit, || question.encoded_len() as u64);
         // Replies cannot be throttled while their timeout runs. They delay the next request
@@ -106,8 +106,8 @@ impl AskPermit<'_> {
         service.pay(&principal, Limit::ConsumeBytes, 0).await?;
         service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());
-        let answers = service.ask_each(question, answers_max)?.inspect(move |heard| {
-            meter.overdraw(&reader, Limit::ConsumeBytes, heard.encoded_len() as u64);
+        let answers = service.ask_each(question, answers_max)?.inspect(move |message| {
+            meter.overdraw(&reader, Limit::ConsumeBytes, message.encoded_len() as u64);
         });
         Ok(answers.take_until(Box::pin(async move { service.proof_ended(&principal).await })))
     }
@@ -129,16 +129,16 @@ impl Service {
 
     async fn ask_any(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let timeout = check(&question)?;
-        let until = self.clock.monotonic() + timeout;
+        let deadline = self.clock.monotonic() + timeout;
         // Whether an instance may have received the request.
-        let is_out = AtomicBool::new(false);
+        let is_delivered = AtomicBool::new(false);
         let asking = async {
             let _asker = self.askers.take(&question).await?;
-            self.ask_until(&question, until, &is_out).await
+            self.ask_until(&question, deadline, &is_delivered).await
         };
         match tokio::time::timeout(timeout, asking).await {
             Ok(outcome) => outcome,
-            Err(_late) => Err(late(question.service, is_out.into_inner()).into()),
+            Err(_late) => Err(timeout_error(question.service, is_delivered.into_inner()).into()),
         }
     }
 
@@ -146,20 +146,20 @@ impl Service {
     async fn ask_until(
         &self,
         question: &v1::AskRequest,
-        until: Duration,
-        is_out: &AtomicBool,
+        deadline: Duration,
+        is_delivered: &AtomicBool,
     ) -> Result<v1::AskResponse, CallError> {
         let service = &question.service;
         let lost = || BrokerError::ResponderLost { service: service.clone() };
         let freed = self.responders.freed(service);
-        let mut pause = LOOK_FIRST;
+        let mut delay = BACKOFF_MIN;
         loop {
             let mut room = std::pin::pin!(freed.notified());
             room.as_mut().enable();
-            let mut is_somebody_there = true;
-            match self.responders.give(question, self.left(until)) {
+            let mut has_instances = true;
+            match self.responders.give(question, self.time_left(deadline)) {
                 Given::To(pending) => {
-                    is_out.store(true, Ordering::Relaxed);
+                    is_delivered.store(true, Ordering::Relaxed);
                     match pending.answer().await {
                         Some(answer) => return Ok(answer?),
                         None if question.idempotent => continue,
@@ -167,37 +167,37 @@ impl Service {
                     }
                 }
                 Given::AllBusy => {}
-                Given::Nobody => is_somebody_there = false,
+                Given::Nobody => has_instances = false,
             }
-            for node in self.nodes_that_answer(service)? {
-                let was_out = is_out.swap(true, Ordering::Relaxed);
-                match self.ask_at(node, question.clone(), "", until).await {
+            for node in self.nodes_with_instances(service)? {
+                let was_delivered = is_delivered.swap(true, Ordering::Relaxed);
+                match self.ask_at(node, question.clone(), "", deadline).await {
                     Ok(answer) => return Ok(answer),
                     Err(error) => match error.reason() {
                         // No instance has received the request.
-                        "BUSY" => is_somebody_there = true,
+                        "BUSY" => has_instances = true,
                         "NO_RESPONDERS" => {}
                         "RESPONDER_LOST" if question.idempotent => {
-                            is_somebody_there = true;
+                            has_instances = true;
                             continue;
                         }
                         _ => return Err(error),
                     },
                 }
-                is_out.store(was_out, Ordering::Relaxed);
+                is_delivered.store(was_delivered, Ordering::Relaxed);
             }
-            if !is_somebody_there {
+            if !has_instances {
                 return Err(BrokerError::NoResponders { service: service.clone() }.into());
             }
             tokio::select! {
                 () = room => {}
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(LOOK_MAX),
+                () = tokio::time::sleep(delay) => delay = (delay * 2).min(BACKOFF_MAX),
             }
         }
     }
 
-    fn left(&self, until: Duration) -> Duration {
-        until.saturating_sub(self.clock.monotonic())
+    fn time_left(&self, deadline: Duration) -> Duration {
+        deadline.saturating_sub(self.clock.monotonic())
     }
 
     /// Forwards a request to the instance `id` on another node, or to any instance there if `id` is
@@ -207,12 +207,12 @@ impl Service {
         node: NodeId,
         mut question: v1::AskRequest,
         id: &str,
-        until: Duration,
+        deadline: Duration,
     ) -> Result<v1::AskResponse, CallError> {
         let address = self.internal_address_of(node)?;
         let service = question.service.clone();
         // 0 would mean the default.
-        question.timeout_ms = millis(self.left(until)).max(1);
+        question.timeout_ms = millis(self.time_left(deadline)).max(1);
         let request =
             internal::ForwardAskRequest { question: Some(question), instance_id: id.to_owned() };
         self.calls.forward_ask(&address, request).await.map_err(|error| match error {
@@ -230,20 +230,23 @@ impl Service {
         let internal::ForwardAskRequest { question, instance_id } = request;
         let question = question.unwrap_or_default();
         let timeout = check(&question)?;
-        let until = self.clock.monotonic() + timeout;
+        let deadline = self.clock.monotonic() + timeout;
         let service = || question.service.clone();
-        let is_out = AtomicBool::new(false);
+        let is_delivered = AtomicBool::new(false);
         let asking = async {
             let pending = match instance_id.as_str() {
                 "" => self.responders.give(&question, timeout),
-                id => match self.responders.give_to(id, &question, || self.left(until)).await {
-                    Some(pending) => Given::To(pending),
-                    None => Given::Nobody,
-                },
+                id => {
+                    match self.responders.give_to(id, &question, || self.time_left(deadline)).await
+                    {
+                        Some(pending) => Given::To(pending),
+                        None => Given::Nobody,
+                    }
+                }
             };
             match pending {
                 Given::To(pending) => {
-                    is_out.store(true, Ordering::Relaxed);
+                    is_delivered.store(true, Ordering::Relaxed);
                     answer_of(pending, service()).await
                 }
                 Given::AllBusy => Err(BrokerError::Busy { service: service() }),
@@ -251,12 +254,14 @@ impl Service {
             }
         };
         let outcome = tokio::time::timeout(timeout, asking).await;
-        outcome.unwrap_or_else(|_late| Err(late(service(), is_out.load(Ordering::Relaxed))))
+        outcome.unwrap_or_else(|_late| {
+            Err(timeout_error(service(), is_delivered.load(Ordering::Relaxed)))
+        })
     }
 
     /// Returns the other live nodes with instances of a service, rotated to spread the load.
-    fn nodes_that_answer(&self, service: &str) -> Result<Vec<NodeId>, BrokerError> {
-        let mut nodes: Vec<NodeId> = self.elsewhere(service)?.values().copied().collect();
+    fn nodes_with_instances(&self, service: &str) -> Result<Vec<NodeId>, BrokerError> {
+        let mut nodes: Vec<NodeId> = self.remote_instances(service)?.values().copied().collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| self.node.is_alive(*node));
@@ -268,7 +273,7 @@ impl Service {
     }
 
     /// Returns the instances that are connected to other nodes.
-    fn elsewhere(&self, service: &str) -> Result<LiteMap<String, NodeId>, BrokerError> {
+    fn remote_instances(&self, service: &str) -> Result<LiteMap<String, NodeId>, BrokerError> {
         let registry = match self.registry() {
             Ok(registry) => registry,
             // Local instances are usable before this node has caught up with the registry.
@@ -276,7 +281,12 @@ impl Service {
             Err(error) => return Err(error),
         };
         let node_of = |instance: &v1::ServiceInstance| -> Option<NodeId> {
-            instance.attributes.get(NODE)?.parse().ok().filter(|node| *node != self.node.id())
+            instance
+                .attributes
+                .get(NODE_ATTRIBUTE)?
+                .parse()
+                .ok()
+                .filter(|node| *node != self.node.id())
         };
         let instances = registry.service(service);
         let answering = instances
@@ -289,23 +299,23 @@ impl Service {
         self: &Arc<Self>,
         question: v1::AskRequest,
         answers_max: u32,
-    ) -> Result<impl Stream<Item = Heard> + Send + use<>, BrokerError> {
+    ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
         let timeout = check(&question)?;
-        let until = self.clock.monotonic() + timeout;
-        let mut asked = self.elsewhere(&question.service)?;
+        let deadline = self.clock.monotonic() + timeout;
+        let mut targets = self.remote_instances(&question.service)?;
         let here = self.responders.ids(&question.service);
-        asked.extend(here.into_iter().map(|id| (id, self.node.id())));
-        if asked.is_empty() {
+        targets.extend(here.into_iter().map(|id| (id, self.node.id())));
+        if targets.is_empty() {
             return Err(BrokerError::NoResponders { service: question.service });
         }
         let place = self.askers.place(&question.service)?;
-        let silent: Vec<String> = asked.keys().cloned().collect();
+        let silent: Vec<String> = targets.keys().cloned().collect();
         let service = Arc::clone(self);
         let one = move |(id, node): (String, NodeId)| -> BoxFuture<'static, _> {
             let (service, question) = (Arc::clone(&service), question.clone());
-            Box::pin(async move { service.ask_one(node, question, &id, until).await })
+            Box::pin(async move { service.ask_one(node, question, &id, deadline).await })
         };
-        let answers = stream::iter(asked).map(one).buffer_unordered(ASKED_AT_ONCE);
+        let answers = stream::iter(targets).map(one).buffer_unordered(BROADCAST_CONCURRENCY);
         let answers = answers.filter_map(|answer| std::future::ready(answer.ok()));
         let answers_max = match answers_max {
             0 => usize::MAX,
@@ -319,9 +329,9 @@ impl Service {
             match answers.next().await {
                 Some(answer) => {
                     silent.retain(|id| *id != answer.instance_id);
-                    Some((Heard::Answer(answer), Some((answers, silent, place))))
+                    Some((AskAllMessage::Answer(answer), Some((answers, silent, place))))
                 }
-                None => Some((Heard::End(v1::AskAllEnd { silent_ids: silent }), None)),
+                None => Some((AskAllMessage::End(v1::AskAllEnd { silent_ids: silent }), None)),
             }
         }))
     }
@@ -332,14 +342,14 @@ impl Service {
         node: NodeId,
         question: v1::AskRequest,
         id: &str,
-        until: Duration,
+        deadline: Duration,
     ) -> Result<v1::AskResponse, CallError> {
         if node != self.node.id() {
-            return self.ask_at(node, question, id, until).await;
+            return self.ask_at(node, question, id, deadline).await;
         }
-        let nobody = || BrokerError::NoResponders { service: question.service.clone() };
-        let pending = self.responders.give_to(id, &question, || self.left(until)).await;
-        Ok(answer_of(pending.ok_or_else(nobody)?, question.service.clone()).await?)
+        let no_responders = || BrokerError::NoResponders { service: question.service.clone() };
+        let pending = self.responders.give_to(id, &question, || self.time_left(deadline)).await;
+        Ok(answer_of(pending.ok_or_else(no_responders)?, question.service.clone()).await?)
     }
 
     /// Registers an instance that serves requests over a stream to this node.
@@ -351,7 +361,7 @@ impl Service {
         let mut instance = init.instance.unwrap_or_default();
         self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         let questions_max = match init.questions_max {
-            0 => QUESTIONS,
+            0 => QUESTIONS_DEFAULT,
             1..=QUESTIONS_MAX => init.questions_max,
             other => {
                 return Err(BrokerError::InvalidArgument {
@@ -360,21 +370,21 @@ impl Service {
                 });
             }
         };
-        instance.attributes.insert(NODE.to_owned(), self.node.id().to_string());
+        instance.attributes.insert(NODE_ATTRIBUTE.to_owned(), self.node.id().to_string());
         instance.lease_ms = LEASE_MS;
         let instance = self.node.register_instance(instance).await?;
         let questions_max = usize::try_from(questions_max).unwrap_or(1);
-        let line = self.responders.enter(&instance.service, &instance.id, questions_max);
-        Ok((line, Announced(instance)))
+        let session = self.responders.enter(&instance.service, &instance.id, questions_max);
+        Ok((session, Announced(instance)))
     }
 
     /// Renews an instance's lease forever, and registers it again if the lease has expired.
     pub(crate) async fn keep_announced(&self, Announced(instance): &Announced) {
-        let pause = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
+        let delay = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let renewal = v1::RegistryServiceRenewRequest { service, id };
         loop {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
             let renewed = self.retry_until_leader(|| self.renew_at_leader(&renewal)).await;
             let outcome = match renewed {
                 Err(error) if error.reason() == "UNKNOWN_INSTANCE" => {
@@ -392,7 +402,7 @@ impl Service {
     /// Deregisters an instance, unless it has reconnected to another node.
     pub(crate) async fn end_answering(&self, Announced(instance): &Announced) {
         let leaving = self.node.end_instance(instance);
-        if !matches!(tokio::time::timeout(FAREWELL_MAX, leaving).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(DEREGISTER_TIMEOUT, leaving).await, Ok(Ok(()))) {
             let (service, id) = (&instance.service, &instance.id);
             tracing::debug!(service, id, "cannot deregister an instance; its lease will expire");
         }
@@ -404,8 +414,8 @@ async fn answer_of(pending: Pending, service: String) -> Result<v1::AskResponse,
 }
 
 /// Returns the error for a timeout, which depends on whether an instance may have the request.
-fn late(service: String, is_out: bool) -> BrokerError {
-    match is_out {
+fn timeout_error(service: String, is_delivered: bool) -> BrokerError {
+    match is_delivered {
         true => BrokerError::NoAnswer { service },
         false => BrokerError::Busy { service },
     }

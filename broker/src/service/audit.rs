@@ -24,9 +24,9 @@ const REPLICAS_MAX: u32 = 3;
 /// How long repeats of an event are counted before they are written.
 const SUM_INTERVAL: Duration = Duration::from_secs(60);
 /// How long events are collected into one batch.
-const GATHER_PAUSE: Duration = Duration::from_millis(50);
+const LINGER: Duration = Duration::from_millis(50);
 /// Backoff after a failed write.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long a stopping node tries to write its pending records.
 const STOP_FLUSH_MAX: Duration = Duration::from_secs(1);
 const IN_FLIGHT_BYTES: u64 = 4 << 20;
@@ -37,14 +37,14 @@ struct Entry<'a> {
     time_ms: i64,
     node: u64,
     #[serde(flatten)]
-    deed: &'a Deed,
+    event: &'a Deed,
     times: u64,
 }
 
 impl Service {
     /// Queues an event for the topic.
-    pub(super) fn note(&self, deed: Deed) {
-        if !self.audit.note(self.clock.wall_ms(), deed) {
+    pub(super) fn note(&self, event: Deed) {
+        if !self.audit.note(self.clock.wall_ms(), event) {
             self.metrics.audit_lost(1);
         }
     }
@@ -52,8 +52,8 @@ impl Service {
     /// Records a change to users or permissions. `on` names a user or the cluster.
     pub(crate) fn note_change(&self, caller: &Principal, on: String, change: String) {
         if self.auth_state() != v1::AuthState::Open {
-            let deed = Deed::new(caller, Operation::ALTER, Resource::Cluster, None);
-            self.note(deed.changing(on, change));
+            let event = Deed::new(caller, Operation::ALTER, Resource::Cluster, None);
+            self.note(event.changing(on, change));
         }
     }
 
@@ -82,14 +82,14 @@ impl Service {
                 failures.say(|times| {
                     tracing::warn!(%error, times, "cannot write audit records to {AUDIT_TOPIC}");
                 });
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
             let remaining = interval_end.saturating_sub(self.clock.monotonic());
             if remaining.is_zero() {
                 self.audit.queue_counts(true);
                 interval_end = self.clock.monotonic() + SUM_INTERVAL;
             } else if tokio::time::timeout(remaining, self.audit.queued.notified()).await.is_ok() {
-                tokio::time::sleep(GATHER_PAUSE).await;
+                tokio::time::sleep(LINGER).await;
             }
         }
     }
@@ -135,8 +135,8 @@ impl Service {
         self.create_audit_topic().await?;
         let in_flight = &self.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
         let mut builder = BatchBuilder::new(Compression::None);
-        for (deed, Count { times, last_ms: time_ms }) in records {
-            let entry = Entry { time_ms: *time_ms, node: self.node.id(), deed, times: *times };
+        for (event, Count { times, last_ms: time_ms }) in records {
+            let entry = Entry { time_ms: *time_ms, node: self.node.id(), event, times: *times };
             let text = serde_json::to_vec(&entry);
             let text = text.map_err(|error| BrokerError::Internal(error.to_string()))?;
             builder.push(*time_ms, None, Some(&text), &[]).map_err(BrokerError::from)?;

@@ -5,7 +5,7 @@ use highwater_proto::batch::{BatchError, BatchHeader, BatchView, Compression, Re
 use highwater_proto::v1;
 use prost::Message;
 
-use super::fetch::{ANSWER_BYTES_MAX, AROUND_BYTES, Chunk, ReadBounds};
+use super::fetch::{Chunk, OVERHEAD_BYTES, RESPONSE_BYTES_MAX, ReadBounds};
 use super::wire_offset;
 use crate::budget::{BatchKey, Decompressor, MemoryBudget, PART_BYTES_MAX, Parts, Reservation};
 use crate::error::BrokerError;
@@ -132,7 +132,7 @@ impl Decoder<'_> {
             };
             let bytes = record.payload_bytes() as u64;
             let mut record = v1::FetchedRecord::from(record);
-            out.encoded_bytes += record.encoded_len() as u64 + AROUND_BYTES;
+            out.encoded_bytes += record.encoded_len() as u64 + OVERHEAD_BYTES;
             if self.is_full(out, bytes) {
                 return Err(Stop::Full);
             }
@@ -154,7 +154,7 @@ impl Decoder<'_> {
     fn is_full(&self, out: &Output, payload_bytes: u64) -> bool {
         let is_over = out.chunk.record_count >= self.bounds.records_max
             || out.chunk.bytes.saturating_add(payload_bytes) > self.bounds.bytes_max
-            || out.encoded_bytes > ANSWER_BYTES_MAX;
+            || out.encoded_bytes > RESPONSE_BYTES_MAX;
         is_over && !out.chunk.records.is_empty()
     }
 

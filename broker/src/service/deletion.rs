@@ -21,7 +21,7 @@ use crate::together::join_all;
 /// look harmless on a topic that was just written, and so would the time that a prompt stays open.
 const LOOKAHEAD_MS: u64 = 60_000;
 /// Timeout for a leader to confirm its leadership.
-const PROOF_MAX: Duration = Duration::from_secs(1);
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node has to respond.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 
@@ -101,8 +101,10 @@ impl Service {
         let bytes_max = request.retention_bytes;
         let previews = request.group_ids.iter().map(|&group_id| async move {
             let handle = self.node.replica(group_id)?;
-            let status =
-                tokio::time::timeout(PROOF_MAX, handle.proved_status()).await.ok()?.ok()?;
+            let status = tokio::time::timeout(LEADERSHIP_TIMEOUT, handle.proved_status())
+                .await
+                .ok()?
+                .ok()?;
             let find = move || handle.first_retained_offset(cutoff_ms, bytes_max);
             let first = self.run_blocking("previewing retention", find).await.ok()?;
             let (start, end) = (status.log_start_offset, status.high_watermark);

@@ -18,10 +18,10 @@ use crate::replica::{PartitionHandle, PartitionStatus};
 use crate::together::join_all;
 
 /// Timeout for a node's response.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a leader to confirm its leadership. It is below [`RESPONSE_TIMEOUT`], so that one
 /// slow Raft group does not fail a node's whole response.
-const PROOF_MAX: Duration = Duration::from_millis(700);
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The purpose of a query for partition state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ impl Service {
         &self,
         principal: &Principal,
         topic: &TopicView,
-        what: DescribeFor,
+        purpose: DescribeFor,
     ) -> v1::Topic {
-        let mut described = self.describe_topic(topic, what).await;
+        let mut described = self.describe_topic(topic, purpose).await;
         if !self.may_see_config(principal, &topic.name) {
             described.config.clear();
         }
@@ -78,17 +78,21 @@ impl Service {
     }
 
     /// A topic with the state of its partitions.
-    pub(super) async fn describe_topic(&self, topic: &TopicView, what: DescribeFor) -> v1::Topic {
-        let places: Vec<&PartitionView> = topic.partitions.iter().collect();
+    pub(super) async fn describe_topic(
+        &self,
+        topic: &TopicView,
+        purpose: DescribeFor,
+    ) -> v1::Topic {
+        let placements: Vec<&PartitionView> = topic.partitions.iter().collect();
         let view = self.node.shared_view();
-        let mut states = self.group_states(&view, &places, what).await;
+        let mut states = self.group_states(&view, &placements, purpose).await;
         let partitions = topic
             .partitions
             .iter()
             .zip(0_u32..)
-            .map(|(place, number)| {
-                let state = states.remove(&place.group).unwrap_or_default();
-                self.partition(&view, place, number, state)
+            .map(|(placement, number)| {
+                let state = states.remove(&placement.group).unwrap_or_default();
+                self.partition(&view, placement, number, state)
             })
             .collect();
         v1::Topic {
@@ -111,17 +115,17 @@ impl Service {
     pub(super) async fn partitions_of(
         &self,
         topics: &[Arc<TopicView>],
-        what: DescribeFor,
+        purpose: DescribeFor,
     ) -> Vec<(String, v1::Partition)> {
         let view = self.node.shared_view();
-        let places: Vec<&PartitionView> =
+        let placements: Vec<&PartitionView> =
             topics.iter().flat_map(|topic| topic.partitions.iter()).collect();
-        let mut states = self.group_states(&view, &places, what).await;
+        let mut states = self.group_states(&view, &placements, purpose).await;
         let mut all = Vec::new();
         for topic in topics {
-            for (place, number) in topic.partitions.iter().zip(0_u32..) {
-                let state = states.remove(&place.group).unwrap_or_default();
-                all.push((topic.name.clone(), self.partition(&view, place, number, state)));
+            for (placement, number) in topic.partitions.iter().zip(0_u32..) {
+                let state = states.remove(&placement.group).unwrap_or_default();
+                all.push((topic.name.clone(), self.partition(&view, placement, number, state)));
             }
         }
         all
@@ -132,9 +136,9 @@ impl Service {
     pub(super) async fn bounds_of(
         &self,
         view: &SharedView,
-        places: &[&PartitionView],
+        placements: &[&PartitionView],
     ) -> HashMap<GroupId, (i64, i64)> {
-        let states = self.group_states(view, places, DescribeFor::Health).await;
+        let states = self.group_states(view, placements, DescribeFor::Health).await;
         let bounds = |it: v1::Partition| (it.log_start_offset, it.high_watermark);
         states.into_iter().filter_map(|(group, it)| Some((group, bounds(it.led?)))).collect()
     }
@@ -144,44 +148,44 @@ impl Service {
     async fn group_states(
         &self,
         view: &SharedView,
-        places: &[&PartitionView],
-        what: DescribeFor,
+        placements: &[&PartitionView],
+        purpose: DescribeFor,
     ) -> HashMap<GroupId, GroupState> {
         let own = self.node.id();
         let mut states: HashMap<GroupId, GroupState> = HashMap::new();
         let mut elsewhere: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-        for place in places {
-            for (_, node) in place.replicas.iter().filter(|(_, node)| *node != own) {
-                elsewhere.entry(*node).or_default().push(place.group);
+        for placement in placements {
+            for (_, node) in placement.replicas.iter().filter(|(_, node)| *node != own) {
+                elsewhere.entry(*node).or_default().push(placement.group);
             }
         }
-        let wanted: HashSet<GroupId> = places.iter().map(|place| place.group).collect();
+        let wanted: HashSet<GroupId> = placements.iter().map(|placement| placement.group).collect();
         for (group, replica) in self.node.quarantined_replicas() {
             if wanted.contains(&group) {
                 states.entry(group).or_default().quarantined.push(replica);
             }
         }
         let alive = elsewhere.into_iter().filter(|(node, _)| self.node.is_alive(*node));
-        let asked = alive.map(|(node, group_ids)| async move {
+        let requests = alive.map(|(node, group_ids)| async move {
             let address = self.internal_address_of(node).ok()?;
-            let wants_ends = what == DescribeFor::Ends;
+            let wants_ends = purpose == DescribeFor::Ends;
             let request = internal::GetPartitionsRequest { group_ids, wants_ends };
-            let answer = self.calls.get_partitions(&address, request);
-            Some((node, tokio::time::timeout(ANSWER_MAX, answer).await.ok()?.ok()?))
+            let response = self.calls.get_partitions(&address, request);
+            Some((node, tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?))
         });
-        let own = self.led_partitions_here(wanted.iter().copied(), what);
-        let (own, answers) = futures::join!(own, join_all(asked));
+        let own = self.led_partitions_here(wanted.iter().copied(), purpose);
+        let (own, responses) = futures::join!(own, join_all(requests));
         for (group, led) in own {
             states.entry(group).or_default().led = Some(led);
         }
-        for (node, answer) in answers.into_iter().flatten() {
-            for state in answer.groups {
+        for (node, response) in responses.into_iter().flatten() {
+            for state in response.groups {
                 // If two nodes claim to lead, trust the one that the metadata lists.
                 if view.leaders.get(&state.group_id).is_some_and(|(leader, _)| *leader == node) {
                     states.entry(state.group_id).or_default().led = state.partition;
                 }
             }
-            for quarantined in answer.quarantined {
+            for quarantined in response.quarantined {
                 let state = states.entry(quarantined.group_id).or_default();
                 state.quarantined.extend(quarantined.replica);
             }
@@ -193,17 +197,17 @@ impl Service {
     pub(super) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
-        let asked = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
+        let requests = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
             let address = self.internal_address_of(*node).ok()?;
             let group_ids = vec![METADATA_GROUP];
             let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
-            let answer = self.calls.get_partitions(&address, request);
-            let answer = tokio::time::timeout(ANSWER_MAX, answer).await.ok()?.ok()?;
-            Some(answer.quarantined.into_iter().filter_map(|it| it.replica))
+            let response = self.calls.get_partitions(&address, request);
+            let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
+            Some(response.quarantined.into_iter().filter_map(|it| it.replica))
         });
         let own = self.node.quarantined_replicas().into_iter();
         let own = own.filter(|(group, _)| *group == METADATA_GROUP).map(|(_, replica)| replica);
-        own.chain(join_all(asked).await.into_iter().flatten().flatten()).collect()
+        own.chain(join_all(requests).await.into_iter().flatten().flatten()).collect()
     }
 
     /// Returns the state of those of `groups` that this node leads. For end offsets, it omits the
@@ -211,17 +215,17 @@ impl Service {
     pub(crate) async fn led_partitions_here(
         &self,
         groups: impl Iterator<Item = GroupId>,
-        what: DescribeFor,
+        purpose: DescribeFor,
     ) -> Vec<(GroupId, v1::Partition)> {
         let led: Vec<PartitionHandle> = groups
             .filter_map(|group| self.node.replica(group).filter(PartitionHandle::is_leader))
             .collect();
-        let standing = self.node.standing_voters(&led, what == DescribeFor::Health);
-        let asked = led.iter().zip(standing).map(|(replica, standing)| async move {
-            let status = match what {
+        let standing = self.node.standing_voters(&led, purpose == DescribeFor::Health);
+        let requests = led.iter().zip(standing).map(|(replica, standing)| async move {
+            let status = match purpose {
                 DescribeFor::Health => replica.status(),
                 DescribeFor::Ends => {
-                    let proof = tokio::time::timeout(PROOF_MAX, replica.proved_status());
+                    let proof = tokio::time::timeout(LEADERSHIP_TIMEOUT, replica.proved_status());
                     proof.await.ok()?.ok()?
                 }
             };
@@ -232,22 +236,22 @@ impl Service {
             partition.in_sync.retain(counts);
             status.is_leader.then_some((replica.group(), partition))
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Combines the reports on a partition with the metadata from before the query.
     fn partition(
         &self,
         view: &SharedView,
-        place: &PartitionView,
+        placement: &PartitionView,
         number: u32,
         known: GroupState,
     ) -> v1::Partition {
-        let replicas: Vec<NodeId> = place.replicas.iter().map(|&(_, node)| node).collect();
+        let replicas: Vec<NodeId> = placement.replicas.iter().map(|&(_, node)| node).collect();
         let GroupState { led, quarantined } = known;
         let Some(mut partition) = led else {
             // There is no leader, or it did not respond. A dead leader counts as none.
-            let (leader, epoch) = view.leaders.get(&place.group).copied().unwrap_or_default();
+            let (leader, epoch) = view.leaders.get(&placement.group).copied().unwrap_or_default();
             let state = if leader == 0 || !self.node.is_alive(leader) {
                 v1::PartitionState::Leaderless
             } else {
@@ -291,7 +295,7 @@ pub(crate) fn offsets_of(partition: &v1::Partition) -> Option<Range<i64>> {
 
 /// Returns the number of replicas per partition.
 pub(crate) fn replication_factor(topic: &TopicView) -> u32 {
-    let replicas = topic.partitions.first().map_or(0, |place| place.replicas.len());
+    let replicas = topic.partitions.first().map_or(0, |placement| placement.replicas.len());
     u32::try_from(replicas).unwrap_or(u32::MAX)
 }
 

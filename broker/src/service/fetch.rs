@@ -32,10 +32,10 @@ const BYTES_DEFAULT: u64 = 1 << 20;
 
 /// Maximum encoded size of a response, unless a single batch or record is larger. gRPC libraries
 /// accept 4 MiB by default; the margin is for the response's other fields.
-pub(super) const ANSWER_BYTES_MAX: u64 = (4 << 20) - (64 << 10);
+pub(super) const RESPONSE_BYTES_MAX: u64 = (4 << 20) - (64 << 10);
 
 /// Maximum encoding overhead per batch or record in a response.
-pub(super) const AROUND_BYTES: u64 = 5;
+pub(super) const OVERHEAD_BYTES: u64 = 5;
 
 /// The limits of one read. It returns at least one batch or record regardless.
 #[derive(Clone, Copy, Debug)]
@@ -168,13 +168,13 @@ fn as_batches(
     bounds: ReadBounds,
 ) -> Chunk {
     let mut chunk = Chunk { next_offset: from, ..Chunk::default() };
-    let mut answer_bytes = 0;
+    let mut response_bytes = 0;
     for (base_offset, end, batch) in stored {
         let is_first = chunk.batches.is_empty();
-        answer_bytes += batch.len() as u64 + AROUND_BYTES;
+        response_bytes += batch.len() as u64 + OVERHEAD_BYTES;
         let over = chunk.bytes >= bounds.bytes_max
             || chunk.record_count >= bounds.records_max
-            || answer_bytes > ANSWER_BYTES_MAX;
+            || response_bytes > RESPONSE_BYTES_MAX;
         if over && !is_first {
             break;
         }
@@ -269,9 +269,9 @@ impl Service {
 
     async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<Fetched, CallError> {
         if request.from_replica
-            && let Ok(answer) = self.fetch_from_replica(request).await
+            && let Ok(response) = self.fetch_from_replica(request).await
         {
-            return Ok(answer);
+            return Ok(response);
         }
         self.retry_until_leader(|| self.fetch_at_leader(request)).await
     }
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_no_larger_than_clients_take_where_that_can_be() {
+    fn response_fits_the_grpc_limit_unless_one_batch_exceeds_it() {
         let bounds = ReadBounds { bytes_max: 8 << 20, records_max: u64::MAX };
         let batches = |sizes: [usize; 3]| {
             let all = (0..).zip(sizes).map(|(at, bytes)| stored(at, 1, bytes));

@@ -16,7 +16,7 @@ const METADATA_TOPIC: &str = "__metadata";
 
 /// A partition's metric labels, and its target number of replicas.
 #[derive(Clone, Copy)]
-struct Named<'a> {
+struct PartitionLabels<'a> {
     topic: &'a str,
     partition: u32,
     replicas: usize,
@@ -47,17 +47,23 @@ impl Service {
     /// Returns the metrics of each replica on this node.
     async fn replica_figures(&self) -> Vec<ReplicaFigures> {
         let view = self.node.shared_view();
-        let mut names: HashMap<GroupId, Named<'_>> = HashMap::new();
+        let mut names: HashMap<GroupId, PartitionLabels<'_>> = HashMap::new();
         for topic in view.topics.values() {
-            for (place, partition) in topic.partitions.iter().zip(0_u32..) {
-                let replicas = place.replicas.len();
-                names.insert(place.group, Named { topic: &topic.name, partition, replicas });
+            for (placement, partition) in topic.partitions.iter().zip(0_u32..) {
+                let replicas = placement.replicas.len();
+                names.insert(
+                    placement.group,
+                    PartitionLabels { topic: &topic.name, partition, replicas },
+                );
             }
         }
         let metadata = self.node.replica(METADATA_GROUP);
         if let Some(handle) = &metadata {
             let replicas = handle.members().voters.len();
-            names.insert(METADATA_GROUP, Named { topic: METADATA_TOPIC, partition: 0, replicas });
+            names.insert(
+                METADATA_GROUP,
+                PartitionLabels { topic: METADATA_TOPIC, partition: 0, replicas },
+            );
         }
         let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
         let in_service: LiteMap<GroupId, PartitionHandle> =
@@ -66,16 +72,18 @@ impl Service {
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
         // A Raft group without a topic is about to be deleted.
-        let shown = in_service.iter().filter_map(|(group, handle)| {
-            let named = names.get(group)?;
+        let figures = in_service.iter().filter_map(|(group, handle)| {
+            let labels = names.get(group)?;
             let in_sync = in_sync.get(group).copied();
-            Some(replica_figures(*named, handle, in_sync))
+            Some(replica_figures(*labels, handle, in_sync))
         });
-        let mut shown: Vec<ReplicaFigures> = shown.collect();
+        let mut figures: Vec<ReplicaFigures> = figures.collect();
         for (group, _) in self.node.quarantined_replicas() {
-            let Some(Named { topic, partition, .. }) = names.get(&group) else { continue };
+            let Some(PartitionLabels { topic, partition, .. }) = names.get(&group) else {
+                continue;
+            };
             if !in_service.contains_key(&group) {
-                shown.push(ReplicaFigures {
+                figures.push(ReplicaFigures {
                     topic: (*topic).to_owned(),
                     partition: *partition,
                     is_quarantined: true,
@@ -83,19 +91,19 @@ impl Service {
                 });
             }
         }
-        shown
+        figures
     }
 }
 
 fn replica_figures(
-    named: Named<'_>,
+    labels: PartitionLabels<'_>,
     handle: &PartitionHandle,
     in_sync: Option<usize>,
 ) -> ReplicaFigures {
     let status = handle.status();
     ReplicaFigures {
-        topic: named.topic.to_owned(),
-        partition: named.partition,
+        topic: labels.topic.to_owned(),
+        partition: labels.partition,
         is_leader: status.is_leader,
         leader_epoch: status.leader_epoch,
         log_start_offset: status.log_start_offset,
@@ -104,6 +112,6 @@ fn replica_figures(
         size_bytes: status.size_bytes,
         is_quarantined: status.quarantined.is_some(),
         follower_lag_entries: status.lag_entries,
-        replicas: in_sync.map(|in_sync| (named.replicas, in_sync)),
+        replicas: in_sync.map(|in_sync| (labels.replicas, in_sync)),
     }
 }

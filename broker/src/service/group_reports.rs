@@ -11,12 +11,12 @@ use std::sync::Arc;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
-use super::lag::left;
+use super::lag::next_and_lag;
 use super::{DescribeFor, Service, offsets_of};
 use crate::cluster::TopicView;
 
 /// Concurrent reads of event timestamps.
-const LOOKS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 /// Whether a group is consuming a partition, or why not. The command line uses the same terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,11 +128,11 @@ impl Service {
             .collect();
         let mut reports: Vec<GroupReport> =
             groups.into_iter().map(|group| report(group, &logs)).collect();
-        let late = reports.iter_mut().flat_map(|group| &mut group.partitions);
-        let late =
-            late.filter(|it| it.lag.is_some_and(|lag| lag > 0) && it.flow != Flow::LeaderMissing);
-        stream::iter(late)
-            .for_each_concurrent(LOOKS_AT_ONCE, |partition| async {
+        let lagging = reports.iter_mut().flat_map(|group| &mut group.partitions);
+        let lagging = lagging
+            .filter(|it| it.lag.is_some_and(|lag| lag > 0) && it.flow != Flow::LeaderMissing);
+        stream::iter(lagging)
+            .for_each_concurrent(READ_CONCURRENCY, |partition| async {
                 partition.lag_ms = self.age_of_first(partition).await;
             })
             .await;
@@ -141,7 +141,7 @@ impl Service {
 
     async fn age_of_first(&self, it: &PartitionReport) -> Option<i64> {
         let offsets = it.offsets.as_ref()?;
-        let (next, _) = left(it.committed_offset, offsets.start, offsets.end);
+        let (next, _) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
         let created = self.created_ms(&it.topic, it.partition, next).await?;
         Some(self.clock.wall_ms().saturating_sub(created).max(0))
     }
@@ -160,7 +160,7 @@ fn report(
     let partitions = group.partitions.iter().map(|it| {
         let offsets = logs.get(&(it.topic.clone(), it.partition));
         let lag = offsets.map(|offsets| {
-            let (_, lag) = left(it.committed_offset, offsets.start, offsets.end);
+            let (_, lag) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
             i64::try_from(lag).unwrap_or(i64::MAX)
         });
         PartitionReport {
@@ -187,7 +187,7 @@ fn report(
 fn flow(it: &v1::GroupPartition, offsets: Option<&Range<i64>>, is_away: bool) -> Flow {
     use v1::MemberActivity as Activity;
     let Some(offsets) = offsets else { return Flow::LeaderMissing };
-    let (_, lag) = left(it.committed_offset, offsets.start, offsets.end);
+    let (_, lag) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
     let is_lost = it.committed_offset.is_some_and(|offset| offset < offsets.start);
     match it.activity() {
         Activity::RetentionPassed => Flow::RetentionPassed,

@@ -186,13 +186,13 @@ impl Service {
     }
 
     /// Runs `here`. If another node coordinates the group, calls `there` with that node's address.
-    pub(super) async fn at_coordinator<T, Answer>(
+    pub(super) async fn at_coordinator<T, Forwarded>(
         &self,
         here: impl Future<Output = Result<T, CallError>>,
-        there: impl FnOnce(String) -> Answer,
+        there: impl FnOnce(String) -> Forwarded,
     ) -> Result<T, CallError>
     where
-        Answer: Future<Output = Result<T, PeerError>>,
+        Forwarded: Future<Output = Result<T, PeerError>>,
     {
         match here.await {
             Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
@@ -226,10 +226,10 @@ impl Service {
         };
         let offsets = cursor.next.iter().map(offset).collect();
         let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets };
-        let asked = request.clone();
+        let forwarded = request.clone();
         let stored = self.at_coordinator(
             async { Ok(self.commit_offsets_here(request).await?) },
-            |address| async move { self.calls.forward_commit_offsets(&address, asked).await },
+            |address| async move { self.calls.forward_commit_offsets(&address, forwarded).await },
         );
         stored.await.map(drop)
     }

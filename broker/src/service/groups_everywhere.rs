@@ -70,7 +70,7 @@ impl Service {
                 }
                 described => described?,
             };
-            if is_named || has_to_do_with(&described, topic) {
+            if is_named || uses_topic(&described, topic) {
                 found.push(described);
             }
             if found.len() >= DESCRIBED_MAX.max(groups.len()) {
@@ -85,8 +85,8 @@ impl Service {
         let view = self.node.shared_view();
         let here = self.groups_here().await?.listings;
         let ask = |address: String| async move {
-            let answer = self.calls.list_groups(&address, v1::GroupServiceListRequest {}).await;
-            answer.map(|answer| answer.listings)
+            let response = self.calls.list_groups(&address, v1::GroupServiceListRequest {}).await;
+            response.map(|response| response.listings)
         };
         Ok(self.gather(&view, here, ask, |listing| &listing.group).await)
     }
@@ -103,8 +103,8 @@ impl Service {
         let ask = |address: String| {
             let request = request.clone();
             async move {
-                let answer = self.calls.describe_groups(&address, request).await;
-                answer.map(|answer| answer.groups)
+                let response = self.calls.describe_groups(&address, request).await;
+                response.map(|response| response.groups)
             }
         };
         Ok(self.gather(&view, here, ask, |described| &described.group).await)
@@ -123,11 +123,11 @@ impl Service {
         F: Future<Output = Result<Vec<T>, PeerError>> + Send,
     {
         let others = view.nodes.keys().copied().filter(|node| *node != self.node.id());
-        let asked = others.map(|node| {
-            let answer = self.internal_address_of(node).map(&ask);
+        let requests = others.map(|node| {
+            let response = self.internal_address_of(node).map(&ask);
             async move {
-                let found = match (self.node.is_alive(node), answer) {
-                    (true, Ok(answer)) => answer.await.map_err(|error| silent(node, &error)),
+                let found = match (self.node.is_alive(node), response) {
+                    (true, Ok(response)) => response.await.map_err(|error| silent(node, &error)),
                     _ => Err(format!("node {node} is unreachable")),
                 };
                 (node, found)
@@ -135,24 +135,24 @@ impl Service {
         });
         let mut by_name: BTreeMap<String, T> =
             here.into_iter().map(|it| (name(&it).clone(), it)).into_map();
-        let mut unheard = Vec::new();
+        let mut failures = Vec::new();
         let mut responded = BTreeSet::from([self.node.id()]);
-        for (node, answer) in join_all(asked).await {
-            match answer {
+        for (node, response) in join_all(requests).await {
+            match response {
                 Ok(found) => {
                     responded.insert(node);
                     by_name.extend(found.into_iter().map(|it| (name(&it).clone(), it)));
                 }
-                Err(why) => unheard.push(why),
+                Err(why) => failures.push(why),
             }
         }
         let uncovered = self.uncovered_since(view, &responded).await.len();
         if uncovered > 0 {
-            unheard.push(format!(
+            failures.push(format!(
                 "no coordinator responded for {uncovered} of the partitions of {OFFSETS_TOPIC}"
             ));
         }
-        Gathered { found: by_name.into_values().collect(), silent: unheard }
+        Gathered { found: by_name.into_values().collect(), silent: failures }
     }
 }
 
@@ -163,7 +163,7 @@ fn silent(node: NodeId, error: &PeerError) -> String {
     }
 }
 
-fn has_to_do_with(group: &v1::GroupServiceDescribeResponse, topic: &str) -> bool {
+fn uses_topic(group: &v1::GroupServiceDescribeResponse, topic: &str) -> bool {
     group.partitions.iter().any(|partition| partition.topic == topic)
         || group.members.iter().any(|member| member.topics.iter().any(|it| it == topic))
 }

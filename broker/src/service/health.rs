@@ -12,7 +12,7 @@ use crate::error::BrokerError;
 
 /// A problem is reported only if a second check after this delay still finds one. That filters out
 /// replicas that are one heartbeat behind.
-const SECOND_LOOK_PAUSE: std::time::Duration = std::time::Duration::from_millis(300);
+const RECHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
 
 /// The result of a health check.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Health {
     }
 
     /// Adds a problem that only an operator can resolve.
-    fn stuck(&mut self, text: impl Into<String>) {
+    fn operator_problem(&mut self, text: impl Into<String>) {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: true });
     }
 }
@@ -54,7 +54,7 @@ impl From<Health> for v1::GetHealthResponse {
 
 impl From<Health> for v1::CheckHealthResponse {
     fn from(health: Health) -> Self {
-        let open = health.is_open.then(|| OPEN.to_owned());
+        let open = health.is_open.then(|| OPEN_NOTICE.to_owned());
         Self {
             is_safe: health.problems.is_empty() && health.in_progress.is_empty(),
             problems: health.problems,
@@ -64,14 +64,14 @@ impl From<Health> for v1::CheckHealthResponse {
     }
 }
 
-const OPEN: &str = "any client that can reach this cluster has full access: run 'broker-cli auth on' to require credentials (docs/security.md)";
+const OPEN_NOTICE: &str = "any client that can reach this cluster has full access: run 'broker-cli auth on' to require credentials (docs/security.md)";
 
 /// Whether authorization is off although other machines can reach the nodes.
 fn is_open(view: &SharedView) -> bool {
-    let is_near =
+    let is_local =
         |address: &String| split_address(address).is_ok_and(|(host, _)| is_loopback(host));
     let mut addresses = view.nodes.values().flat_map(|node| node.listeners.values());
-    view.access.state() == v1::AuthState::Open && !addresses.all(is_near)
+    view.access.state() == v1::AuthState::Open && !addresses.all(is_local)
 }
 
 impl Service {
@@ -79,15 +79,15 @@ impl Service {
     /// but are not named.
     pub(crate) async fn health(&self, principal: &Principal) -> Result<Health, BrokerError> {
         self.authorize(principal, Right::See, Resource::Cluster)?;
-        let first = self.look(principal).await;
+        let first = self.check_health(principal).await;
         if first.problems.is_empty() {
             return Ok(first);
         }
-        tokio::time::sleep(SECOND_LOOK_PAUSE).await;
-        Ok(self.look(principal).await)
+        tokio::time::sleep(RECHECK_DELAY).await;
+        Ok(self.check_health(principal).await)
     }
 
-    async fn look(&self, principal: &Principal) -> Health {
+    async fn check_health(&self, principal: &Principal) -> Health {
         let mut health = Health::default();
         if self.node.shared_view().cluster_id.is_empty() {
             health.problem("the responding node has not joined a cluster yet");
@@ -99,7 +99,7 @@ impl Service {
         let mut replicas = Health::default();
         let (nodes, ()) = futures::join!(
             self.node.node_reports(),
-            self.look_at_replicas(principal, &view, &mut replicas)
+            self.check_replicas(principal, &view, &mut replicas)
         );
         for node in nodes.unreachable.iter().filter_map(|node| view.nodes.get(node)) {
             health.dead_nodes.push(node.id);
@@ -131,12 +131,7 @@ impl Service {
     }
 
     /// Adds the problems of partitions, and the quarantined replicas of the metadata group.
-    async fn look_at_replicas(
-        &self,
-        principal: &Principal,
-        view: &SharedView,
-        health: &mut Health,
-    ) {
+    async fn check_replicas(&self, principal: &Principal, view: &SharedView, health: &mut Health) {
         let (damaged, partitions) = futures::join!(self.damaged_metadata(), self.all_partitions());
         for replica in damaged {
             health.problem(quarantine_line("the metadata group", &replica));
@@ -145,14 +140,14 @@ impl Service {
             if partition.state() == v1::PartitionState::Healthy {
                 continue;
             }
-            let shown = self.reported_name(principal, &topic);
-            let name = format!("{shown}/{}", partition.partition);
+            let reported_topic = self.reported_name(principal, &topic);
+            let name = format!("{reported_topic}/{}", partition.partition);
             match partition.state() {
                 v1::PartitionState::Healthy => {}
                 v1::PartitionState::Leaderless => {
                     health.leaderless += 1;
-                    match self.lost_for_good(view, &topic, &shown, partition.partition) {
-                        Some(lost) => health.stuck(format!("{name} {lost}")),
+                    match self.lost_majority(view, &topic, &reported_topic, partition.partition) {
+                        Some(lost) => health.operator_problem(format!("{name} {lost}")),
                         None => {
                             health.problem(format!("{name} {}", self.why_leaderless(&partition)));
                         }
@@ -206,22 +201,22 @@ impl Service {
 
     /// Describes the problem if a partition can no longer elect a leader, because too many replicas
     /// have lost their data.
-    fn lost_for_good(
+    fn lost_majority(
         &self,
         view: &SharedView,
         topic: &str,
-        shown: &str,
+        reported_topic: &str,
         partition: u32,
     ) -> Option<String> {
         let at = usize::try_from(partition).ok()?;
-        let place = view.topics.get(topic)?.partitions.get(at)?;
-        let lost = self.node.given_up_on(place);
-        (place.replicas.len() - lost.len() <= place.replicas.len() / 2).then(|| {
+        let placement = view.topics.get(topic)?.partitions.get(at)?;
+        let lost = self.node.given_up_on(placement);
+        (placement.replicas.len() - lost.len() <= placement.replicas.len() / 2).then(|| {
             format!(
-                "has permanently lost {} of {} replicas, and with them its majority: 'broker-cli cluster recover {shown} -p {partition}' \
+                "has permanently lost {} of {} replicas, and with them its majority: 'broker-cli cluster recover {reported_topic} -p {partition}' \
                  lists the surviving replicas and recovers from one",
                 lost.len(),
-                place.replicas.len()
+                placement.replicas.len()
             )
         })
     }
@@ -253,10 +248,10 @@ impl Service {
                 None
             }
         };
-        let mut said: Vec<String> = replicas.iter().filter_map(why).collect();
-        let in_sync = replicas.len() - said.len();
-        said.insert(0, format!("has {in_sync} of {} replicas in sync", replicas.len()));
-        said.join("; ")
+        let mut parts: Vec<String> = replicas.iter().filter_map(why).collect();
+        let in_sync = replicas.len() - parts.len();
+        parts.insert(0, format!("has {in_sync} of {} replicas in sync", replicas.len()));
+        parts.join("; ")
     }
 }
 

@@ -16,32 +16,32 @@ use crate::maps::IntoMap;
 use crate::metrics::GroupLag;
 
 /// How long the computed lag is cached.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for the coordinators, and then for the log reads. Completed reads are kept for the next
 /// refresh.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrent log reads.
 const READS_AT_ONCE: usize = 16;
 
 /// An offset in a partition. The Raft group identifies the partition even if the topic's name is
 /// reused.
-type At = (GroupId, i64);
+type PartitionOffset = (GroupId, i64);
 
 /// The state that is kept between refreshes.
 #[derive(Debug, Default)]
-pub(super) struct LagBook {
-    looked_at: Option<Duration>,
+pub(super) struct LagCache {
+    refreshed_at: Option<Duration>,
     /// Log start offset and high watermark of each partition whose leader responded to the last
     /// refresh.
     bounds: HashMap<GroupId, (i64, i64)>,
     /// The timestamps of the records that groups will consume next.
-    created: HashMap<At, i64>,
-    found: BTreeMap<(String, String), Behind>,
+    created: HashMap<PartitionOffset, i64>,
+    found: BTreeMap<(String, String), TopicLag>,
 }
 
 /// A group's lag in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Behind {
+struct TopicLag {
     records: u64,
     oldest_ms: Option<i64>,
 }
@@ -57,16 +57,16 @@ struct Position<'a> {
 }
 
 /// Returns a group's next offset and its lag, in a partition that holds `start..end`.
-pub(super) fn left(committed: Option<i64>, start: i64, end: i64) -> (i64, u64) {
+pub(super) fn next_and_lag(committed: Option<i64>, start: i64, end: i64) -> (i64, u64) {
     let next = committed.unwrap_or(start).max(start);
     (next, u64::try_from(end - next).unwrap_or(0))
 }
 
 impl Position<'_> {
     /// Returns the next offset and the lag, or `None` if the partition's offsets are unknown.
-    fn behind(&self, bounds: &HashMap<GroupId, (i64, i64)>) -> Option<(At, u64)> {
+    fn behind(&self, bounds: &HashMap<GroupId, (i64, i64)>) -> Option<(PartitionOffset, u64)> {
         let (start, end) = *bounds.get(&self.place.group)?;
-        let (next, records) = left(self.committed, start, end);
+        let (next, records) = next_and_lag(self.committed, start, end);
         Some(((self.place.group, next), records))
     }
 }
@@ -94,7 +94,7 @@ fn positions(view: &SharedView, observed: Vec<Observed>) -> Vec<Position<'_>> {
     positions
 }
 
-impl LagBook {
+impl LagCache {
     /// Sums up each group and topic. A sum that lacks a partition is left out: it would be too low.
     fn sum_up(&mut self, positions: &[Position<'_>]) {
         self.found.clear();
@@ -118,7 +118,7 @@ impl LagBook {
     }
 
     fn lags(&self, now_ms: i64) -> Vec<GroupLag> {
-        let lag = |((group, topic), behind): (&(String, String), &Behind)| {
+        let lag = |((group, topic), behind): (&(String, String), &TopicLag)| {
             let age_ms = behind.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
             let is_done = behind.records == 0;
             let seconds = age_ms.or(is_done.then_some(0)).map(|ms| ms as f64 / 1_000.0);
@@ -132,43 +132,43 @@ impl LagBook {
 impl Service {
     /// Returns the lag of the groups that this node coordinates.
     pub(super) async fn group_lags(&self) -> Vec<GroupLag> {
-        let mut book = self.lags.lock().await;
+        let mut cache = self.lags.lock().await;
         let now = self.clock.monotonic();
-        if book.looked_at.is_none_or(|at| now.saturating_sub(at) >= LOOK_INTERVAL) {
-            self.look_at_groups(&mut book).await;
-            book.looked_at = Some(self.clock.monotonic());
+        if cache.refreshed_at.is_none_or(|at| now.saturating_sub(at) >= REFRESH_INTERVAL) {
+            self.refresh_lags(&mut cache).await;
+            cache.refreshed_at = Some(self.clock.monotonic());
         }
-        book.lags(self.clock.wall_ms())
+        cache.lags(self.clock.wall_ms())
     }
 
-    async fn look_at_groups(&self, book: &mut LagBook) {
-        let observed = tokio::time::timeout(ANSWER_MAX, self.groups.observe()).await;
+    async fn refresh_lags(&self, cache: &mut LagCache) {
+        let observed = tokio::time::timeout(RESPONSE_TIMEOUT, self.groups.observe()).await;
         let view = self.node.shared_view();
         // On an error or timeout, report no groups.
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
         let places: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.place.group, it.place)).into_map();
-        book.bounds = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
-        let next = positions.iter().filter_map(|it| Some((it, it.behind(&book.bounds)?)));
-        let next: HashMap<At, &Position<'_>> = next
+        cache.bounds = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
+        let next = positions.iter().filter_map(|it| Some((it, it.behind(&cache.bounds)?)));
+        let next: HashMap<PartitionOffset, &Position<'_>> = next
             .filter(|(_, (_, records))| *records > 0)
             .map(|(position, (at, _))| (at, position))
             .collect();
         // Keep the timestamps of positions that have not moved, to avoid reading them again.
-        book.created.retain(|at, _| next.contains_key(at));
-        let unread = next.into_iter().filter(|(at, _)| !book.created.contains_key(at));
+        cache.created.retain(|at, _| next.contains_key(at));
+        let unread = next.into_iter().filter(|(at, _)| !cache.created.contains_key(at));
         let reads = unread.map(|(at, it)| async move {
             (at, self.created_ms(&it.topic, it.partition, at.1).await)
         });
         let mut reads = stream::iter(reads.collect::<Vec<_>>()).buffer_unordered(READS_AT_ONCE);
         let read_all = async {
             while let Some((at, created)) = reads.next().await {
-                book.created.extend(created.map(|created| (at, created)));
+                cache.created.extend(created.map(|created| (at, created)));
             }
         };
-        let _ = tokio::time::timeout(ANSWER_MAX, read_all).await;
+        let _ = tokio::time::timeout(RESPONSE_TIMEOUT, read_all).await;
         drop(reads);
-        book.sum_up(&positions);
+        cache.sum_up(&positions);
     }
 
     /// Returns the timestamp of the first record at or after `offset`.
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_as_late_as_its_latest_partition_and_has_no_lag_series_while_one_is_unknown() {
+    fn time_lag_is_the_maximum_and_an_unknown_partition_omits_the_series() {
         let places: Vec<PartitionView> =
             (1..=4).map(|group| PartitionView { group, ..Default::default() }).collect();
         let position = |at: usize, committed| Position {
@@ -205,25 +205,25 @@ mod tests {
         };
         // Retention has passed the second position, and the third has no committed offset.
         let positions = [position(0, Some(7)), position(1, Some(1)), position(2, None)];
-        let mut book = LagBook {
+        let mut cache = LagCache {
             bounds: [(1, (0, 9)), (2, (5, 6)), (3, (2, 2))].into(),
             created: [((1, 7), 4_000), ((2, 5), 3_000)].into(),
-            ..LagBook::default()
+            ..LagCache::default()
         };
-        book.sum_up(&positions);
+        cache.sum_up(&positions);
         let lag = |records, seconds| GroupLag {
             group: "billing".into(),
             topic: "orders".into(),
             records,
             seconds,
         };
-        assert_eq!(book.lags(5_000), [lag(3, Some(2.0))]);
-        book.created.clear();
-        book.sum_up(&positions);
-        assert_eq!(book.lags(5_000), [lag(3, None)], "an age that was not read is not made up");
-        book.sum_up(&[position(2, None)]);
-        assert_eq!(book.lags(5_000), [lag(0, Some(0.0))]);
-        book.sum_up(&[position(3, Some(1)), position(2, None)]);
-        assert_eq!(book.lags(5_000), [], "the leader of the fourth partition did not respond");
+        assert_eq!(cache.lags(5_000), [lag(3, Some(2.0))]);
+        cache.created.clear();
+        cache.sum_up(&positions);
+        assert_eq!(cache.lags(5_000), [lag(3, None)], "an age that was not read is not made up");
+        cache.sum_up(&[position(2, None)]);
+        assert_eq!(cache.lags(5_000), [lag(0, Some(0.0))]);
+        cache.sum_up(&[position(3, Some(1)), position(2, None)]);
+        assert_eq!(cache.lags(5_000), [], "the leader of the fourth partition did not respond");
     }
 }

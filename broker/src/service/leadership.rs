@@ -108,8 +108,8 @@ impl Service {
             Some(leader) => {
                 let address = self.internal_address_of(leader)?;
                 let transfer = internal::TransferGroupRequest { group_id: place.group, to_node_id };
-                let answer = self.calls.transfer_group(&address, transfer).await;
-                Ok(answer.map_err(from_peer)?.to_node_id)
+                let response = self.calls.transfer_group(&address, transfer).await;
+                Ok(response.map_err(from_peer)?.to_node_id)
             }
         }
     }

@@ -156,7 +156,7 @@ pub(crate) struct Service {
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
     topic_names: topic_lookup::TopicNames,
-    lags: tokio::sync::Mutex<lag::LagBook>,
+    lags: tokio::sync::Mutex<lag::LagCache>,
     passwords: Passwords,
     audit: Audit,
     accounts: Accounts,

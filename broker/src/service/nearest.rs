@@ -17,11 +17,11 @@ use crate::replica::PartitionHandle;
 use crate::together::join_all;
 
 /// Interval between checks that a partition is read from the right replica.
-pub(crate) const LOOK_PAUSE: Duration = Duration::from_secs(2);
+pub(crate) const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Consecutive failed in-sync checks after which a replica stops serving reads.
 pub(crate) const MISSES_MAX: u32 = 2;
 /// Timeout for a leader's response.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
     /// Returns another node in `rack` with an in-sync replica of a partition that this node leads,
@@ -33,25 +33,25 @@ impl Service {
         rack: &str,
     ) -> Option<NodeId> {
         let view = self.node.shared_view();
-        let stands_there = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.rack == rack);
-        if rack.is_empty() || stands_there(&self.node.id()) {
+        let is_in_rack = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.rack == rack);
+        if rack.is_empty() || is_in_rack(&self.node.id()) {
             return None;
         }
-        let fit = |node: &NodeId| {
-            let leaves = view.nodes.get(node).is_none_or(|it| it.is_draining);
-            stands_there(node) && !leaves && self.node.is_alive(*node)
+        let is_eligible = |node: &NodeId| {
+            let is_leaving = view.nodes.get(node).is_none_or(|it| it.is_draining);
+            is_in_rack(node) && !is_leaving && self.node.is_alive(*node)
         };
-        let near: Vec<NodeId> = handle.status().in_sync.into_iter().filter(fit).collect();
+        let near: Vec<NodeId> = handle.status().in_sync.into_iter().filter(is_eligible).collect();
         let at = usize::try_from(partition).unwrap_or(0) % near.len().max(1);
         near.get(at).copied()
     }
 
     /// The nearest node for a poll, if this node leads the partition. A doubtful position stays
     /// here, because only the leader can reject it.
-    pub(super) fn nearest_to(&self, place: &Place, rack: &str) -> Option<NodeId> {
-        let (_, handle) = self.node.route(&place.topic, "", place.partition).ok()?;
-        let is_valid = !place.needs_validation(&handle);
-        self.nearest_node(&handle, place.partition, rack).filter(|_| is_valid)
+    pub(super) fn nearest_to(&self, target: &Place, rack: &str) -> Option<NodeId> {
+        let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
+        let is_valid = !target.needs_validation(&handle);
+        self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)
     }
 
     /// Returns those of `groups` whose leaders report this node's replica as in sync.
@@ -64,7 +64,7 @@ impl Service {
                 by_leader.entry(*leader).or_default().push(group);
             }
         }
-        let asked = by_leader.into_iter().map(|(leader, group_ids)| async move {
+        let requests = by_leader.into_iter().map(|(leader, group_ids)| async move {
             if leader == own {
                 let led =
                     self.led_partitions_here(group_ids.into_iter(), DescribeFor::Health).await;
@@ -72,14 +72,14 @@ impl Service {
             }
             let Ok(address) = self.internal_address_of(leader) else { return Vec::new() };
             let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
-            let answer = self.calls.get_partitions(&address, request);
-            let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_MAX, answer).await else {
+            let response = self.calls.get_partitions(&address, request);
+            let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await else {
                 return Vec::new();
             };
-            let states = answer.groups.into_iter();
+            let states = response.groups.into_iter();
             states.filter_map(|it| Some((it.group_id, it.partition?.in_sync))).collect()
         });
-        let states = join_all(asked).await.into_iter().flatten();
+        let states = join_all(requests).await.into_iter().flatten();
         states.filter(|(_, in_sync)| in_sync.contains(&own)).map(|(group, _)| group).collect()
     }
 }

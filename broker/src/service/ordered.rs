@@ -30,11 +30,11 @@ where
     }
 
     /// Appends a future to its lane.
-    pub(crate) fn push(&mut self, lane: K, answer: BoxFuture<'static, T>) {
+    pub(crate) fn push(&mut self, lane: K, item: BoxFuture<'static, T>) {
         match self.waiting.entry(lane) {
-            Entry::Occupied(mut behind) => behind.get_mut().push_back(answer),
+            Entry::Occupied(mut queue) => queue.get_mut().push_back(item),
             Entry::Vacant(vacant) => {
-                self.heads.push(head(vacant.key().clone(), answer));
+                self.heads.push(head(vacant.key().clone(), item));
                 vacant.insert(VecDeque::new());
             }
         }
@@ -47,7 +47,7 @@ where
 
     /// Returns the next result, or `None` if no future is pending. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<T> {
-        let (lane, answer) = self.heads.next().await?;
+        let (lane, item) = self.heads.next().await?;
         let next = self.waiting.get_mut(&lane).and_then(VecDeque::pop_front);
         match next {
             Some(next) => self.heads.push(head(lane, next)),
@@ -55,16 +55,16 @@ where
                 self.waiting.remove(&lane);
             }
         }
-        Some(answer)
+        Some(item)
     }
 }
 
-fn head<K, T>(lane: K, answer: BoxFuture<'static, T>) -> BoxFuture<'static, (K, T)>
+fn head<K, T>(lane: K, item: BoxFuture<'static, T>) -> BoxFuture<'static, (K, T)>
 where
     K: Send + 'static,
     T: 'static,
 {
-    Box::pin(async move { (lane, answer.await) })
+    Box::pin(async move { (lane, item.await) })
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_a_lane_keep_their_order_whatever_is_ready_first() {
+    fn results_of_a_lane_keep_their_order() {
         let mut ordered = Ordered::new();
         let (first, second) = (ticket(&mut ordered, "a"), ticket(&mut ordered, "a"));
         second.send(2).unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_added_after_an_earlier_one_was_polled_stays_behind_it() {
+    fn future_pushed_after_a_poll_does_not_overtake() {
         let mut ordered = Ordered::new();
         let first = ticket(&mut ordered, "a");
         assert!(ready(&mut ordered).is_empty());

@@ -14,7 +14,7 @@ use crate::together::join_all;
 
 /// Timeout for leaders to report their log start offsets. Without a response, the member discovers
 /// the gap when it reads, and has to retry.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Service {
     /// Raises each committed offset in an assignment that is below its log start offset. Returns
@@ -53,13 +53,15 @@ impl Service {
             }
         }
         let alive = elsewhere.into_iter().filter(|(node, _)| self.node.is_alive(*node));
-        let asked = alive.map(|(node, group_ids)| async move {
+        let requests = alive.map(|(node, group_ids)| async move {
             let address = self.internal_address_of(node).ok()?;
             let request = GetPartitionsRequest { group_ids, wants_ends: false };
-            let answer = self.calls.get_partitions(&address, request);
-            tokio::time::timeout(ANSWER_MAX, answer).await.ok()?.ok()
+            let response = self.calls.get_partitions(&address, request);
+            tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()
         });
-        for state in join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.groups) {
+        for state in
+            join_all(requests).await.into_iter().flatten().flat_map(|response| response.groups)
+        {
             starts.extend(state.partition.map(|led| (state.group_id, led.log_start_offset)));
         }
         starts

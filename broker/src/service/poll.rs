@@ -103,28 +103,28 @@ impl Service {
     pub(crate) async fn poll(
         &self,
         principal: &Principal,
-        places: &[Place],
+        targets: &[Place],
         bounds: PollBounds<'_>,
         position: &QueuePosition,
         can_reach: impl Fn(NodeId) -> bool,
     ) -> (Vec<Result<Polled, BrokerError>>, Throttle) {
         let deadline = self.clock.monotonic() + bounds.wait;
-        let open = |place: &Place| {
-            self.authorize(principal, Right::Consume, Resource::Topic(&place.topic))?;
-            let mut reading = self.open(place, bounds.rack)?;
+        let open = |target: &Place| {
+            self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
+            let mut reading = self.open(target, bounds.rack)?;
             if !bounds.rack.is_empty() {
-                let nearest = self.nearest_to(place, bounds.rack);
+                let nearest = self.nearest_to(target, bounds.rack);
                 reading.polled.preferred_replica = nearest.filter(|node| can_reach(*node));
             }
             Ok(reading)
         };
-        let mut partitions: Vec<_> = places.iter().map(open).collect();
-        let suspect = partitions.iter_mut().zip(places).filter(|(reading, place)| {
-            reading.as_ref().is_ok_and(|reading| place.needs_validation(&reading.handle))
+        let mut partitions: Vec<_> = targets.iter().map(open).collect();
+        let suspect = partitions.iter_mut().zip(targets).filter(|(reading, target)| {
+            reading.as_ref().is_ok_and(|reading| target.needs_validation(&reading.handle))
         });
-        let validations = suspect.map(|(reading, place)| async move {
+        let validations = suspect.map(|(reading, target)| async move {
             if let Ok(open) = reading
-                && let Err(error) = self.validate(open, place).await
+                && let Err(error) = self.validate(open, target).await
             {
                 *reading = Err(error);
             }
@@ -144,8 +144,8 @@ impl Service {
             Some(_) => self.fill_metered(principal, poll, bounds, deadline, position).await,
         };
         if !Arc::ptr_eq(&access, &self.access()) {
-            for (partition, place) in poll.partitions.iter_mut().zip(places) {
-                let topic = Resource::Topic(&place.topic);
+            for (partition, target) in poll.partitions.iter_mut().zip(targets) {
+                let topic = Resource::Topic(&target.topic);
                 if partition.is_ok()
                     && let Err(error) = self.reauthorize(principal, Right::Consume, topic)
                 {
@@ -203,12 +203,13 @@ impl Service {
         }
     }
 
-    fn open(&self, place: &Place, rack: &str) -> Result<Reading, BrokerError> {
+    fn open(&self, target: &Place, rack: &str) -> Result<Reading, BrokerError> {
         let from_replicas = !rack.is_empty() && rack == self.own_rack();
-        self.check(FaultPoint::Read, &place.topic)?;
-        let (handle, source) = match self.node.route(&place.topic, "", place.partition) {
+        self.check(FaultPoint::Read, &target.topic)?;
+        let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
             Err(BrokerError::NotLeader { .. }) if from_replicas => {
-                let (_, handle) = self.node.route_to_replica(&place.topic, "", place.partition)?;
+                let (_, handle) =
+                    self.node.route_to_replica(&target.topic, "", target.partition)?;
                 if !handle.knows_leader() {
                     // It may be cut off, and would fall further and further behind.
                     return Err(BrokerError::NotLeader { leader: None });
@@ -217,24 +218,25 @@ impl Service {
             }
             routed => (routed?.1, Source::Leader),
         };
-        check_epoch(&handle, place.known_epoch)?;
-        fence_recovered(&handle, place.known_epoch)?;
-        let next_offset = u64::try_from(place.from).map_err(|_| BrokerError::OffsetOutOfRange {
-            offset: place.from,
-            log_start_offset: handle.log_start_offset(),
-            high_watermark: handle.high_watermark(),
-        })?;
-        let (bytes_left, polled) = (place.bytes_max, Polled::default());
+        check_epoch(&handle, target.known_epoch)?;
+        fence_recovered(&handle, target.known_epoch)?;
+        let next_offset =
+            u64::try_from(target.from).map_err(|_| BrokerError::OffsetOutOfRange {
+                offset: target.from,
+                log_start_offset: handle.log_start_offset(),
+                high_watermark: handle.high_watermark(),
+            })?;
+        let (bytes_left, polled) = (target.bytes_max, Polled::default());
         Ok(Reading { handle, source, next_offset, bytes_left, polled })
     }
 
     /// Checks a position before any data is read, so that data in other partitions cannot end the
     /// request first. The log could otherwise grow past an invalid position unnoticed.
-    async fn validate(&self, reading: &mut Reading, place: &Place) -> Result<(), BrokerError> {
+    async fn validate(&self, reading: &mut Reading, target: &Place) -> Result<(), BrokerError> {
         let (handle, from) = (&reading.handle, reading.next_offset);
-        if place.last_fetched_epoch >= 0 && from >= handle.log_start_offset() {
-            let end = self.reached_epoch_end(handle, place.last_fetched_epoch).await?;
-            let last_fetched = u64::from(place.last_fetched_epoch.unsigned_abs());
+        if target.last_fetched_epoch >= 0 && from >= handle.log_start_offset() {
+            let end = self.reached_epoch_end(handle, target.last_fetched_epoch).await?;
+            let last_fetched = u64::from(target.last_fetched_epoch.unsigned_abs());
             match end {
                 Some(end) if end.leader_epoch == last_fetched && end.end_offset >= from => {}
                 // A follower may only be lagging, and the leader decides.
@@ -247,14 +249,14 @@ impl Service {
                 }
                 None => {
                     return Err(BrokerError::OffsetOutOfRange {
-                        offset: place.from,
+                        offset: target.from,
                         log_start_offset: handle.log_start_offset(),
                         high_watermark: handle.high_watermark(),
                     });
                 }
             }
         }
-        let position = v1::Position { at: Some(v1::position::At::Offset(place.from)) };
+        let position = v1::Position { at: Some(v1::position::At::Offset(target.from)) };
         match reading.source {
             Source::Leader => {
                 handle.settled().await;

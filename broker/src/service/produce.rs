@@ -25,11 +25,11 @@ use crate::together::join_all;
 use crate::traces;
 
 /// A request's records, grouped by partition.
-struct Spread {
+struct PartitionedBatches {
     /// One encoded batch for each partition.
     batches: Vec<(u32, Bytes)>,
     /// The partition of each record, in request order. Empty if the client sent an encoded batch.
-    places: Vec<u32>,
+    record_partitions: Vec<u32>,
 }
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
@@ -73,7 +73,7 @@ impl Service {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
         self.authorize_auto_creation(principal, &request.topic)?;
-        let Spread { batches, .. } = self.partitioned(&request).await?;
+        let PartitionedBatches { batches, .. } = self.partitioned(&request).await?;
         self.produce_each(in_flight, &request, batches).await
     }
 
@@ -95,11 +95,11 @@ impl Service {
         in_flight: &InFlight,
         request: v1::ProduceRequest,
     ) -> Result<Vec<(u32, i64)>, CallError> {
-        let Spread { batches, places } = self.partitioned(&request).await?;
+        let PartitionedBatches { batches, record_partitions } = self.partitioned(&request).await?;
         let acks = self.produce_each(in_flight, &request, batches).await?.acks;
         let mut next: BTreeMap<u32, i64> =
             acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).into_map();
-        let offsets = places.into_iter().map(|partition| {
+        let offsets = record_partitions.into_iter().map(|partition| {
             let next = next.entry(partition).or_default();
             *next += 1;
             (partition, *next - 1)
@@ -157,9 +157,9 @@ impl Service {
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
-        customs: Customs,
+        origin: Customs,
     ) -> Result<v1::ProduceResponse, CallError> {
-        let leader = match self.produce_here(in_flight, request.clone(), customs).await {
+        let leader = match self.produce_here(in_flight, request.clone(), origin).await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
                 leader
             }
@@ -184,11 +184,11 @@ impl Service {
         in_flight: &InFlight,
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, BrokerError> {
-        let customs = match request.topic == AUDIT_TOPIC {
+        let origin = match request.topic == AUDIT_TOPIC {
             true => Customs::Brokers,
             false => Customs::Ours,
         };
-        self.produce_here(in_flight, request, customs).await
+        self.produce_here(in_flight, request, origin).await
     }
 
     /// Appends one batch to a partition that this node leads.
@@ -196,7 +196,7 @@ impl Service {
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
-        customs: Customs,
+        origin: Customs,
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let partition = request.partition.ok_or_else(|| BrokerError::InvalidArgument {
             field: "partition".to_owned(),
@@ -211,13 +211,16 @@ impl Service {
             batch: request.batch,
             timeout_ms: request.timeout_ms,
         };
-        let enqueued = self.enqueue(in_flight, batch, customs, true).await?;
+        let enqueued = self.enqueue(in_flight, batch, origin, true).await?;
         let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }
 
     /// Encodes one batch for each partition that gets records.
-    async fn partitioned(&self, request: &v1::ProduceRequest) -> Result<Spread, BrokerError> {
+    async fn partitioned(
+        &self,
+        request: &v1::ProduceRequest,
+    ) -> Result<PartitionedBatches, BrokerError> {
         let refuse = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
         };
@@ -227,7 +230,7 @@ impl Service {
             (false, true, None) => return refuse("partition", "is required for an encoded batch"),
             (false, true, Some(partition)) => {
                 let batches = vec![(partition, request.batch.clone())];
-                return Ok(Spread { batches, places: Vec::new() });
+                return Ok(PartitionedBatches { batches, record_partitions: Vec::new() });
             }
             (true, false, _) => {}
         }
@@ -241,24 +244,24 @@ impl Service {
         let config = TopicConfig::read(&topic.config);
         let codec = config.compression.unwrap_or_else(|| Compression::from(compression));
         let now_ms = self.clock.wall_ms();
-        let place = |record: &v1::Record| match (request.partition, &record.key) {
+        let partition_of = |record: &v1::Record| match (request.partition, &record.key) {
             (Some(partition), _) => partition,
             (None, Some(key)) if count > 0 => partition_for_key(key, count),
             (None, _) => any,
         };
-        let places: Vec<u32> = request.records.iter().map(place).collect();
-        let mut spread: BTreeMap<u32, Vec<&v1::Record>> = BTreeMap::new();
-        for (partition, record) in places.iter().zip(&request.records) {
-            spread.entry(*partition).or_default().push(record);
+        let record_partitions: Vec<u32> = request.records.iter().map(partition_of).collect();
+        let mut by_partition: BTreeMap<u32, Vec<&v1::Record>> = BTreeMap::new();
+        for (partition, record) in record_partitions.iter().zip(&request.records) {
+            by_partition.entry(*partition).or_default().push(record);
         }
-        let batches = spread.into_iter().map(|(partition, records)| {
+        let batches = by_partition.into_iter().map(|(partition, records)| {
             let mut builder = BatchBuilder::new(codec);
             builder.set_limits(batch_limits(&config));
             records.into_iter().try_for_each(|record| record.push_to(&mut builder, now_ms))?;
             Ok((partition, builder.build()?))
         });
         let batches: Result<_, BrokerError> = batches.collect();
-        Ok(Spread { batches: batches?, places })
+        Ok(PartitionedBatches { batches: batches?, record_partitions })
     }
 }
 

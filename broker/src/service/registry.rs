@@ -79,12 +79,12 @@ impl Service {
         // A watcher holds only the last state sent to it, however slowly it reads: the next message
         // is computed only when the stream is polled.
         let state = (self.node.watch_shared_view(), None::<Arc<ServiceInstances>>);
-        let changes = stream::unfold(state, move |(mut views, told)| {
+        let changes = stream::unfold(state, move |(mut views, sent)| {
             let service = service.clone();
             async move {
                 loop {
                     let now = views.borrow_and_update().registry.service(&service);
-                    if let Some(message) = changes_since(told.as_deref(), &now) {
+                    if let Some(message) = changes_since(sent.as_deref(), &now) {
                         return Some((message, (views, Some(now))));
                     }
                     views.changed().await.ok()?;
@@ -124,22 +124,22 @@ fn instance(lease: &Lease) -> v1::ServiceInstance {
 /// Returns the update for a watcher given the state that it last received, or `None` if nothing has
 /// changed.
 fn changes_since(
-    told: Option<&ServiceInstances>,
+    sent: Option<&ServiceInstances>,
     now: &ServiceInstances,
 ) -> Option<v1::RegistryServiceWatchResponse> {
-    if told.is_some_and(|told| std::ptr::eq(told, now)) {
+    if sent.is_some_and(|sent| std::ptr::eq(sent, now)) {
         return None;
     }
     let none = ServiceInstances::new();
-    let before = told.unwrap_or(&none);
+    let before = sent.unwrap_or(&none);
     let is_known = |lease: &&Lease| {
         before.get(&lease.instance.id).is_some_and(|known| known.instance == lease.instance)
     };
     let instances: Vec<_> = now.values().filter(|lease| !is_known(lease)).map(instance).collect();
     let gone_ids: Vec<_> = before.keys().filter(|id| !now.contains_key(*id)).cloned().collect();
-    let is_whole = told.is_none();
-    let is_news = is_whole || !instances.is_empty() || !gone_ids.is_empty();
-    is_news.then_some(v1::RegistryServiceWatchResponse { is_whole, instances, gone_ids })
+    let is_whole = sent.is_none();
+    let has_changes = is_whole || !instances.is_empty() || !gone_ids.is_empty();
+    has_changes.then_some(v1::RegistryServiceWatchResponse { is_whole, instances, gone_ids })
 }
 
 #[cfg(test)]
@@ -157,11 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_is_told_everything_first_and_then_what_is_new_to_it() {
+    fn watcher_receives_a_full_list_and_then_changes() {
         let first = ServiceInstances::from([lease("a", "h1", 1), lease("b", "h2", 2)]);
-        let told = changes_since(None, &first).unwrap();
-        assert!(told.is_whole && told.gone_ids.is_empty());
-        assert_eq!(told.instances.len(), 2);
+        let sent = changes_since(None, &first).unwrap();
+        assert!(sent.is_whole && sent.gone_ids.is_empty());
+        assert_eq!(sent.instances.len(), 2);
         // An empty list is sent too.
         assert!(changes_since(None, &ServiceInstances::new()).unwrap().is_whole);
         // A new lease for the same instance is not a change.
@@ -169,10 +169,10 @@ mod tests {
         assert_eq!(changes_since(Some(&first), &again), None);
         // A removal, an addition and a new address arrive in one message.
         let next = ServiceInstances::from([lease("b", "h9", 9), lease("c", "h3", 10)]);
-        let told = changes_since(Some(&first), &next).unwrap();
-        assert!(!told.is_whole);
-        assert_eq!(told.gone_ids, ["a"]);
-        let ids: Vec<_> = told.instances.iter().map(|it| it.id.as_str()).collect();
+        let sent = changes_since(Some(&first), &next).unwrap();
+        assert!(!sent.is_whole);
+        assert_eq!(sent.gone_ids, ["a"]);
+        let ids: Vec<_> = sent.instances.iter().map(|it| it.id.as_str()).collect();
         assert_eq!(ids, ["b", "c"]);
     }
 }

@@ -12,7 +12,7 @@ use highwater_proto::v1;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use v1::serve_response::Message as Told;
+use v1::serve_response::Message as ServeMessage;
 
 use crate::error::BrokerError;
 use crate::sorting::sort_by_key;
@@ -20,10 +20,10 @@ use crate::sorting::sort_by_key;
 /// Maximum size of a request or reply, including headers.
 const BYTES_MAX: usize = 1 << 20;
 /// Allowance above [`BYTES_MAX`] for the enclosing message.
-const ROUND_IT: usize = 4 << 10;
+const OVERHEAD_BYTES: usize = 4 << 10;
 
 /// An instance's reply, or why it was rejected.
-type Said = Result<v1::Answer, BrokerError>;
+type ReplyResult = Result<v1::Answer, BrokerError>;
 
 /// The instances with a stream to this node, by service.
 #[derive(Debug, Default)]
@@ -40,32 +40,32 @@ struct Responder {
     id: String,
     room: Arc<Semaphore>,
     /// Bounded by the instance's capacity: at most one request and one withdrawal per slot.
-    told: mpsc::UnboundedSender<ForResponder>,
+    outbox: mpsc::UnboundedSender<ForResponder>,
     questions: AtomicU64,
 }
 
 /// A message for an instance's stream.
 #[derive(Debug)]
 enum ForResponder {
-    Question(v1::Question, Open),
+    Question(v1::Question, InFlightRequest),
     Withdrawn(u64),
 }
 
 /// A request that an instance has not yet replied to.
 #[derive(Debug)]
-struct Open {
-    answer: oneshot::Sender<Said>,
-    _room: Room,
+struct InFlightRequest {
+    answer: oneshot::Sender<ReplyResult>,
+    _room: Capacity,
 }
 
 /// Capacity for one request. Dropping it wakes a waiting request.
 #[derive(Debug)]
-struct Room {
+struct Capacity {
     permit: Option<OwnedSemaphorePermit>,
     freed: Arc<Notify>,
 }
 
-impl Drop for Room {
+impl Drop for Capacity {
     fn drop(&mut self) {
         // Release the permit first, because the woken request tries to take it immediately.
         drop(self.permit.take());
@@ -85,14 +85,14 @@ pub(super) enum Given {
 impl Responders {
     /// Adds an instance, replacing any with the same ID.
     pub(super) fn enter(self: &Arc<Self>, service: &str, id: &str, questions_max: usize) -> Line {
-        let (told, inbox) = mpsc::unbounded_channel();
+        let (outbox, inbox) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(questions_max));
         let questions = AtomicU64::new(1);
-        let responder = Arc::new(Responder { id: id.to_owned(), room, told, questions });
+        let responder = Arc::new(Responder { id: id.to_owned(), room, outbox, questions });
         let mut services = self.services.lock();
-        let there = services.entry(service.to_owned()).or_default();
-        there.retain(|it| it.id != id);
-        there.push(Arc::clone(&responder));
+        let instances = services.entry(service.to_owned()).or_default();
+        instances.retain(|it| it.id != id);
+        instances.push(Arc::clone(&responder));
         drop(services);
         self.freed(service).notify_waiters();
         Line {
@@ -116,19 +116,19 @@ impl Responders {
     }
 
     /// Dispatches a request to the local instance with the most free capacity.
-    pub(super) fn give(&self, question: &v1::AskRequest, left: Duration) -> Given {
-        let there = self.services.lock().get(&question.service).cloned().unwrap_or_default();
-        if there.is_empty() {
+    pub(super) fn give(&self, question: &v1::AskRequest, time_left: Duration) -> Given {
+        let instances = self.services.lock().get(&question.service).cloned().unwrap_or_default();
+        if instances.is_empty() {
             return Given::Nobody;
         }
         let freed = self.freed(&question.service);
-        let mut by_room = there;
+        let mut by_room = instances;
         // Capacity changes concurrently, so a sort that read it at each comparison could panic.
         sort_by_key(&mut by_room, |it| std::cmp::Reverse(it.room.available_permits()));
         for responder in by_room {
             let Ok(permit) = Arc::clone(&responder.room).try_acquire_owned() else { continue };
-            let room = Room { permit: Some(permit), freed: Arc::clone(&freed) };
-            if let Some(pending) = responder.take(question, left, room) {
+            let room = Capacity { permit: Some(permit), freed: Arc::clone(&freed) };
+            if let Some(pending) = responder.take(question, time_left, room) {
                 return Given::To(pending);
             }
         }
@@ -141,7 +141,7 @@ impl Responders {
         &self,
         id: &str,
         question: &v1::AskRequest,
-        left: impl Fn() -> Duration,
+        time_left: impl Fn() -> Duration,
     ) -> Option<Pending> {
         let responder = {
             let services = self.services.lock();
@@ -150,7 +150,7 @@ impl Responders {
         let freed = self.freed(&question.service);
         // The semaphore is closed when the instance leaves.
         let permit = Arc::clone(&responder.room).acquire_owned().await.ok()?;
-        responder.take(question, left(), Room { permit: Some(permit), freed })
+        responder.take(question, time_left(), Capacity { permit: Some(permit), freed })
     }
 
     /// Returns the IDs of a service's local instances.
@@ -162,9 +162,9 @@ impl Responders {
     fn leave(&self, service: &str, gone: &Arc<Responder>) {
         gone.room.close();
         let mut services = self.services.lock();
-        let Some(there) = services.get_mut(service) else { return };
-        there.retain(|it| !Arc::ptr_eq(it, gone));
-        if there.is_empty() {
+        let Some(instances) = services.get_mut(service) else { return };
+        instances.retain(|it| !Arc::ptr_eq(it, gone));
+        if instances.is_empty() {
             services.remove(service);
         }
         drop(services);
@@ -174,18 +174,18 @@ impl Responders {
 
 impl Responder {
     /// Queues a request for the instance. Returns `None` if its stream has just ended.
-    fn take(&self, asked: &v1::AskRequest, left: Duration, room: Room) -> Option<Pending> {
+    fn take(&self, asked: &v1::AskRequest, time_left: Duration, room: Capacity) -> Option<Pending> {
         let id = self.questions.fetch_add(1, Ordering::Relaxed);
         let question = v1::Question {
             id,
             value: asked.value.clone(),
             headers: asked.headers.clone(),
-            timeout_ms: millis(left),
+            timeout_ms: millis(time_left),
         };
-        let (answer, said) = oneshot::channel();
-        let open = Open { answer, _room: room };
-        self.told.send(ForResponder::Question(question, open)).ok()?;
-        Some(Pending { instance_id: self.id.clone(), id, said, told: self.told.clone() })
+        let (answer, received) = oneshot::channel();
+        let open = InFlightRequest { answer, _room: room };
+        self.outbox.send(ForResponder::Question(question, open)).ok()?;
+        Some(Pending { instance_id: self.id.clone(), id, received, outbox: self.outbox.clone() })
     }
 }
 
@@ -194,24 +194,24 @@ impl Responder {
 pub(super) struct Pending {
     instance_id: String,
     id: u64,
-    said: oneshot::Receiver<Said>,
-    told: mpsc::UnboundedSender<ForResponder>,
+    received: oneshot::Receiver<ReplyResult>,
+    outbox: mpsc::UnboundedSender<ForResponder>,
 }
 
 impl Pending {
     /// Waits for the reply. Returns `None` if the instance disconnected.
     pub(super) async fn answer(mut self) -> Option<Result<v1::AskResponse, BrokerError>> {
-        let said = (&mut self.said).await.ok()?;
+        let received = (&mut self.received).await.ok()?;
         let instance_id = self.instance_id.clone();
-        Some(said.map(|answer| v1::AskResponse { instance_id, answer: Some(answer) }))
+        Some(received.map(|answer| v1::AskResponse { instance_id, answer: Some(answer) }))
     }
 }
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        if !self.said.is_terminated() {
+        if !self.received.is_terminated() {
             // This fails only if the stream has ended.
-            _ = self.told.send(ForResponder::Withdrawn(self.id));
+            _ = self.outbox.send(ForResponder::Withdrawn(self.id));
         }
     }
 }
@@ -224,22 +224,22 @@ pub(crate) struct Line {
     service: String,
     responder: Arc<Responder>,
     inbox: mpsc::UnboundedReceiver<ForResponder>,
-    open: HashMap<u64, Open>,
+    open: HashMap<u64, InFlightRequest>,
 }
 
 impl Line {
     /// Returns the next message for the instance. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Told {
+    pub(crate) async fn next(&mut self) -> ServeMessage {
         loop {
             match self.inbox.recv().await {
                 Some(ForResponder::Question(question, open)) => {
                     self.open.insert(question.id, open);
-                    return Told::Question(question);
+                    return ServeMessage::Question(question);
                 }
                 // The instance may have replied in the meantime.
                 Some(ForResponder::Withdrawn(question_id)) => {
                     if self.open.contains_key(&question_id) {
-                        return Told::Withdrawn(v1::Withdrawn { question_id });
+                        return ServeMessage::Withdrawn(v1::Withdrawn { question_id });
                     }
                 }
                 // Unreachable: `self.responder` holds a sender.
@@ -249,15 +249,17 @@ impl Line {
     }
 
     /// Delivers a reply and frees its capacity, even if the client is no longer waiting.
-    pub(crate) fn answered(&mut self, said: v1::ServeAnswer) {
-        let Some(Open { answer, .. }) = self.open.remove(&said.question_id) else { return };
-        let said = said.answer.unwrap_or_default();
-        let size = said.encoded_len();
-        let said = match &said.outcome {
-            Some(_) => check_size("answer", size).map(|()| said),
+    pub(crate) fn answered(&mut self, received: v1::ServeAnswer) {
+        let Some(InFlightRequest { answer, .. }) = self.open.remove(&received.question_id) else {
+            return;
+        };
+        let received = received.answer.unwrap_or_default();
+        let size = received.encoded_len();
+        let received = match &received.outcome {
+            Some(_) => check_size("answer", size).map(|()| received),
             None => Err(BrokerError::Internal("the instance's answer is empty".to_owned())),
         };
-        _ = answer.send(said);
+        _ = answer.send(received);
     }
 
     /// Stops new requests from being dispatched to the instance.
@@ -284,7 +286,7 @@ pub(super) fn millis(time: Duration) -> u32 {
 
 /// Rejects an oversized request or reply.
 pub(super) fn check_size(what: &'static str, size: usize) -> Result<(), BrokerError> {
-    if size <= BYTES_MAX + ROUND_IT {
+    if size <= BYTES_MAX + OVERHEAD_BYTES {
         return Ok(());
     }
     let (bytes, bytes_max) = (size as u64, BYTES_MAX as u64);
@@ -316,80 +318,86 @@ mod tests {
         }
     }
 
-    fn told(line: &mut Line) -> Option<Told> {
-        line.next().now_or_never()
+    fn next_message(session: &mut Line) -> Option<ServeMessage> {
+        session.next().now_or_never()
     }
 
     #[test]
-    fn an_instance_gets_no_more_than_it_takes_and_its_answers_make_room() {
+    fn instance_is_limited_to_its_capacity_and_replies_free_it() {
         let responders = Arc::new(Responders::default());
         assert!(matches!(responders.give(&question("?"), LEFT), Given::Nobody));
-        let mut line = responders.enter("pricing", "a", 1);
+        let mut session = responders.enter("pricing", "a", 1);
         let first = given(&responders, "1");
         assert!(matches!(responders.give(&question("2"), LEFT), Given::AllBusy));
         let freed = responders.freed("pricing");
         let mut waits = Box::pin(freed.notified());
         assert!(waits.as_mut().now_or_never().is_none());
-        let Some(Told::Question(asked)) = told(&mut line) else { panic!("no question") };
+        let Some(ServeMessage::Question(asked)) = next_message(&mut session) else {
+            panic!("no question")
+        };
         assert_eq!((&asked.value[..], asked.timeout_ms), (&b"1"[..], 5_000));
-        line.answered(reply(asked.id, "7"));
+        session.answered(reply(asked.id, "7"));
         let answer = first.answer().now_or_never().unwrap().unwrap().unwrap();
         assert_eq!(answer.instance_id, "a");
         assert_eq!(answer.answer, reply(0, "7").answer);
         assert!(waits.now_or_never().is_some(), "the waiting request is woken");
-        assert!(told(&mut line).is_none() && line.is_done());
+        assert!(next_message(&mut session).is_none() && session.is_done());
         assert!(matches!(responders.give(&question("2"), LEFT), Given::To(_)));
     }
 
     #[test]
-    fn a_question_that_nobody_waits_for_is_withdrawn_and_keeps_its_room_until_it_is_answered() {
+    fn abandoned_request_is_withdrawn_and_holds_capacity_until_the_reply() {
         let responders = Arc::new(Responders::default());
-        let mut line = responders.enter("pricing", "a", 1);
+        let mut session = responders.enter("pricing", "a", 1);
         let first = given(&responders, "1");
-        let Some(Told::Question(asked)) = told(&mut line) else { panic!("no question") };
+        let Some(ServeMessage::Question(asked)) = next_message(&mut session) else {
+            panic!("no question")
+        };
         drop(first);
         let withdrawn = v1::Withdrawn { question_id: asked.id };
-        assert_eq!(told(&mut line), Some(Told::Withdrawn(withdrawn)));
+        assert_eq!(next_message(&mut session), Some(ServeMessage::Withdrawn(withdrawn)));
         assert!(matches!(responders.give(&question("2"), LEFT), Given::AllBusy));
-        line.answered(reply(asked.id, "late"));
+        session.answered(reply(asked.id, "late"));
         assert!(matches!(responders.give(&question("2"), LEFT), Given::To(_)));
     }
 
     #[test]
-    fn who_asked_an_instance_that_goes_away_hears_of_it() {
+    fn pending_requests_fail_when_the_instance_disconnects() {
         let responders = Arc::new(Responders::default());
-        let mut line = responders.enter("pricing", "a", 2);
-        let (taken, on_its_way) = (given(&responders, "1"), given(&responders, "2"));
-        assert!(told(&mut line).is_some());
-        drop(line);
+        let mut session = responders.enter("pricing", "a", 2);
+        let (taken, queued) = (given(&responders, "1"), given(&responders, "2"));
+        assert!(next_message(&mut session).is_some());
+        drop(session);
         assert!(taken.answer().now_or_never().unwrap().is_none());
-        assert!(on_its_way.answer().now_or_never().unwrap().is_none());
+        assert!(queued.answer().now_or_never().unwrap().is_none());
         assert!(matches!(responders.give(&question("3"), LEFT), Given::Nobody));
         assert_eq!(responders.ids("pricing"), [""; 0]);
     }
 
     #[test]
-    fn an_instance_that_comes_back_under_its_id_takes_its_own_place() {
+    fn reconnecting_instance_replaces_its_old_session() {
         let responders = Arc::new(Responders::default());
         let old = responders.enter("pricing", "a", 1);
         let mut new = responders.enter("pricing", "a", 1);
         drop(old);
         assert_eq!(responders.ids("pricing"), ["a"]);
         let asked = responders.give_to("a", &question("1"), || LEFT).now_or_never().unwrap();
-        assert!(asked.is_some() && told(&mut new).is_some());
+        assert!(asked.is_some() && next_message(&mut new).is_some());
         assert!(responders.give_to("b", &question("1"), || LEFT).now_or_never().unwrap().is_none());
     }
 
     #[test]
-    fn an_answer_that_is_too_large_is_an_error_that_says_so() {
+    fn oversized_reply_fails_with_too_large() {
         let responders = Arc::new(Responders::default());
-        let mut line = responders.enter("pricing", "a", 1);
+        let mut session = responders.enter("pricing", "a", 1);
         let asked = given(&responders, "1");
-        let Some(Told::Question(question)) = told(&mut line) else { panic!("no question") };
+        let Some(ServeMessage::Question(question)) = next_message(&mut session) else {
+            panic!("no question")
+        };
         let reply = v1::Reply { value: vec![7; 2 << 20].into(), headers: Vec::new() };
         let outcome = Some(v1::answer::Outcome::Reply(reply));
         let answer = Some(v1::Answer { outcome });
-        line.answered(v1::ServeAnswer { question_id: question.id, answer });
+        session.answered(v1::ServeAnswer { question_id: question.id, answer });
         let refused = asked.answer().now_or_never().unwrap().unwrap().unwrap_err();
         assert_eq!(refused.reason(), "TOO_LARGE");
     }

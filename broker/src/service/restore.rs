@@ -19,7 +19,7 @@ struct Restoring<'a> {
     handle: &'a PartitionHandle,
     /// The log end offset once all pending appends are written.
     end: u64,
-    under_way: Vec<AppendTicket>,
+    pending: Vec<AppendTicket>,
 }
 
 impl Service {
@@ -65,16 +65,16 @@ impl Service {
         let (batches, ends) =
             handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
         if to < ends {
-            return Err(refused("to", format!("the batches end at offset {ends}, after {to}")));
+            return Err(invalid("to", format!("the batches end at offset {ends}, after {to}")));
         }
         let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
         let _permit = in_flight.acquire(bytes).await;
-        let mut restoring = Restoring { handle: &handle, end, under_way: Vec::new() };
+        let mut restoring = Restoring { handle: &handle, end, pending: Vec::new() };
         let appended = restoring.append(batches, to);
-        let has_begun = !restoring.under_way.is_empty();
+        let has_begun = !restoring.pending.is_empty();
         restoring.written().await?;
         match appended {
-            Err(_) if has_begun => Err(in_part()),
+            Err(_) if has_begun => Err(partially_restored()),
             appended => appended.map(|()| v1::TopicServiceRestoreResponse {}),
         }
     }
@@ -83,14 +83,14 @@ impl Service {
 impl Restoring<'_> {
     fn append(&mut self, batches: Checked, to: u64) -> Result<(), BrokerError> {
         for (batch, header) in batches {
-            self.leave_out(header.base_offset.max(0).cast_unsigned())?;
+            self.skip_to(header.base_offset.max(0).cast_unsigned())?;
             self.push(batch, &header)?;
         }
-        self.leave_out(to)
+        self.skip_to(to)
     }
 
     /// Appends gap batches until the log ends at `to`.
-    fn leave_out(&mut self, to: u64) -> Result<(), BrokerError> {
+    fn skip_to(&mut self, to: u64) -> Result<(), BrokerError> {
         while self.end < to {
             let offsets = u32::try_from(to - self.end).unwrap_or(u32::MAX);
             let gap = batch::gap(offsets.min(i32::MAX.unsigned_abs()));
@@ -101,18 +101,18 @@ impl Restoring<'_> {
     }
 
     fn push(&mut self, batch: Bytes, header: &BatchHeader) -> Result<(), BrokerError> {
-        self.under_way.push(self.handle.append_at(batch, header, self.end)?);
+        self.pending.push(self.handle.append_at(batch, header, self.end)?);
         self.end += u64::from(header.offset_span());
         Ok(())
     }
 
     /// Waits for all pending appends. A partial success is reported as an unknown outcome.
     async fn written(self) -> Result<(), BrokerError> {
-        for (number, ticket) in self.under_way.into_iter().enumerate() {
+        for (number, ticket) in self.pending.into_iter().enumerate() {
             match ticket.await {
                 Ok(_) => {}
                 Err(error) if number == 0 => return Err(error),
-                Err(_) => return Err(in_part()),
+                Err(_) => return Err(partially_restored()),
             }
         }
         Ok(())
@@ -129,25 +129,27 @@ fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerEr
     for batch in batches {
         let (batch, header) = batch::take_back(batch, &limits)?;
         let begin = u64::try_from(header.base_offset).ok().filter(|begin| *begin >= end);
-        let behind = begin.and_then(|begin| begin.checked_add(u64::from(header.offset_span())));
-        end = behind.filter(|end| i64::try_from(*end).is_ok()).ok_or(BatchError::InvalidField {
-            field: "base offset",
-            value: header.base_offset,
-            problem: "it overlaps the preceding records or is out of range",
-        })?;
+        let batch_end = begin.and_then(|begin| begin.checked_add(u64::from(header.offset_span())));
+        end = batch_end.filter(|end| i64::try_from(*end).is_ok()).ok_or(
+            BatchError::InvalidField {
+                field: "base offset",
+                value: header.base_offset,
+                problem: "it overlaps the preceding records or is out of range",
+            },
+        )?;
         checked.push((batch, header));
     }
     Ok((checked, end))
 }
 
-fn in_part() -> BrokerError {
+fn partially_restored() -> BrokerError {
     BrokerError::OutcomeUnknown { why: "only some of the batches were restored" }
 }
 
 fn offset(field: &str, value: i64) -> Result<u64, BrokerError> {
-    u64::try_from(value).map_err(|_| refused(field, format!("{value} is not a valid offset")))
+    u64::try_from(value).map_err(|_| invalid(field, format!("{value} is not a valid offset")))
 }
 
-fn refused(field: &str, why: String) -> BrokerError {
+fn invalid(field: &str, why: String) -> BrokerError {
     BrokerError::InvalidArgument { field: field.to_owned(), why }
 }

@@ -133,14 +133,14 @@ impl Service {
         &self,
         principal: &Principal,
         cursor: &Cursor,
-        way: Way,
+        direction: Way,
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Page, CallError> {
         let topic = Resource::Topic(&cursor.topic);
         self.authorize(principal, Right::Consume, topic)?;
         let Some(rate) = self.rate(principal, Limit::ConsumeBytes) else {
-            return self.read_page(cursor, way, bounds, matches, None).await;
+            return self.read_page(cursor, direction, bounds, matches, None).await;
         };
         // Under a large quota a search may read more than a page holds.
         let credit = self.read_credit(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
@@ -151,7 +151,7 @@ impl Service {
             meter.count(record, is_match);
             is_match
         };
-        let page = self.read_page(cursor, way, bounds, &counted, Some(&meter)).await?;
+        let page = self.read_page(cursor, direction, bounds, &counted, Some(&meter)).await?;
         let returned: u64 = page.records.iter().map(|(_, it)| it.encoded_len() as u64).sum();
         self.settle(credit, || returned + meter.rejected_bytes.into_inner());
         Ok(page)
@@ -160,14 +160,14 @@ impl Service {
     async fn read_page(
         &self,
         cursor: &Cursor,
-        way: Way,
+        direction: Way,
         bounds: PageBounds,
         matches: Filter<'_>,
         meter: Option<&Meter>,
     ) -> Result<Page, CallError> {
         let budget = &self.read_limits.pages;
         let mut cursor = cursor.clone();
-        let mut memory = match way {
+        let mut memory = match direction {
             Way::Onwards => {
                 self.add_new_partitions(&mut cursor)?;
                 Reservation::default()
@@ -176,7 +176,7 @@ impl Service {
             Way::Back => budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?,
         };
         loop {
-            match self.assemble(&cursor, way, bounds, matches, meter, memory).await? {
+            match self.assemble(&cursor, direction, bounds, matches, meter, memory).await? {
                 Assembled::Page(page) => return Ok(page),
                 Assembled::NeedsMemory(bytes) => {
                     memory = budget.reserve(&cursor.topic, bytes).await?
@@ -188,7 +188,7 @@ impl Service {
     async fn assemble(
         &self,
         cursor: &Cursor,
-        way: Way,
+        direction: Way,
         bounds: PageBounds,
         matches: Filter<'_>,
         meter: Option<&Meter>,
@@ -212,9 +212,9 @@ impl Service {
             }
             let mut steps = stream::iter(open)
                 .map(|(index, partition, from)| async move {
-                    let step = match way {
+                    let step = match direction {
                         Way::Onwards => {
-                            self.step_on(cursor, partition, from, bounds, matches).await
+                            self.step_forward(cursor, partition, from, bounds, matches).await
                         }
                         Way::Back => self.step_back(cursor, partition, from, bounds, matches).await,
                     };
@@ -226,7 +226,7 @@ impl Service {
                 let (lane, step) = (&mut lanes[index], step?);
                 looked_at += step.looked_at;
                 lost.extend(lane.take(step));
-                let bytes = self.fit(&cursor.topic, &mut lanes, way, bounds, &mut memory);
+                let bytes = self.fit(&cursor.topic, &mut lanes, direction, bounds, &mut memory);
                 if bytes > memory.bytes_max() {
                     return Ok(Assembled::NeedsMemory(bytes));
                 }
@@ -240,11 +240,14 @@ impl Service {
         }
         let quota = meter.and_then(|meter| usize::try_from(meter.bytes_max).ok());
         let bytes_max = quota.unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
-        let records = merge(&mut lanes, way, bounds.records_max, bytes_max);
+        let records = merge(&mut lanes, direction, bounds.records_max, bytes_max);
         let is_over = lanes.iter().all(|lane| lane.is_over && lane.found.is_empty());
         let mut cursor = cursor.clone();
         for lane in &lanes {
-            cursor.set(lane.partition, LogPosition { offset: lane.resumes_at(way), ..lane.next });
+            cursor.set(
+                lane.partition,
+                LogPosition { offset: lane.resumes_at(direction), ..lane.next },
+            );
         }
         Ok(Assembled::Page(Page { records, cursor, looked_at, lost, is_over, memory }))
     }
@@ -255,21 +258,21 @@ impl Service {
         &self,
         topic: &str,
         lanes: &mut [Lane],
-        way: Way,
+        direction: Way,
         bounds: PageBounds,
         memory: &mut Reservation,
     ) -> usize {
         let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.found_bytes).sum::<usize>();
         if bytes(lanes) > memory.bytes_max() {
-            trim(lanes, way, bounds.records_max, PAGE_BYTES_MAX);
+            trim(lanes, direction, bounds.records_max, PAGE_BYTES_MAX);
             if !self.read_limits.pages.try_cover(topic, memory, bytes(lanes)) {
-                trim(lanes, way, bounds.records_max, memory.bytes_max());
+                trim(lanes, direction, bounds.records_max, memory.bytes_max());
             }
         }
         bytes(lanes)
     }
 
-    async fn step_on(
+    async fn step_forward(
         &self,
         cursor: &Cursor,
         partition: u32,
@@ -359,8 +362,8 @@ impl Lane {
     }
 
     /// Where the next page begins: at the first record that is not on this one.
-    fn resumes_at(&self, way: Way) -> i64 {
-        match (self.found.front(), way) {
+    fn resumes_at(&self, direction: Way) -> i64 {
+        match (self.found.front(), direction) {
             (Some(left), Way::Onwards) => left.offset,
             (Some(left), Way::Back) => left.offset + 1,
             (None, _) => self.next.offset,
@@ -370,10 +373,10 @@ impl Lane {
 
 /// Drops the records that would not be on a page of this size, and closes their lanes. `lanes` is
 /// ordered by partition.
-fn trim(lanes: &mut [Lane], way: Way, records_max: usize, bytes_max: usize) {
-    let kept = merge(lanes, way, records_max, bytes_max);
+fn trim(lanes: &mut [Lane], direction: Way, records_max: usize, bytes_max: usize) {
+    let kept = merge(lanes, direction, records_max, bytes_max);
     for lane in lanes.iter_mut().filter(|lane| !lane.found.is_empty()) {
-        lane.next.offset = lane.resumes_at(way);
+        lane.next.offset = lane.resumes_at(direction);
         (lane.found, lane.found_bytes) = (VecDeque::new(), 0);
         (lane.is_over, lane.is_closed) = (false, true);
     }
@@ -388,7 +391,7 @@ fn trim(lanes: &mut [Lane], way: Way, records_max: usize, bytes_max: usize) {
 /// timestamps.
 fn merge(
     lanes: &mut [Lane],
-    way: Way,
+    direction: Way,
     records_max: usize,
     bytes_max: usize,
 ) -> Vec<(u32, v1::FetchedRecord)> {
@@ -396,7 +399,7 @@ fn merge(
     while merged.len() < records_max {
         let time = |lane: &&mut Lane| lane.found.front().map_or(0, |record| record.timestamp_ms);
         let waiting = lanes.iter_mut().filter(|lane| !lane.found.is_empty());
-        let first = match way {
+        let first = match direction {
             Way::Onwards => waiting.min_by_key(time),
             Way::Back => waiting.max_by_key(time),
         };
@@ -434,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_in_the_order_of_time_but_never_against_that_of_a_partition() {
+    fn page_is_ordered_by_time_but_keeps_partition_order() {
         // In partition 0 a publisher's clock was wrong.
         let mut lanes = [lane(0, &[(4, 50), (5, 10), (6, 60)]), lane(1, &[(0, 20), (1, 55)])];
         let merged = merge(&mut lanes, Way::Onwards, 4, PAGE_BYTES_MAX);
@@ -443,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_the_next_page_begins_before_the_last_record_shown() {
+    fn backward_scan_resumes_before_the_last_returned_record() {
         let mut lanes = [lane(0, &[(6, 60), (5, 10)]), lane(1, &[(1, 55), (0, 20)])];
         let merged = merge(&mut lanes, Way::Back, 2, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(0, 6), (1, 1)]);

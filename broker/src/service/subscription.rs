@@ -23,7 +23,7 @@ use super::accounts::Limit;
 use super::credit::Credits;
 use super::decode::{Acquired, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
-use super::nearest::{LOOK_PAUSE, MISSES_MAX};
+use super::nearest::{MISSES_MAX, REPLICA_CHECK_INTERVAL};
 use super::throttle::Credit;
 use super::{FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
@@ -36,7 +36,7 @@ use crate::replica::{PartitionHandle, Source};
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 
 /// Partitions whose positions are resolved concurrently when a stream starts.
-const OPENED_AT_ONCE: usize = 64;
+const OPEN_CONCURRENCY: usize = 64;
 
 /// A stream that sent nothing during this interval sends a heartbeat, so silence lasts less than
 /// two intervals. A consumer needs slightly longer than that to detect a stalled leader.
@@ -47,7 +47,7 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const READS_BEHIND: u32 = 4;
 
 /// Identifies a cursor within its stream. Every seek assigns a new ID.
-type Turn = u64;
+type CursorId = u64;
 
 /// Whether the client can be redirected to a node. Only the protocol layer knows the addresses.
 type CanReach = Box<dyn Fn(NodeId) -> bool + Send>;
@@ -127,10 +127,10 @@ impl Drop for Cursor {
 }
 
 /// A finished wait: the cursor, and whether it has data to read.
-type Waited = (Turn, Result<Result<(), BrokerError>, Aborted>);
+type Waited = (CursorId, Result<Result<(), BrokerError>, Aborted>);
 
 /// A read that runs as a task, and the cursor that it is for.
-type PendingRead = (Turn, AbortOnDropHandle<Result<Chunk, BrokerError>>);
+type PendingRead = (CursorId, AbortOnDropHandle<Result<Chunk, BrokerError>>);
 
 /// The cursors, credit and pending events of one Subscribe stream.
 ///
@@ -143,13 +143,13 @@ pub(crate) struct Subscription {
     events: VecDeque<Event>,
     views: watch::Receiver<Arc<SharedView>>,
     heartbeats: Interval,
-    looks: Interval,
+    replica_checks: Interval,
     format: v1::FetchFormat,
     credits: Credits,
-    cursors: HashMap<Turn, Cursor>,
-    turns: HashMap<(String, u32), Turn>,
-    next_turn: Turn,
-    ready: VecDeque<Turn>,
+    cursors: HashMap<CursorId, Cursor>,
+    cursor_ids: HashMap<(String, u32), CursorId>,
+    next_cursor_id: CursorId,
+    ready: VecDeque<CursorId>,
     waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
     /// A read of structured records that may wait for decompression or memory. As a task, it
     /// delays no heartbeat, and holds no slot while the client does not read.
@@ -157,7 +157,7 @@ pub(crate) struct Subscription {
     /// Whether a cursor was given a rack, so that there may be a better replica to read from.
     may_move: bool,
     /// The pending check of whether the followers read here are in sync.
-    looking: Option<BoxFuture<'static, Look>>,
+    sync_check: Option<BoxFuture<'static, SyncCheck>>,
     has_sent: bool,
     /// The wait for the caller's quota. Heartbeats continue meanwhile.
     awaiting_quota: Option<BoxFuture<'static, Option<Credit>>>,
@@ -166,8 +166,8 @@ pub(crate) struct Subscription {
 }
 
 /// The Raft groups that were checked, and those whose local replica is in sync.
-struct Look {
-    asked: BTreeSet<GroupId>,
+struct SyncCheck {
+    groups: BTreeSet<GroupId>,
     in_sync: BTreeSet<GroupId>,
 }
 
@@ -204,17 +204,17 @@ impl Subscription {
             can_reach,
             events: VecDeque::new(),
             heartbeats: every(HEARTBEAT),
-            looks: every(LOOK_PAUSE),
+            replica_checks: every(REPLICA_CHECK_INTERVAL),
             format: fetch::format(init.format)?,
             credits,
             cursors: HashMap::new(),
-            turns: HashMap::new(),
-            next_turn: 0,
+            cursor_ids: HashMap::new(),
+            next_cursor_id: 0,
             ready: VecDeque::new(),
             waiting: FuturesUnordered::new(),
             reading: None,
             may_move: false,
-            looking: None,
+            sync_check: None,
             has_sent: true,
             awaiting_quota: None,
             quota: None,
@@ -232,7 +232,7 @@ impl Subscription {
             let (service, caller) = (Arc::clone(&service), caller.clone());
             async move { Opened { cursor: open(&service, &caller, &wanted).await, wanted } }
         };
-        futures::stream::iter(partitions).map(open_one).buffered(OPENED_AT_ONCE).boxed()
+        futures::stream::iter(partitions).map(open_one).buffered(OPEN_CONCURRENCY).boxed()
     }
 
     /// Starts reading a partition, or seeks in it. An error in one partition does not end the
@@ -256,23 +256,23 @@ impl Subscription {
             log_start_offset: wire_offset(cursor.handle.log_start_offset()),
         };
         self.send(Event::Assigned(assigned));
-        let turn = self.next_turn;
-        self.next_turn += 1;
-        self.turns.insert((wanted.topic, wanted.partition), turn);
+        let cursor_id = self.next_cursor_id;
+        self.next_cursor_id += 1;
+        self.cursor_ids.insert((wanted.topic, wanted.partition), cursor_id);
         self.may_move |= cursor.source == Source::Replica || !cursor.rack.is_empty();
-        self.cursors.insert(turn, cursor);
-        if self.send_nearer(turn) {
+        self.cursors.insert(cursor_id, cursor);
+        if self.redirect_to_nearest(cursor_id) {
             return;
         }
         // Wait even if data is available: the wait also checks that the offset is in range.
-        self.wait(turn);
+        self.wait(cursor_id);
     }
 
     /// Fails if adding this partition would exceed the stream's limit.
     pub(crate) fn check_room(&self, wanted: &v1::SubscribePartition) -> Result<(), BrokerError> {
-        let is_new = !self.turns.contains_key(&(wanted.topic.clone(), wanted.partition));
+        let is_new = !self.cursor_ids.contains_key(&(wanted.topic.clone(), wanted.partition));
         let partitions_max = self.service.config.limits.subscribe_partitions as usize;
-        if is_new && self.turns.len() >= partitions_max {
+        if is_new && self.cursor_ids.len() >= partitions_max {
             let what = "partitions of one stream";
             return Err(BrokerError::Overloaded { what, limit: partitions_max.to_string() });
         }
@@ -285,8 +285,8 @@ impl Subscription {
 
     /// Stops reading a partition, without an event.
     pub(crate) fn stop(&mut self, topic: String, partition: u32) {
-        if let Some(turn) = self.turns.remove(&(topic, partition)) {
-            self.cursors.remove(&turn);
+        if let Some(cursor_id) = self.cursor_ids.remove(&(topic, partition)) {
+            self.cursors.remove(&cursor_id);
         }
     }
 
@@ -313,20 +313,20 @@ impl Subscription {
         tokio::select! {
             biased;
             _ = self.heartbeats.tick() => self.beat(),
-            _ = self.looks.tick(), if self.may_move => self.look(),
-            look = answer(&mut self.looking) => self.looked(look),
+            _ = self.replica_checks.tick(), if self.may_move => self.check_replicas(),
+            check = wait_if_some(&mut self.sync_check) => self.finish_sync_check(check),
             Ok(()) = self.views.changed() => {
                 let view = self.views.borrow_and_update().clone();
                 self.drop_deleted(&view);
             }
-            Some((turn, outcome)) = self.waiting.next(), if !self.waiting.is_empty() => {
-                self.waited(turn, outcome);
+            Some((cursor_id, outcome)) = self.waiting.next(), if !self.waiting.is_empty() => {
+                self.waited(cursor_id, outcome);
             }
-            (turn, outcome) = finished(&mut self.reading) => {
+            (cursor_id, outcome) = finished(&mut self.reading) => {
                 self.reading = None;
-                self.read_done(turn, outcome);
+                self.read_done(cursor_id, outcome);
             }
-            quota = answer(&mut self.awaiting_quota) => {
+            quota = wait_if_some(&mut self.awaiting_quota) => {
                 (self.awaiting_quota, self.quota) = (None, quota);
             }
             () = std::future::ready(()), if may_send => return Due::Read,
@@ -361,21 +361,21 @@ impl Subscription {
     }
 
     /// Waits until a cursor has something to read.
-    fn wait(&mut self, turn: Turn) {
-        let Some(cursor) = self.cursors.get_mut(&turn) else { return };
+    fn wait(&mut self, cursor_id: CursorId) {
+        let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
         let (handle, offset) = (cursor.handle.clone(), cursor.next_offset);
         let (abort, registration) = AbortHandle::new_pair();
         cursor.wait = Some(abort);
         let source = cursor.source;
         let readable = async move { handle.wait_readable(offset, source).await };
-        let wait = Abortable::new(readable, registration).map(move |outcome| (turn, outcome));
+        let wait = Abortable::new(readable, registration).map(move |outcome| (cursor_id, outcome));
         self.waiting.push(wait.boxed());
     }
 
-    fn waited(&mut self, turn: Turn, outcome: Result<Result<(), BrokerError>, Aborted>) {
+    fn waited(&mut self, cursor_id: CursorId, outcome: Result<Result<(), BrokerError>, Aborted>) {
         match outcome {
-            Ok(Ok(())) if self.cursors.contains_key(&turn) => self.ready.push_back(turn),
-            Ok(Err(error)) => self.end(turn, error.into()),
+            Ok(Ok(())) if self.cursors.contains_key(&cursor_id) => self.ready.push_back(cursor_id),
+            Ok(Err(error)) => self.end(cursor_id, error.into()),
             Ok(Ok(())) | Err(Aborted) => {}
         }
     }
@@ -390,8 +390,8 @@ impl Subscription {
             self.awaiting_quota = Some(credit.boxed());
             return;
         }
-        let Some(turn) = self.ready.pop_front() else { return };
-        let Some(cursor) = self.cursors.get(&turn) else { return };
+        let Some(cursor_id) = self.ready.pop_front() else { return };
+        let Some(cursor) = self.cursors.get(&cursor_id) else { return };
         let bounds = ReadBounds {
             bytes_max: self.quota.as_ref().map_or(bytes_max, |quota| quota.cap(bytes_max)),
             records_max: self.credits.records_to_read(),
@@ -399,7 +399,7 @@ impl Subscription {
         let name = &cursor.topic.name;
         let allowed = self.service.authorize(&self.caller, Right::Consume, Resource::Topic(name));
         if let Err(error) = allowed.and_then(|()| self.service.check(FaultPoint::Read, name)) {
-            return self.end(turn, error.into());
+            return self.end(cursor_id, error.into());
         }
         let read = Read {
             limits: Arc::clone(&self.service.read_limits),
@@ -413,29 +413,29 @@ impl Subscription {
         // Recent data is in memory, so it is read on this thread.
         if cursor.reads_behind < READS_BEHIND {
             match read.attempt(Acquired::default()) {
-                Ok(Attempt::Done(chunk)) => return self.read_done(turn, Ok(chunk)),
-                Err(error) => return self.read_done(turn, Err(error)),
+                Ok(Attempt::Done(chunk)) => return self.read_done(cursor_id, Ok(chunk)),
+                Err(error) => return self.read_done(cursor_id, Err(error)),
                 Ok(Attempt::NeedsParts(..) | Attempt::NeedsMemory(_)) => {}
             }
         }
         if self.format == v1::FetchFormat::Batches {
             let outcome = read.run(&self.service.tasks).await;
-            return self.read_done(turn, outcome);
+            return self.read_done(cursor_id, outcome);
         }
         let tasks = self.service.tasks.clone();
         let task = self.service.tasks.spawn(async move { read.run(&tasks).await });
-        self.reading = Some((turn, AbortOnDropHandle::new(task)));
+        self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
     }
 
     /// Sends what a cursor has read, and queues the cursor again.
-    fn read_done(&mut self, turn: Turn, outcome: Result<Chunk, BrokerError>) {
+    fn read_done(&mut self, cursor_id: CursorId, outcome: Result<Chunk, BrokerError>) {
         let quota = self.quota.take();
-        let Some(cursor) = self.cursors.get(&turn) else { return };
+        let Some(cursor) = self.cursors.get(&cursor_id) else { return };
         let mut chunk = match outcome {
             Ok(chunk) => chunk,
             // No memory became free. The stream's other partitions get a turn before the retry.
-            Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(turn),
-            Err(error) => return self.end(turn, error.into()),
+            Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(cursor_id),
+            Err(error) => return self.end(cursor_id, error.into()),
         };
         if let Some(quota) = quota {
             if let Some(bytes_max) = quota.amount() {
@@ -444,26 +444,26 @@ impl Subscription {
             let throttle = self.service.settle(quota, || chunk.bytes);
             if !throttle.hold_time().is_zero() && chunk.memory.is_empty() {
                 let task = self.service.tasks.spawn(throttle.hold().map(|_| Ok(chunk)));
-                self.reading = Some((turn, AbortOnDropHandle::new(task)));
+                self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
                 return;
             }
         }
         let high_watermark = cursor.handle.high_watermark();
         if chunk.next_offset > cursor.next_offset {
-            self.push_chunk(turn, chunk, high_watermark);
+            self.push_chunk(cursor_id, chunk, high_watermark);
         }
-        let Some(cursor) = self.cursors.get_mut(&turn) else { return };
+        let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
         let has_more = cursor.next_offset < high_watermark;
         cursor.reads_behind = if has_more { cursor.reads_behind.saturating_add(1) } else { 0 };
         if has_more {
-            self.ready.push_back(turn);
+            self.ready.push_back(cursor_id);
         } else {
-            self.wait(turn);
+            self.wait(cursor_id);
         }
     }
 
-    fn push_chunk(&mut self, turn: Turn, chunk: Chunk, high_watermark: u64) {
-        let Some(cursor) = self.cursors.get_mut(&turn) else { return };
+    fn push_chunk(&mut self, cursor_id: CursorId, chunk: Chunk, high_watermark: u64) {
+        let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
         cursor.next_offset = chunk.next_offset;
         let batch = v1::FetchedBatch {
             topic: cursor.topic.name.clone(),
@@ -486,55 +486,59 @@ impl Subscription {
     }
 
     /// Redirects the client to an eligible replica in its rack. Returns whether it did.
-    fn send_nearer(&mut self, turn: Turn) -> bool {
-        let Some(cursor) = self.cursors.get(&turn) else { return false };
+    fn redirect_to_nearest(&mut self, cursor_id: CursorId) -> bool {
+        let Some(cursor) = self.cursors.get(&cursor_id) else { return false };
         let nearest = self.service.nearest_node(&cursor.handle, cursor.partition, &cursor.rack);
         let Some(node) = nearest.filter(|node| (self.can_reach)(*node)) else { return false };
-        self.end(turn, End::ToReplica(node));
+        self.end(cursor_id, End::ToReplica(node));
         true
     }
 
     /// Redirects to nearer replicas, and starts a check that the local replicas are still in sync.
-    fn look(&mut self) {
+    fn check_replicas(&mut self) {
         let is_far = |cursor: &Cursor| cursor.source == Source::Leader && !cursor.rack.is_empty();
-        let far = self.cursors.iter().filter(|(_, cursor)| is_far(cursor)).map(|(turn, _)| *turn);
-        for turn in far.collect::<Vec<Turn>>() {
-            self.send_nearer(turn);
+        let far = self
+            .cursors
+            .iter()
+            .filter(|(_, cursor)| is_far(cursor))
+            .map(|(cursor_id, _)| *cursor_id);
+        for cursor_id in far.collect::<Vec<CursorId>>() {
+            self.redirect_to_nearest(cursor_id);
         }
         let here = self.cursors.values().filter(|cursor| cursor.source == Source::Replica);
-        let asked: BTreeSet<GroupId> = here.map(|cursor| cursor.handle.group()).collect();
-        if asked.is_empty() {
+        let groups: BTreeSet<GroupId> = here.map(|cursor| cursor.handle.group()).collect();
+        if groups.is_empty() {
             return;
         }
         // Clients give up on a silent follower sooner than on a leader, because they can read
         // elsewhere.
         self.send(Event::Heartbeat);
-        if self.looking.is_none() {
+        if self.sync_check.is_none() {
             let service = Arc::clone(&self.service);
-            let look = async move {
-                let in_sync = service.in_sync_here(asked.clone()).await;
-                Look { asked, in_sync }
+            let check = async move {
+                let in_sync = service.in_sync_here(groups.clone()).await;
+                SyncCheck { groups, in_sync }
             };
-            self.looking = Some(look.boxed());
+            self.sync_check = Some(check.boxed());
         }
     }
 
     /// Redirects cursors to the leader if their replica has fallen out of sync.
-    fn looked(&mut self, look: Look) {
-        self.looking = None;
+    fn finish_sync_check(&mut self, check: SyncCheck) {
+        self.sync_check = None;
         let mut behind = Vec::new();
-        for (turn, cursor) in &mut self.cursors {
+        for (cursor_id, cursor) in &mut self.cursors {
             let group = cursor.handle.group();
-            if cursor.source != Source::Replica || !look.asked.contains(&group) {
+            if cursor.source != Source::Replica || !check.groups.contains(&group) {
                 continue;
             }
-            cursor.misses = if look.in_sync.contains(&group) { 0 } else { cursor.misses + 1 };
+            cursor.misses = if check.in_sync.contains(&group) { 0 } else { cursor.misses + 1 };
             if cursor.misses >= MISSES_MAX {
-                behind.push((*turn, self.service.node.leader_of(group)));
+                behind.push((*cursor_id, self.service.node.leader_of(group)));
             }
         }
-        for (turn, leader) in behind {
-            self.end(turn, End::ToLeader(leader));
+        for (cursor_id, leader) in behind {
+            self.end(cursor_id, End::ToLeader(leader));
         }
     }
 
@@ -547,28 +551,28 @@ impl Subscription {
         let is_gone = |cursor: &Cursor| {
             view.topics.get(&cursor.topic.name).is_none_or(|topic| topic.id != cursor.topic.id)
         };
-        let gone: Vec<(Turn, String)> = self
+        let gone: Vec<(CursorId, String)> = self
             .cursors
             .iter()
             .filter(|(_, cursor)| is_gone(cursor))
-            .map(|(turn, cursor)| (*turn, cursor.topic.name.clone()))
+            .map(|(cursor_id, cursor)| (*cursor_id, cursor.topic.name.clone()))
             .collect();
-        for (turn, topic) in gone {
-            self.end(turn, End::Failed(BrokerError::UnknownTopic { topic }));
+        for (cursor_id, topic) in gone {
+            self.end(cursor_id, End::Failed(BrokerError::UnknownTopic { topic }));
         }
     }
 
     /// Removes a cursor and notifies the client.
-    fn end(&mut self, turn: Turn, why: End) {
-        let Some(cursor) = self.cursors.remove(&turn) else { return };
+    fn end(&mut self, cursor_id: CursorId, why: End) {
+        let Some(cursor) = self.cursors.remove(&cursor_id) else { return };
         let place = (cursor.topic.name.clone(), cursor.partition);
-        self.turns.remove(&place);
+        self.cursor_ids.remove(&place);
         self.send(Event::Ended { topic: place.0, partition: place.1, why });
     }
 
     fn end_all(&mut self, why: fn() -> End) {
-        for turn in std::mem::take(&mut self.turns).into_values() {
-            self.end(turn, why());
+        for cursor_id in std::mem::take(&mut self.cursor_ids).into_values() {
+            self.end(cursor_id, why());
         }
     }
 }
@@ -615,16 +619,16 @@ async fn open(
 }
 
 /// Waits for the pending read; forever if there is none.
-async fn finished(reading: &mut Option<PendingRead>) -> (Turn, Result<Chunk, BrokerError>) {
-    let Some((turn, task)) = reading else { return std::future::pending().await };
+async fn finished(reading: &mut Option<PendingRead>) -> (CursorId, Result<Chunk, BrokerError>) {
+    let Some((cursor_id, task)) = reading else { return std::future::pending().await };
     let failed = |error| Err(BrokerError::Internal(format!("reading a partition failed: {error}")));
-    (*turn, task.await.unwrap_or_else(failed))
+    (*cursor_id, task.await.unwrap_or_else(failed))
 }
 
 /// Awaits the future, or waits forever if there is none.
-async fn answer<T>(asked: &mut Option<BoxFuture<'static, T>>) -> T {
-    match asked {
-        Some(asked) => asked.await,
+async fn wait_if_some<T>(pending: &mut Option<BoxFuture<'static, T>>) -> T {
+    match pending {
+        Some(pending) => pending.await,
         None => std::future::pending().await,
     }
 }

@@ -31,20 +31,20 @@ const UNCHECKED: &[(&str, &[&str])] = &[
             "identify_on",
             "identify_token",
             "identify_user",
-            "note_failed_login",
-            "note_tolerated_login",
-            "takes_secrets",
+            "audit_failed_login",
+            "audit_tolerated_login",
+            "accepts_secrets",
         ],
     ),
     (
         "they only reject or end a request",
         &[
-            "check",
+            "check_fault",
             "check_confirmed",
-            "check_proven",
+            "check_authenticated",
             "must_authenticate",
-            "proof_ended",
-            "take_seat",
+            "access_revoked",
+            "take_connection_slot",
         ],
     ),
     (
@@ -53,7 +53,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     ),
     (
         "they continue what a checked method began",
-        &["end_answering", "keep_announced", "wait_for_append"],
+        &["deregister_responder", "keep_registered", "wait_for_append"],
     ),
     (
         "`VisibleCluster` keeps the principal and filters each read",
@@ -155,7 +155,7 @@ fn violations(sources: &[File], unchecked: &[&str]) -> Vec<String> {
     let fields = service().flat_map(exposed_fields).filter(|field| !OPEN_FIELDS.contains(field));
     let mut problems: Vec<String> =
         fields.map(|field| format!("Service::{field} must be private to service/")).collect();
-    if handlers.contains("Principal::proved") {
+    if handlers.contains("Principal::authenticated") {
         problems.push("only service/ authenticates: a handler must not make a principal".into());
     }
     let mut unused: BTreeSet<&str> = unchecked.iter().copied().collect();
@@ -210,5 +210,8 @@ fn each_way_around_a_check_is_reported() {
     assert_eq!(problems(&method("read", principal, "self.node.read() // authorize(it)"), call), 1);
     assert_eq!(problems(&method("authorize", principal, ""), ""), 1);
     assert_eq!(problems("pub(crate) struct Service {\n    pub(crate) node: Node,\n}\n", ""), 1);
-    assert_eq!(problems(&checked, "service.read(&Principal::proved(name, Proof::Socket))"), 1);
+    assert_eq!(
+        problems(&checked, "service.read(&Principal::authenticated(name, Proof::Socket))"),
+        1
+    );
 }

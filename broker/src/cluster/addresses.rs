@@ -227,7 +227,7 @@ mod tests {
         };
         assert_eq!(book.introduce(&known, &moved, 0), Some((1, "new".to_owned())));
         book.tell(vec![node(1, 1, 5, "old")], 900);
-        assert_eq!(addresses(&book, &known), listed(&[(1, "new")]), "hearsay is no newer");
+        assert_eq!(addresses(&book, &known), listed(&[(1, "new")]), "a peer's report is not newer");
         let registered = metadata(901, &[node(1, 1, 6, "newest")]);
         assert_eq!(addresses(&book, &registered), listed(&[(1, "newest")]));
     }

@@ -62,7 +62,7 @@ fn admit_directory(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerErr
     Err(BrokerError::InvalidArgument {
         field: "hello".into(),
         why: format!(
-            "node {} comes with another data directory than the one it joined with; it is not that member any more",
+            "node {} has another data directory than the one it joined with, so it is no longer that member",
             hello.node_id
         ),
     })

@@ -82,7 +82,7 @@ impl Node {
         let forget = Command::ForgetTopics(ForgetTopics { topic_ids });
         match self.propose_metadata(command(forget)).await {
             Ok(_) => tracing::debug!(count, "the ids of topics deleted long ago are forgotten"),
-            Err(error) => tracing::debug!(%error, "deleted topics are not forgotten yet"),
+            Err(error) => tracing::debug!(%error, "cannot expire the tombstones of deleted topics"),
         }
     }
 

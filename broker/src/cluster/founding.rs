@@ -152,7 +152,7 @@ impl Founder {
             members.iter().find(|(_, answer)| answer.cluster_id != first.cluster_id)
         {
             return Round::Waiting(format!(
-                "the seeds belong to two clusters: {seed} to {}, {other} to {}. Name only those of the cluster that this node is to join",
+                "the seeds belong to two clusters: {seed} to {}, {other} to {}. List only seeds of the cluster that this node should join",
                 first.cluster_id, answer.cluster_id
             ));
         }
@@ -199,7 +199,7 @@ impl Founder {
                 Err(error) => error.to_string(),
             };
             return Err(format!(
-                "the node at seed {seed} says that others reach it at {advertised}, but {why}; set its 'listen.internal_advertise'"
+                "the node at seed {seed} advertises the address {advertised}, but {why}; set its 'listen.internal_advertise'"
             ));
         }
         Ok(())
@@ -239,7 +239,7 @@ impl Founder {
             Err(why) => return Round::Waiting(why),
         };
         if let Err(error) = self.promises.hold(founding.clone()) {
-            return Round::Waiting(format!("the promise cannot be written: {error}"));
+            return Round::Waiting(format!("cannot write the bootstrap promise: {error}"));
         }
         for seed in self.others(seats) {
             let request = PromiseFoundingRequest { founding: Some(founding.clone()) };
@@ -279,7 +279,7 @@ impl Founder {
             // completed without this node's knowledge.
             return Err(format!(
                 "this node has promised to found cluster {} with the one at {}, which its seeds do not name now. Write every node's address as \
-                 all others reach it; or begin with an empty data directory, if that cluster never came to be",
+                 all others reach it; or start with an empty data directory, if that cluster was never created",
                 begun.cluster_id, other.internal_address
             ));
         }

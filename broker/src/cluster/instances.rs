@@ -103,7 +103,7 @@ impl Node {
                 () = self.inner.cancel.cancelled() => return,
                 ended = tokio::time::timeout(END_TIMEOUT, self.end_leases(over)) => {
                     if let Ok(Err(error)) = ended {
-                        tracing::debug!(%error, "leases that are over were not ended; trying again");
+                        tracing::debug!(%error, "cannot remove expired leases; retrying");
                     }
                 }
             }

@@ -39,7 +39,7 @@ impl Node {
                     return match is_usable {
                         true => self.joined(joined).await,
                         false => {
-                            Err(format!("{member} let this node in, but its answer makes no sense"))
+                            Err(format!("{member} accepted the join, but its response is invalid"))
                         }
                     };
                 }
@@ -62,7 +62,7 @@ impl Node {
     async fn joined(&self, joined: JoinClusterResponse) -> Result<(), String> {
         let node = self.clone();
         let done = self.off_thread(move || node.become_joined(joined)).await;
-        done.map_err(|error| format!("the cluster lets this node in, but {error}"))
+        done.map_err(|error| format!("the cluster accepted the join, but {error}"))
     }
 
     fn become_joined(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
@@ -103,7 +103,7 @@ impl Node {
         let nodes = self.inner.addresses.nodes(&metadata);
         let joined = nodes.values().find(|node| node.incarnation == incarnation);
         let joined = joined.ok_or_else(|| BrokerError::NotReady {
-            why: "the node that joined is gone again".into(),
+            why: "the node was removed right after it joined".into(),
         })?;
         Ok(JoinClusterResponse {
             cluster_id: metadata.cluster_id.clone(),

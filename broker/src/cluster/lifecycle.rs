@@ -479,7 +479,7 @@ impl Node {
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
-        tracing::warn!(why, "this copy's starts still count");
+        tracing::warn!(why, "cannot reset the boot counter of this stale copy");
     }
 
     /// Fails the node because its data directory does not match the cluster.
@@ -594,7 +594,7 @@ impl Node {
     }
 
     fn fail(&self, why: String) {
-        tracing::error!(%why, "the node cannot go on");
+        tracing::error!(%why, "the node cannot continue");
         self.inner.fault.send_if_modified(|fault| match fault {
             Some(_) => false,
             None => {

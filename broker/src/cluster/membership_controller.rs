@@ -64,7 +64,7 @@ impl Node {
                 () = self.inner.cancel.cancelled() => return,
                 outcome = tokio::time::timeout(CHANGE_TIMEOUT, steps) => {
                     if let Ok(Err(error)) = outcome {
-                        tracing::debug!(%error, "looking after the nodes failed; trying again");
+                        tracing::debug!(%error, "a membership controller step failed; retrying");
                     }
                 }
             }
@@ -102,7 +102,7 @@ impl Node {
                 match self.propose_metadata(command(Command::RaiseFeatureLevel(raise))).await {
                     Ok(_) => tracing::info!(
                         level,
-                        "all nodes understand a higher feature level; the cluster uses it"
+                        "raised the cluster's feature level, which all nodes support"
                     ),
                     // The set of nodes has changed. The next pass includes the new ones.
                     Err(BrokerError::InvalidArgument { .. }) => {}
@@ -144,7 +144,7 @@ impl Node {
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
-                    "node {node_id} is alive and has its data, so that nothing may take its place. To give it an empty data directory \
+                    "node {node_id} is alive and has its data, so it cannot be replaced. To give it an empty data directory, \
                      stop it first"
                 ),
             });
@@ -219,7 +219,7 @@ impl Node {
         let new: Vec<String> = new.map(|(_, node)| node.to_string()).collect();
         match (is_reached, new.is_empty()) {
             (true, _) => None,
-            (false, true) => Some("the members of the metadata group change".to_owned()),
+            (false, true) => Some("the members of the metadata group are changing".to_owned()),
             (false, false) => {
                 let nodes = new.join(", ");
                 Some(format!("the metadata group gets a new replica on node {nodes}"))
@@ -286,7 +286,7 @@ fn moving_line(topic: &str, number: usize, partition: &PartitionView) -> String 
         [] => format!("{topic}/{number} goes from nodes {from} to nodes {to}"),
         all if all.iter().all(|(_, node)| was_there(node)) => {
             format!(
-                "{topic}/{number} gets a new replica in the place of its old one on node {}",
+                "{topic}/{number} gets a new replica in place of its old one on node {}",
                 list(all)
             )
         }

@@ -133,7 +133,7 @@ impl Metadata {
                 }
                 MetadataOutcome::default()
             }
-            None => refused("INVALID_ARGUMENT", "a command that this version does not know"),
+            None => refused("INVALID_ARGUMENT", "this version does not support the command"),
         }
     }
 
@@ -210,7 +210,8 @@ impl Metadata {
             return MetadataOutcome::default();
         }
         if had != has {
-            let message = format!("topic '{}' has {has} partitions by now; look again", add.name);
+            let message =
+                format!("topic '{}' has {has} partitions now; refresh and retry", add.name);
             return refused("STALE_PARTITIONS", &message);
         }
         if let Some(refusal) = self.over_limit(limits, 0, add.placements.len()) {
@@ -279,7 +280,7 @@ impl Metadata {
         if nodes.is_empty() || distinct.len() != nodes.len() {
             return refused(
                 "INVALID_ARGUMENT",
-                "the nodes of a partition are at least one, each once",
+                "a partition needs at least one node, and no node twice",
             );
         }
         if let Some(node) = nodes.iter().find(|node| !self.nodes.contains_key(node)) {
@@ -300,7 +301,7 @@ impl Metadata {
         if partition.reassignments != reassign.reassignments {
             return refused(
                 "STALE_REASSIGNMENT",
-                "the partition was reassigned by somebody else meanwhile; look again",
+                "the partition was reassigned concurrently; refresh and retry",
             );
         }
         let kept = |node: NodeId| match reassign.replace_node_ids.contains(&node) {
@@ -334,7 +335,7 @@ impl Metadata {
             return unknown_group(finish.group_id);
         };
         if partition.reassignments != finish.reassignments {
-            return refused("STALE_REASSIGNMENT", "the partition has another target by now");
+            return refused("STALE_REASSIGNMENT", "the partition's target has changed");
         }
         if partition.target.is_empty() {
             // A retry.

@@ -136,7 +136,7 @@ impl Node {
             (false, _) => self.behind(),
             (true, 0) => BrokerError::NotReady {
                 why: format!(
-                    "{error}, as far as this node knows; the metadata group has no leader that could say more"
+                    "{error}, as far as this node knows; the metadata group has no leader to confirm it"
                 ),
             },
             (true, _) => error,

@@ -63,7 +63,7 @@ impl Node {
                 Ok(true) => tokio::time::sleep(LOOK_PAUSE).await,
                 Ok(false) => return group,
                 Err(error) => {
-                    tracing::debug!(group, %error, "a step of a move failed; trying again");
+                    tracing::debug!(group, %error, "a reassignment step failed; retrying");
                     tokio::time::sleep(LOOK_PAUSE).await;
                 }
             }
@@ -226,7 +226,7 @@ impl Node {
         if alive <= nodes.len() / 2 {
             let dead: Vec<NodeId> = nodes.iter().copied().filter(is_dead).collect();
             return refuse(format!(
-                "node {} is unreachable: {alive} of {} replicas would be alive, which is no majority, and nothing could be published; \
+                "node {} is unreachable: {alive} of {} replicas would be alive, which is not a majority, and nothing could be published; \
                  name other nodes",
                 list(&dead),
                 nodes.len()

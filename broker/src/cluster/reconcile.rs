@@ -105,7 +105,7 @@ impl Node {
             self.inner.leadership.forget(group);
             self.inner.replicas.clear_out(group);
             if let Err(error) = self.engine().remove(group).await {
-                tracing::warn!(group, %error, "data could not be removed; trying again at the next change");
+                tracing::warn!(group, %error, "cannot remove data; retrying at the next metadata change");
                 last.is_unfinished = true;
             }
             self.inner.replicas.clear_out(group);
@@ -191,7 +191,7 @@ impl Node {
         let was_removed = older.is_some_and(|older| partition.removed.contains(&older));
         // This held when the replacement was accepted, but another node may have died since.
         if !was_removed && let Err(why) = self.check_without(group, &[]).await {
-            tracing::debug!(group, %why, "the older replica stays until the group can do without it");
+            tracing::debug!(group, %why, "keeping the superseded replica until the group has a quorum without it");
             return false;
         }
         self.inner.leadership.forget(group);
@@ -208,7 +208,7 @@ impl Node {
                 true
             }
             Err(error) => {
-                tracing::error!(group, %error, "an older replica cannot be moved away");
+                tracing::error!(group, %error, "cannot move a superseded replica aside");
                 false
             }
         }

@@ -79,7 +79,7 @@ impl Node {
         tracing::warn!(
             group = lost.group,
             from,
-            "a group that had lost its majority goes on with one copy"
+            "recovered a group that had lost its majority from one copy"
         );
         Ok(found)
     }
@@ -131,7 +131,7 @@ impl Node {
         let engine = self.engine().clone();
         let copies = self.off_thread(move || engine.copies(group)).await;
         let copies = copies.unwrap_or_else(|error| {
-            tracing::warn!(group, %error, "copies cannot be looked for");
+            tracing::warn!(group, %error, "cannot list the copies of a replica");
             Vec::new()
         });
         let told = copies.into_iter().map(|copy| v1::ReplicaCopy {
@@ -185,7 +185,7 @@ impl Node {
         let standing: Vec<NodeId> = voters.iter().copied().filter(stands).collect();
         if standing.len() > voters.len() / 2 {
             return Err(refuse(format!(
-                "a majority of its replicas is there (on node {}), and will elect a leader; 'cluster health' says what it waits for",
+                "a majority of its replicas is there (on node {}), and will elect a leader; 'cluster health' shows what it is waiting for",
                 list(&standing)
             )));
         }

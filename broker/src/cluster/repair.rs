@@ -154,7 +154,7 @@ impl Node {
         if !self.inner.replicas.is_out(group) {
             return Ok(());
         }
-        self.inner.replicas.note_repair(group, "looking for what is damaged".into());
+        self.inner.replicas.note_repair(group, "scanning for damage".into());
         let engine = self.engine().clone();
         let begun = self.off_thread(move || engine.begin_repair(group)).await;
         let mut repair = begun.map_err(|error| plan::after_failed_start(&error))?;

@@ -23,7 +23,7 @@ impl Node {
             return Err("its partition is not known here".to_owned());
         };
         if !partition.target.is_empty() {
-            return Err("the partition is on its way to other replicas".to_owned());
+            return Err("the partition is being reassigned".to_owned());
         }
         // Without a quorum of the others no change could commit, and the local data might be the
         // last copy.
@@ -62,7 +62,7 @@ impl Node {
                 .to_owned());
         }
         self.inner.replicas.check_pause(METADATA_GROUP)?;
-        let lost = self.own_metadata_replica().ok_or("nothing says which replica this was")?;
+        let lost = self.own_metadata_replica().ok_or("the id of the lost replica is unknown")?;
         let mut own = self.inner.membership.founder.own.clone();
         own.node_id = self.id();
         let cluster_id = self.inner.membership.cluster_id();

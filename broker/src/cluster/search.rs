@@ -98,7 +98,7 @@ impl Node {
         let metadata = self.metadata();
         let met = member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
         if let Some((node, address)) = met {
-            tracing::info!(node, address, "a node has another address now");
+            tracing::info!(node, address, "a node's address changed");
         }
     }
 
@@ -119,7 +119,7 @@ impl Node {
         match silent.is_empty() {
             true => String::new(),
             false => format!(
-                "{}. If the other nodes have new addresses, name one that runs in --seeds",
+                "{}. If the other nodes have new addresses, list a running one in --seeds",
                 silent.join("; ")
             ),
         }

@@ -150,7 +150,10 @@ impl Session {
             }
             Ok(None)
         };
-        let late = |_| Err(BrokerError::Timeout { what: "a word of the group".to_owned() }.into());
+        let late = |_| {
+            Err(BrokerError::Timeout { what: "a response from the group coordinator".to_owned() }
+                .into())
+        };
         tokio::time::timeout(ANSWER_MAX, hear).await.unwrap_or_else(late)
     }
 

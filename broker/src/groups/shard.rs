@@ -453,7 +453,7 @@ impl Shard {
             return Err(BrokerError::replaced());
         }
         if !state.classic.is_empty() {
-            let why = "has members that share partitions out among themselves (Kafka's classic protocol); stop them first, or use another group".to_owned();
+            let why = "has members that use Kafka's classic protocol; stop them first, or use another group".to_owned();
             return Err(BrokerError::InvalidArgument {
                 field: format!("group '{}'", ticket.group),
                 why,
@@ -635,7 +635,7 @@ fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {
         Some(BrokerError::InvalidArgument { field: field.to_owned(), why })
     };
     if offset < 0 {
-        return wrong("offset", format!("{offset} is none: offsets count from 0"));
+        return wrong("offset", format!("{offset} is not a valid offset: offsets start at 0"));
     }
     if metadata.len() > METADATA_BYTES_MAX {
         return wrong(

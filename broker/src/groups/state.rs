@@ -137,7 +137,7 @@ impl GroupState {
             tracing::warn!(
                 group = name,
                 partitions = left_out,
-                "no room for these partitions of a consumer group: nobody reads them; spread its topics over several groups"
+                "a consumer group is too large, so these partitions are unassigned; spread its topics over several groups"
             );
         }
     }

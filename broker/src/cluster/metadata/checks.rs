@@ -65,7 +65,7 @@ impl Metadata {
 
     pub(super) fn edit_access(&mut self, command: &EditAccess) -> MetadataOutcome {
         let Some(edit) = &command.edit else {
-            return refused("INVALID_ARGUMENT", "an edit that this version does not know");
+            return refused("INVALID_ARGUMENT", "this version does not support the edit");
         };
         match self.access.edited(edit) {
             Ok((access, change)) => {

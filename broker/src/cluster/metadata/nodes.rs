@@ -61,7 +61,10 @@ impl Metadata {
     /// The level never decreases, because commands that needed it stay in the log.
     pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
         if !self.nodes.keys().eq(&raise.node_ids) {
-            return refused("STALE_NODES", "the cluster has other nodes by now; ask them first");
+            return refused(
+                "STALE_NODES",
+                "the cluster's nodes have changed; check their levels first",
+            );
         }
         if self.feature_level < LOG_HISTORY_LEVEL && raise.to >= LOG_HISTORY_LEVEL {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
@@ -119,7 +122,7 @@ impl Metadata {
     /// operator has allowed to rejoin after losing its directory.
     pub(super) fn join_node(&mut self, join: &JoinNode) -> MetadataOutcome {
         let Some(member) = &join.node else {
-            return refused("INVALID_ARGUMENT", "a node that joins must say who it is");
+            return refused("INVALID_ARGUMENT", "the join request does not identify a node");
         };
         if member.incarnation.is_empty() || member.internal_address.is_empty() {
             let message = "a node that joins must name its data directory and its address";
@@ -284,7 +287,7 @@ impl Metadata {
                 }
                 MetadataOutcome::default()
             }
-            Some(_) => refused("INVALID_ARGUMENT", &format!("node {id} is not to leave")),
+            Some(_) => refused("INVALID_ARGUMENT", &format!("node {id} is not draining")),
             None => no_such_node(id),
         }
     }

@@ -181,7 +181,7 @@ mod tests {
             let why = format!("node 2 keeps entries from 90 on; {why}");
             assert_eq!(after_misses(&[dropped(2), (3, miss)]), Stuck::ForNow(why));
         }
-        assert!(matches!(after_misses(&[]), Stuck::ForNow(_)), "nobody could be asked");
+        assert!(matches!(after_misses(&[]), Stuck::ForNow(_)), "no source was available");
     }
 
     #[test]

@@ -28,7 +28,7 @@ enum Said {
 /// Maximum length of a value. Replica lists can be long.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
-const DESCRIPTION: &str = "A setting of Kafka's, kept for its clients and without an effect here.";
+const DESCRIPTION: &str = "A Kafka setting that is stored for compatibility and has no effect.";
 const NEVER: &str = "9223372036854775807";
 const TIERED: &str = "records are kept on the brokers' own disks only";
 const TIMESTAMPS: &str = "every timestamp is taken";
@@ -57,7 +57,7 @@ const KEYS: &[KafkaKey] = &[
         "min.insync.replicas",
         Int,
         &["1", "2"],
-        "an acknowledged record is always on a majority of the replicas (2 of 3, 3 of 5), and no other number can be asked for",
+        "an acknowledged record is always on a majority of the replicas (2 of 3, 3 of 5), and this cannot be changed",
     ),
     anything("preallocate", Boolean, "false"),
     anything("remote.log.copy.disable", Boolean, "false"),
@@ -111,7 +111,7 @@ impl KafkaKey {
         match self.said {
             Said::Anything => Ok(value),
             Said::Only(values, _) if values.contains(&value.trim()) => Ok(value.trim().to_owned()),
-            Said::Only(_, why) => Err(format!("is a setting of Kafka's: {why}; leave it out")),
+            Said::Only(_, why) => Err(format!("is a Kafka-only setting: {why}; leave it out")),
         }
     }
 }

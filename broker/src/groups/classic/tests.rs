@@ -123,7 +123,7 @@ fn a_silent_member_is_gone_but_not_one_that_waits_for_an_answer() {
     let mut told = Told::two();
     told.join(5, Told::request("a", ""));
     told.pass(SECOND * 10);
-    assert_eq!(told.joined(5).members.len(), 1, "'b' said nothing; 'a' waited");
+    assert_eq!(told.joined(5).members.len(), 1, "'b' expired; 'a' had a pending join");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_newcomer_is_given_an_id_first_where_its_client_knows_of_that() {
     let request = JoinRequest { needs_id_first: true, ..Told::request("", "c") };
     told.join(5, request.clone());
     assert_eq!(told.replies.remove(&5), Some(Reply::Refused(Refusal::NeedsId("c".into()))));
-    assert_eq!(told.heartbeat("a", 1), Ok(()), "nobody has come yet");
+    assert_eq!(told.heartbeat("a", 1), Ok(()), "the new member has not joined yet");
     told.join(6, JoinRequest { member_id: "c".into(), ..request });
     assert_eq!(told.heartbeat("a", 1), Err(Refusal::RebalanceInProgress));
     told.join(7, Told::request("ghost", ""));
@@ -153,7 +153,7 @@ fn a_static_member_that_restarts_gets_what_it_had_and_fences_its_predecessor() {
     told.join(3, with(Told::request("", "a2")));
     let joined = told.joined(3);
     assert_eq!((joined.generation, joined.member_id.as_str()), (1, "a2"), "no rebalance");
-    assert_ne!(joined.leader_id, "a2", "an old client would share out anew");
+    assert_ne!(joined.leader_id, "a2", "an old client would compute a new assignment");
     assert_eq!(told.group.heartbeat(told.now, speaker, 1), Err(Refusal::FencedInstance));
     let speaker = Speaker { member_id: "a2", instance_id: Some("one") };
     told.group.sync(told.now, speaker, 1, None, Vec::new(), 4);

@@ -140,7 +140,7 @@ fn a_static_member_that_restarts_keeps_its_partitions_and_fences_its_old_process
     group.join(SECOND, spec("a2", "a"));
     let effects = group.take_effects();
     assert_eq!(effects.gone, [("a1".to_owned(), Gone::Replaced)]);
-    assert_eq!(effects.tell, BTreeSet::from(["a2".to_owned()]), "nobody else notices");
+    assert_eq!(effects.tell, BTreeSet::from(["a2".to_owned()]), "no other member is notified");
     assert_eq!(owned(&mut group, "a2"), before);
     assert!(wanted_epoch(&mut group, "a2") > old);
     assert!(group.was_replaced(&spec("a1", "a")), "it may not evict its successor");
@@ -224,5 +224,5 @@ fn a_release_of_nothing_changes_nothing() {
     let mut group = group(&["a"]);
     group.owners.get_mut(&("orders".to_owned(), 0)).unwrap().is_wanted_back = true;
     group.release("a", &[]);
-    assert!(!group.is_stable(), "nothing was computed anew");
+    assert!(!group.is_stable(), "the assignment was not recomputed");
 }

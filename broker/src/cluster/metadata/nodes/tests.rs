@@ -111,10 +111,14 @@ fn a_directory_that_was_not_lost_after_all_shuts_the_door() {
 fn a_node_that_leaves_gives_up_its_vote_then_its_replicas_then_its_id() {
     let mut machine = machine();
     apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
-    assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "nobody told it to leave");
+    assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it is not draining");
     assert_eq!(drain(&mut machine, 2).reason, "");
     assert_eq!(voters(&machine.state), [1, 3, 4, 5, 6], "another one votes");
-    assert_eq!(learners(&machine.state), [2, 7].into(), "it must hear where its replicas go");
+    assert_eq!(
+        learners(&machine.state),
+        [2, 7].into(),
+        "it follows the metadata while it has replicas"
+    );
     assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it holds a replica");
     let moved = ReassignPartition { group_id: 1, node_ids: vec![1, 4, 3], ..Default::default() };
     apply(&mut machine, 7, Command::ReassignPartition(moved));

@@ -17,7 +17,7 @@ use super::{NodeId, ReplicaId};
 
 /// A node as reported by a peer.
 #[derive(Clone, Debug)]
-struct Told {
+struct ReportedNode {
     /// Metadata index at which it was a member; 0 if not reported.
     index: u64,
     image: NodeImage,
@@ -26,39 +26,39 @@ struct Told {
 /// Addresses reported by peers, overlaid on those in the metadata.
 #[derive(Default)]
 pub(super) struct AddressBook {
-    told: Mutex<HashMap<NodeId, Told>>,
+    reported: Mutex<HashMap<NodeId, ReportedNode>>,
     /// Notified when an address changes.
     pub(super) changed: Notify,
 }
 
 /// Orders reports about a node, newest last. A new data directory gets a higher metadata replica
 /// id, and each start a higher boot counter.
-fn age(node: &NodeImage) -> (ReplicaId, u64) {
+fn recency(node: &NodeImage) -> (ReplicaId, u64) {
     (node.metadata_replica_id, node.boot_counter)
 }
 
 impl AddressBook {
     /// Merges the nodes that a peer knew at metadata index `index` (0 if unknown).
     pub(super) fn tell(&self, nodes: Vec<NodeImage>, index: u64) {
-        let mut is_news = false;
-        let mut told = self.told.lock();
+        let mut has_changed = false;
+        let mut reported = self.reported.lock();
         for image in nodes {
-            match told.get_mut(&image.id) {
+            match reported.get_mut(&image.id) {
                 Some(known) => {
                     known.index = known.index.max(index);
-                    if age(&image) > age(&known.image) {
-                        is_news |= known.image.internal_address != image.internal_address;
+                    if recency(&image) > recency(&known.image) {
+                        has_changed |= known.image.internal_address != image.internal_address;
                         known.image = image;
                     }
                 }
                 None => {
-                    is_news = true;
-                    told.insert(image.id, Told { index, image });
+                    has_changed = true;
+                    reported.insert(image.id, ReportedNode { index, image });
                 }
             }
         }
-        drop(told);
-        if is_news {
+        drop(reported);
+        if has_changed {
             self.changed.notify_one();
         }
     }
@@ -75,7 +75,7 @@ impl AddressBook {
         let mut known = known.filter(|node| node.incarnation == member.incarnation);
         let node = known.next().filter(|node| [0, node.id].contains(&member.node_id))?;
         let started = if boot_counter == 0 { node.boot_counter } else { boot_counter };
-        let is_news = node.internal_address != member.internal_address;
+        let has_changed = node.internal_address != member.internal_address;
         if member.internal_address.is_empty() || started < node.boot_counter {
             return None;
         }
@@ -86,22 +86,22 @@ impl AddressBook {
             ..node
         };
         let (id, address) = (image.id, image.internal_address.clone());
-        let mut told = self.told.lock();
-        let index = told.get(&id).map_or(metadata.applied_index, |told| told.index);
-        told.insert(id, Told { index, image });
-        drop(told);
-        if is_news {
+        let mut reported = self.reported.lock();
+        let index = reported.get(&id).map_or(metadata.applied_index, |reported| reported.index);
+        reported.insert(id, ReportedNode { index, image });
+        drop(reported);
+        if has_changed {
             self.changed.notify_one();
         }
-        is_news.then_some((id, address))
+        has_changed.then_some((id, address))
     }
 
     /// Returns the nodes in `metadata`, updated with any newer reports.
     pub(super) fn nodes(&self, metadata: &Metadata) -> LiteMap<NodeId, NodeImage> {
         let mut nodes = metadata.nodes.clone();
-        for (id, Told { index, image }) in &*self.told.lock() {
+        for (id, ReportedNode { index, image }) in &*self.reported.lock() {
             match nodes.get_mut(id) {
-                Some(known) if age(image) < age(known) => {}
+                Some(known) if recency(image) < recency(known) => {}
                 Some(known) if known.incarnation == image.incarnation => {
                     // The metadata is authoritative for fields that a restart does not change.
                     known.boot_counter = image.boot_counter;
@@ -120,7 +120,7 @@ impl AddressBook {
 
     /// Drops reports of non-members, once the local metadata has caught up.
     pub(super) fn caught_up(&self, metadata: &Metadata) {
-        self.told.lock().retain(|id, _| metadata.nodes.contains_key(id));
+        self.reported.lock().retain(|id, _| metadata.nodes.contains_key(id));
         self.changed.notify_one();
     }
 }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_older_than_what_was_told_at_joining_hides_nobody() {
+    fn stale_snapshot_does_not_hide_nodes_reported_at_join() {
         let book = AddressBook::default();
         book.tell(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 900);
         let old = metadata(100, &[node(1, 1, 1, "h1"), node(4, 14, 1, "h4")]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_told_by_an_older_version_counts_until_the_node_has_caught_up() {
+    fn node_reported_by_older_version_is_kept_until_caught_up() {
         let book = AddressBook::default();
         book.tell(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 0);
         let mut known = metadata(900, &[node(4, 14, 3, "h4-new")]);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_where_it_is_must_be_known_and_no_older_than_what_is_known() {
+    fn self_reported_address_needs_known_incarnation_and_current_boot_counter() {
         let book = AddressBook::default();
         let known = metadata(900, &[node(1, 1, 5, "old"), node(2, 2, 5, "h2")]);
         let member = |incarnation: &str, node_id, address: &str| FoundingMember {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_start_brings_is_taken_from_others() {
+    fn peer_reports_update_only_startup_fields() {
         let book = AddressBook::default();
         book.tell(vec![node(1, 1, 6, "new")], 900);
         let mut leaving = node(1, 1, 5, "old");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_an_older_version_is_believed_until_it_registers_its_next_start() {
+    fn address_from_older_version_is_used_until_next_registration() {
         let book = AddressBook::default();
         let known = metadata(900, &[node(1, 1, 5, "old")]);
         let moved = FoundingMember {

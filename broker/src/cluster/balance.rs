@@ -11,7 +11,7 @@ use super::{GroupId, NodeId};
 use crate::error::BrokerError;
 
 /// Delay between leadership transfers, to spread out elections and client redirects.
-const HAND_BACK_PAUSE: Duration = Duration::from_millis(100);
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of moves that one call starts. A later call continues with the rest.
 const STARTED_MAX: usize = 1_000;
 
@@ -30,7 +30,7 @@ pub struct PlannedMove {
 
 /// Identifies a partition in a plan.
 #[derive(Clone)]
-struct Place {
+struct PartitionRef {
     topic: String,
     partition: u32,
     group: GroupId,
@@ -50,7 +50,7 @@ impl Node {
         for topic in metadata.topics.values() {
             for (number, partition) in (0u32..).zip(&topic.partitions) {
                 if partition.target.is_empty() {
-                    let place = Place {
+                    let place = PartitionRef {
                         topic: topic.name.clone(),
                         partition: number,
                         group: partition.group,
@@ -64,16 +64,16 @@ impl Node {
         let plan = self.off_thread(move || placement::even_out(&nodes, loads, partitions)).await;
         let mut started = 0;
         for one in plan.iter().take(if execute { STARTED_MAX } else { 0 }) {
-            let Place { group, reassignments, .. } = one.partition;
+            let PartitionRef { group, reassignments, .. } = one.partition;
             started += usize::from(self.send_to(group, reassignments, one.to.clone()).await?);
         }
-        let shown = plan.into_iter().map(|one| PlannedMove {
+        let moves = plan.into_iter().map(|one| PlannedMove {
             topic: one.partition.topic,
             partition: one.partition.partition,
             from: one.from,
             to: one.to,
         });
-        Ok((shown.collect(), started))
+        Ok((moves.collect(), started))
     }
 
     /// Periodically transfers leadership to the preferred leaders, until the node stops.
@@ -85,12 +85,12 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(pause) => self.hand_back_leaderships().await,
+                () = tokio::time::sleep(pause) => self.transfer_to_preferred_leaders().await,
             }
         }
     }
 
-    async fn hand_back_leaderships(&self) {
+    async fn transfer_to_preferred_leaders(&self) {
         for (group, preferred) in led_elsewhere(&self.metadata(), self.id()) {
             let Some(replica) = self.engine().get(group) else { continue };
             if !replica.is_leader()
@@ -104,7 +104,7 @@ impl Node {
             }
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(HAND_BACK_PAUSE) => {}
+                () = tokio::time::sleep(TRANSFER_INTERVAL) => {}
             }
         }
     }
@@ -130,7 +130,7 @@ mod tests {
     use crate::cluster::{PartitionView, TopicView};
 
     #[test]
-    fn a_leadership_goes_back_to_a_node_that_stays_and_only_while_nothing_moves() {
+    fn leader_balancing_skips_draining_nodes_and_moving_partitions() {
         let partition = |group, preferred, target: &[(u64, NodeId)]| PartitionView {
             group,
             replicas: vec![(group * 10, preferred), (group * 10 + 1, 1)],

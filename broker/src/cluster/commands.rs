@@ -79,9 +79,9 @@ impl Node {
         self.add_checks(&mut command);
         let attempt = async {
             loop {
-                let asked_at = self.inner.deps.clock.monotonic();
+                let requested_at = self.inner.deps.clock.monotonic();
                 match self.try_propose(&command).await {
-                    Ok(outcome) => return (outcome, asked_at),
+                    Ok(outcome) => return (outcome, requested_at),
                     Err(error) => {
                         tracing::debug!(%error, "the metadata group does not answer; trying again");
                         tokio::time::sleep(RETRY_PAUSE).await;
@@ -89,16 +89,14 @@ impl Node {
                 }
             }
         };
-        let (outcome, asked_at) =
-            tokio::time::timeout(COMMAND_TIMEOUT, attempt).await.map_err(|_| {
-                BrokerError::NotReady {
-                    why: "the metadata group has no leader; a majority of the nodes must be up"
-                        .into(),
-                }
+        let (outcome, requested_at) = tokio::time::timeout(COMMAND_TIMEOUT, attempt)
+            .await
+            .map_err(|_| BrokerError::NotReady {
+                why: "the metadata group has no leader; a majority of the nodes must be up".into(),
             })?;
         let outcome = accepted(outcome, &command)?;
         self.wait_applied(outcome.applied_index).await?;
-        self.note_confirmed(asked_at);
+        self.note_confirmed(requested_at);
         Ok(outcome)
     }
 
@@ -113,9 +111,10 @@ impl Node {
             return Err(BrokerError::NotLeader { leader: None });
         };
         let request = ProposeMetadataRequest { command: Some(command.clone()) };
-        let answer = self.inner.deps.calls.propose_metadata(&node.internal_address, request).await;
-        match answer {
-            Ok(answer) => Ok(answer.outcome.unwrap_or_default()),
+        let response =
+            self.inner.deps.calls.propose_metadata(&node.internal_address, request).await;
+        match response {
+            Ok(response) => Ok(response.outcome.unwrap_or_default()),
             Err(error @ (PeerError::Unreachable { .. } | PeerError::Refused { .. })) => {
                 Err(BrokerError::NotReady { why: error.to_string() })
             }
@@ -201,11 +200,11 @@ impl Node {
                 let default = self.inner.config.default_replication_factor;
                 Ok(usize::try_from(default).unwrap_or(1).clamp(1, staying.max(1)))
             }
-            asked if asked <= staying => Ok(asked),
-            asked => Err(BrokerError::InvalidArgument {
+            requested if requested <= staying => Ok(requested),
+            requested => Err(BrokerError::InvalidArgument {
                 field: Argument::ReplicationFactor.name().into(),
                 why: format!(
-                    "{asked} replicas need at least {asked} nodes; this cluster has {staying} active"
+                    "{requested} replicas need at least {requested} nodes; this cluster has {staying} active"
                 ),
             }),
         }
@@ -425,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_announced_from_level_two_on() {
+    fn service_registration_needs_feature_level_two() {
         let grant = command(Command::GrantLease(internal::GrantLease::default()));
         let end = command(Command::EndLeases(internal::EndLeases::default()));
         for command in [grant, end] {

@@ -59,7 +59,7 @@ mod tests {
     use crate::config::Config;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn topics_are_copied_for_whoever_watches_and_only_then() {
+    async fn view_is_copied_only_for_subscribers() {
         let dir = tempfile::tempdir().unwrap();
         let broker = Broker::start(Config::in_process(dir.path())).await.unwrap();
         broker.wait_ready().await;

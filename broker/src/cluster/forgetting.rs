@@ -17,17 +17,17 @@ use crate::maps::IntoMap;
 use crate::together::join_all;
 
 /// Minimum age of an expired tombstone. No `CreateTopic` is retried for this long.
-const KEPT_MIN: Duration = Duration::from_secs(3_600);
-const LOOK_PAUSE: Duration = Duration::from_secs(5);
+const TOMBSTONE_AGE_MIN: Duration = Duration::from_secs(3_600);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of ids in one command.
-const TOGETHER_MAX: usize = 10_000;
+const IDS_PER_COMMAND_MAX: usize = 10_000;
 
 /// When this node first saw each tombstone, by topic id.
 #[derive(Default)]
-struct Deletions(LiteMap<String, Noticed>);
+struct Deletions(LiteMap<String, FirstSeen>);
 
 #[derive(Clone, Copy)]
-struct Noticed {
+struct FirstSeen {
     /// Monotonic time.
     at: Duration,
     /// The applied metadata index at that time: an upper bound on the index of the deletion.
@@ -37,13 +37,13 @@ struct Noticed {
 impl Deletions {
     /// Records new tombstones. Returns those old enough to expire, each with an upper bound on the
     /// index of its deletion.
-    fn look(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
-        let just_now = Noticed { at: now, index: metadata.applied_index };
+    fn update(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
+        let just_now = FirstSeen { at: now, index: metadata.applied_index };
         let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
         self.0 = metadata.deleted_topic_ids.keys().map(noticed).into_lite_map();
-        let is_old = |noticed: &Noticed| now.saturating_sub(noticed.at) >= KEPT_MIN;
+        let is_old = |noticed: &FirstSeen| now.saturating_sub(noticed.at) >= TOMBSTONE_AGE_MIN;
         let old = self.0.iter().filter(|(_, noticed)| is_old(noticed));
-        old.take(TOGETHER_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()
+        old.take(IDS_PER_COMMAND_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()
     }
 }
 
@@ -55,10 +55,10 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let metadata = self.metadata();
-            let old = deletions.look(&metadata, self.inner.deps.clock.monotonic());
+            let old = deletions.update(&metadata, self.inner.deps.clock.monotonic());
             // Every node must respond, so skip the round while one is down.
             let is_whole = || metadata.nodes.keys().all(|node| self.is_alive(*node));
             if old.is_empty() || self.settled_metadata_replica().is_none() || !is_whole() {
@@ -90,16 +90,16 @@ impl Node {
     /// if any node does not report one.
     async fn clean_index_of_all(&self) -> u64 {
         let cluster_id = self.inner.membership.cluster_id();
-        let asked = self.other_nodes().into_values().map(|address| {
+        let requests = self.other_nodes().into_values().map(|address| {
             let cluster_id = &cluster_id;
             async move {
                 let request = GetFoundingStateRequest::default();
-                let answer = self.inner.deps.calls.get_founding_state(&address, request).await;
-                let answer = answer.ok().filter(|answer| answer.cluster_id == *cluster_id);
-                answer.map_or(0, |answer| answer.clean_index)
+                let response = self.inner.deps.calls.get_founding_state(&address, request).await;
+                let response = response.ok().filter(|response| response.cluster_id == *cluster_id);
+                response.map_or(0, |response| response.clean_index)
             }
         });
-        let others = join_all(asked).await.into_iter().min().unwrap_or(u64::MAX);
+        let others = join_all(requests).await.into_iter().min().unwrap_or(u64::MAX);
         others.min(self.inner.replicas.clean_index())
     }
 }
@@ -123,17 +123,17 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_old_an_hour_after_it_was_noticed_with_the_index_of_then() {
+    fn tombstone_can_expire_an_hour_after_it_was_first_seen() {
         let mut deletions = Deletions::default();
         let minutes = |count: u64| Duration::from_secs(60 * count);
-        assert_eq!(deletions.look(&metadata(7, &["a"]), minutes(0)), []);
-        assert_eq!(deletions.look(&metadata(9, &["a", "b"]), minutes(30)), []);
+        assert_eq!(deletions.update(&metadata(7, &["a"]), minutes(0)), []);
+        assert_eq!(deletions.update(&metadata(9, &["a", "b"]), minutes(30)), []);
         let a = ("a".to_owned(), 7);
-        assert_eq!(deletions.look(&metadata(11, &["a", "b"]), minutes(60)), [a]);
+        assert_eq!(deletions.update(&metadata(11, &["a", "b"]), minutes(60)), [a]);
         // An expired id that reappears is a new deletion.
-        assert_eq!(deletions.look(&metadata(12, &["b"]), minutes(61)), []);
+        assert_eq!(deletions.update(&metadata(12, &["b"]), minutes(61)), []);
         let b = ("b".to_owned(), 9);
-        assert_eq!(deletions.look(&metadata(13, &["a", "b"]), minutes(90)), [b]);
+        assert_eq!(deletions.update(&metadata(13, &["a", "b"]), minutes(90)), [b]);
     }
 
     #[derive(Debug, Default)]
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_deleted_topic_is_forgotten_once_its_data_is_gone_and_nobody_asks_for_it() {
+    async fn tombstone_expires_after_data_removal_and_minimum_age() {
         let dir = tempfile::tempdir().unwrap();
         let clock = Arc::new(ClockAhead::default());
         let options = BrokerOptions { clock: clock.clone(), ..BrokerOptions::default() };
@@ -165,9 +165,9 @@ mod tests {
         node.propose_metadata(command(Command::DeleteTopic(delete))).await.unwrap();
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1);
         // Expiry takes two polls: the first only records the tombstone.
-        tokio::time::sleep(LOOK_PAUSE + Duration::from_secs(1)).await;
+        tokio::time::sleep(POLL_INTERVAL + Duration::from_secs(1)).await;
         assert_eq!(node.metadata().deleted_topic_ids.len(), 1, "it is not an hour old");
-        *clock.ahead.lock() += KEPT_MIN;
+        *clock.ahead.lock() += TOMBSTONE_AGE_MIN;
         let forgotten = async {
             while node.metadata().deleted_topic_ids.len() > 0 {
                 tokio::time::sleep(Duration::from_millis(50)).await;

@@ -74,29 +74,29 @@ impl Seats {
 }
 
 /// A seed address and its response.
-type Answer<'a> = (&'a String, GetFoundingStateResponse);
+type SeedResponse<'a> = (&'a String, GetFoundingStateResponse);
 
 impl Founder {
     /// Queries every seed and takes the next bootstrap step, if any. `new_cluster_id` is used if
     /// this node coordinates and has no earlier attempt to resume.
     pub(crate) async fn round(&self, new_cluster_id: String) -> Round {
-        let asked = join_all(self.seeds.iter().map(|seed| self.ask(seed))).await;
-        let mut answers = Vec::new();
+        let results = join_all(self.seeds.iter().map(|seed| self.ask(seed))).await;
+        let mut responses = Vec::new();
         let mut missing = Vec::new();
-        for (seed, answer) in self.seeds.iter().zip(asked) {
-            match answer {
-                Ok(answer) => answers.push((seed, answer)),
+        for (seed, response) in self.seeds.iter().zip(results) {
+            match response {
+                Ok(response) => responses.push((seed, response)),
                 Err(error) => missing.push(error.to_string()),
             }
         }
-        if answers.iter().any(|(_, answer)| !answer.cluster_id.is_empty()) {
-            return self.cluster_exists(&answers);
+        if responses.iter().any(|(_, response)| !response.cluster_id.is_empty()) {
+            return self.cluster_exists(&responses);
         }
         if !missing.is_empty() {
             *self.seats.lock() = None;
             return Round::Waiting(format!("waiting for every seed: {}", missing.join("; ")));
         }
-        let seats = self.seats(&answers);
+        let seats = self.seats(&responses);
         if !seats.is_plain
             && let Err(why) = self.check_advertised(&seats).await
         {
@@ -104,12 +104,12 @@ impl Founder {
             return Round::Waiting(why);
         }
         *self.seats.lock() = Some(seats.clone());
-        if let Err(why) = self.check_agreement(&seats, &answers) {
+        if let Err(why) = self.check_agreement(&seats, &responses) {
             return Round::Waiting(why);
         }
         match seats.taken.first() {
             Some((_, first)) if first.incarnation == self.own.incarnation => {
-                self.coordinate(&seats, &answers, new_cluster_id).await
+                self.coordinate(&seats, &responses, new_cluster_id).await
             }
             _ => Round::Waiting(format!(
                 "all seeds answer; waiting for the first of them, {}, to found the cluster",
@@ -134,44 +134,45 @@ impl Founder {
         self.calls.get_founding_state(seed, request).await
     }
 
-    fn is_own(&self, answer: &GetFoundingStateResponse) -> bool {
-        answer.member.as_ref().is_some_and(|member| member.incarnation == self.own.incarnation)
+    fn is_own(&self, response: &GetFoundingStateResponse) -> bool {
+        response.member.as_ref().is_some_and(|member| member.incarnation == self.own.incarnation)
     }
 
-    fn cluster_exists(&self, answers: &[Answer<'_>]) -> Round {
-        let members: Vec<&Answer<'_>> =
-            answers.iter().filter(|(_, answer)| !answer.cluster_id.is_empty()).collect();
+    fn cluster_exists(&self, responses: &[SeedResponse<'_>]) -> Round {
+        let members: Vec<&SeedResponse<'_>> =
+            responses.iter().filter(|(_, response)| !response.cluster_id.is_empty()).collect();
         let promise = self.promises.held();
         if let Some(promise) = promise.filter(|promise| {
-            members.iter().any(|(_, answer)| answer.cluster_id == promise.cluster_id)
+            members.iter().any(|(_, response)| response.cluster_id == promise.cluster_id)
         }) {
             return Round::Founded(promise);
         }
         let (seed, first) = members[0];
-        if let Some((other, answer)) =
-            members.iter().find(|(_, answer)| answer.cluster_id != first.cluster_id)
+        if let Some((other, response)) =
+            members.iter().find(|(_, response)| response.cluster_id != first.cluster_id)
         {
             return Round::Waiting(format!(
                 "the seeds belong to two clusters: {seed} to {}, {other} to {}. List only seeds of the cluster that this node should join",
-                first.cluster_id, answer.cluster_id
+                first.cluster_id, response.cluster_id
             ));
         }
         // Fall back to the nodes known to the most up-to-date seed.
-        let newest = members.iter().max_by_key(|(_, answer)| answer.metadata_index);
-        let told = newest.iter().flat_map(|(_, answer)| &answer.nodes);
-        let told = told.map(|node| &node.internal_address).filter(|it| !self.seeds.contains(it));
+        let newest = members.iter().max_by_key(|(_, response)| response.metadata_index);
+        let reported = newest.iter().flat_map(|(_, response)| &response.nodes);
+        let reported =
+            reported.map(|node| &node.internal_address).filter(|it| !self.seeds.contains(it));
         let seeds = members.iter().map(|(seed, _)| *seed);
         Round::Exists {
-            members: seeds.chain(told).take(MEMBERS_ASKED_MAX).cloned().collect(),
+            members: seeds.chain(reported).take(MEMBERS_ASKED_MAX).cloned().collect(),
             cluster_id: first.cluster_id.clone(),
         }
     }
 
     /// Resolves the seeds to distinct nodes.
-    fn seats(&self, answers: &[Answer<'_>]) -> Seats {
+    fn seats(&self, responses: &[SeedResponse<'_>]) -> Seats {
         let mut seats = Seats { taken: Vec::new(), is_plain: true };
-        for ((seed, answer), place) in answers.iter().zip(1u64..) {
-            let mut member = answer.member.clone().unwrap_or_default();
+        for ((seed, response), place) in responses.iter().zip(1u64..) {
+            let mut member = response.member.clone().unwrap_or_default();
             seats.is_plain &= member.internal_address == **seed;
             if member.node_id == 0 {
                 member.node_id = place;
@@ -192,7 +193,7 @@ impl Founder {
                 continue;
             }
             let why = match self.ask(advertised).await {
-                Ok(answer) => match answer.member {
+                Ok(response) => match response.member {
                     Some(there) if there.incarnation == member.incarnation => continue,
                     _ => "another node answers there".to_owned(),
                 },
@@ -207,13 +208,13 @@ impl Founder {
 
     /// Checks that all seeds have the same seed list, either literally or after resolving it to
     /// nodes.
-    fn check_agreement(&self, seats: &Seats, answers: &[Answer<'_>]) -> Result<(), String> {
+    fn check_agreement(&self, seats: &Seats, responses: &[SeedResponse<'_>]) -> Result<(), String> {
         let own = seats.incarnations();
-        let agrees = |answer: &GetFoundingStateResponse| {
-            answer.founders == own || (seats.is_plain && answer.seeds == self.seeds)
+        let agrees = |response: &GetFoundingStateResponse| {
+            response.founders == own || (seats.is_plain && response.seeds == self.seeds)
         };
-        let mut others = answers.iter().filter(|(_, answer)| !self.is_own(answer));
-        match others.find(|(_, answer)| !agrees(answer)) {
+        let mut others = responses.iter().filter(|(_, response)| !self.is_own(response));
+        match others.find(|(_, response)| !agrees(response)) {
             Some((seed, other)) if other.seeds == self.seeds => Err(format!(
                 "the seed list {:?} means other nodes to {seed} than to this one, or {seed} has not reached them all yet; write every node's \
                  address as all others reach it",
@@ -231,10 +232,10 @@ impl Founder {
     async fn coordinate(
         &self,
         seats: &Seats,
-        answers: &[Answer<'_>],
+        responses: &[SeedResponse<'_>],
         new_cluster_id: String,
     ) -> Round {
-        let founding = match self.founding(seats, answers, new_cluster_id) {
+        let founding = match self.founding(seats, responses, new_cluster_id) {
             Ok(founding) => founding,
             Err(why) => return Round::Waiting(why),
         };
@@ -262,7 +263,7 @@ impl Founder {
     fn founding(
         &self,
         seats: &Seats,
-        answers: &[Answer<'_>],
+        responses: &[SeedResponse<'_>],
         new_cluster_id: String,
     ) -> Result<Founding, String> {
         let members: Vec<FoundingMember> =
@@ -283,7 +284,7 @@ impl Founder {
                 begun.cluster_id, other.internal_address
             ));
         }
-        let lowest = answers.iter().map(|(_, answer)| answer.feature_level).min();
+        let lowest = responses.iter().map(|(_, response)| response.feature_level).min();
         let founding = Founding {
             cluster_id: new_cluster_id,
             members,

@@ -19,23 +19,23 @@ use super::peer::PeerError;
 use crate::error::BrokerError;
 
 /// Interval between checks that the metadata leader is still in contact with this node.
-const ISOLATION_PAUSE: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Sends a join request to each member in turn, and becomes a member. The error is
     /// human-readable, and the caller should retry.
     pub(super) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
         let own = self.inner.membership.founder.own.clone();
-        let asked = own.node_id;
+        let requested = own.node_id;
         let request = JoinClusterRequest { node: Some(own), replaces_metadata_replica_id: 0 };
-        let mut refusals: Vec<String> = Vec::new();
+        let mut errors: Vec<String> = Vec::new();
         for member in members {
             match self.inner.deps.calls.join_cluster(member, request.clone()).await {
                 Ok(joined) => {
                     let is_usable = joined.cluster_id == cluster_id
                         && joined.metadata_replica_id != 0
                         && joined.node_id != 0
-                        && (asked == 0 || asked == joined.node_id);
+                        && (requested == 0 || requested == joined.node_id);
                     return match is_usable {
                         true => self.joined(joined).await,
                         false => {
@@ -44,7 +44,7 @@ impl Node {
                     };
                 }
                 Err(error) => {
-                    refusals.push(error.to_string());
+                    errors.push(error.to_string());
                     // The metadata group rejected the request, so other members would too.
                     if matches!(error, PeerError::Refused { reason, .. } if reason == "INVALID_ARGUMENT")
                     {
@@ -55,7 +55,7 @@ impl Node {
         }
         Err(format!(
             "the seeds belong to cluster {cluster_id}, and this data directory is empty: {}",
-            refusals.join("; ")
+            errors.join("; ")
         ))
     }
 
@@ -90,7 +90,7 @@ impl Node {
         self.shared_member_view()?;
         let node = request.node.unwrap_or_default();
         let incarnation = node.incarnation.clone();
-        let asked = match request.replaces_metadata_replica_id {
+        let requested = match request.replaces_metadata_replica_id {
             0 => Command::JoinNode(JoinNode { node: Some(node) }),
             replica_id => Command::ReplaceMetadataReplica(ReplaceMetadataReplica {
                 node_id: node.node_id,
@@ -98,7 +98,7 @@ impl Node {
                 replica_id,
             }),
         };
-        self.propose_metadata(command(asked)).await?;
+        self.propose_metadata(command(requested)).await?;
         let metadata = self.metadata();
         let nodes = self.inner.addresses.nodes(&metadata);
         let joined = nodes.values().find(|node| node.incarnation == incarnation);
@@ -119,11 +119,9 @@ impl Node {
     /// member.
     pub(super) async fn watch_membership(&self) {
         loop {
-            let _ = tokio::time::timeout(
-                ISOLATION_PAUSE,
-                self.inner.membership.unregistered.notified(),
-            )
-            .await;
+            let _ =
+                tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
+                    .await;
             if !self.is_caught_up() {
                 // The local metadata replica was replaced.
                 self.register().await;

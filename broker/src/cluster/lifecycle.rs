@@ -44,13 +44,13 @@ use crate::replica::{
 /// Threads that drive replicas.
 const WORKERS: usize = 1;
 /// Interval between bootstrap rounds, and between registration attempts.
-const FOUNDING_PAUSE: Duration = Duration::from_millis(200);
+const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which this node re-announces the groups it leads, in case a message was lost.
-const LEADERS_PAUSE: Duration = Duration::from_secs(2);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent `NodeStarted` requests.
-const TOLD_AT_ONCE: usize = 16;
+const CONCURRENT_REQUESTS_MAX: usize = 16;
 /// Interval between checks that leadership has been transferred during shutdown.
-const STOP_PAUSE: Duration = Duration::from_millis(20);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 struct ToPeers(Arc<dyn PeerStreams>);
 
@@ -318,7 +318,7 @@ impl Node {
             }
             while !self.inner.membership.is_member() {
                 self.founding_round().await;
-                tokio::time::sleep(FOUNDING_PAUSE).await;
+                tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
             }
             self.register().await;
             futures::join!(self.wait_for_replicas(is_restart), self.watch_membership());
@@ -418,7 +418,7 @@ impl Node {
                     if let Some(why) = self.foreign_directory(&self.search(0).await) {
                         return self.fail_directory(&why);
                     }
-                    tokio::time::sleep(FOUNDING_PAUSE).await;
+                    tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
                 }
             }
         }
@@ -445,7 +445,7 @@ impl Node {
         &self,
         command: &MetadataCommand,
     ) -> Option<MetadataOutcome> {
-        let told = self.other_nodes().into_values().map(|address| async move {
+        let requests = self.other_nodes().into_values().map(|address| async move {
             let request = ProposeMetadataRequest { command: Some(command.clone()) };
             match self.inner.deps.calls.propose_metadata(&address, request).await {
                 Ok(ProposeMetadataResponse { outcome }) => {
@@ -455,8 +455,8 @@ impl Node {
             }
         });
         // Send concurrently, because requests to dead nodes are slow to time out.
-        let answers = futures::stream::iter(told).buffer_unordered(TOLD_AT_ONCE);
-        std::pin::pin!(answers.filter_map(std::future::ready)).next().await
+        let responses = futures::stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS_MAX);
+        std::pin::pin!(responses.filter_map(std::future::ready)).next().await
     }
 
     /// Fails the node because the metadata group rejected this start.
@@ -585,7 +585,7 @@ impl Node {
             let beat = if is_alive { boots } else { 0 };
             since_leaders += pause;
             let mut leaders = Vec::new();
-            if since_leaders >= LEADERS_PAUSE {
+            if since_leaders >= ANNOUNCE_INTERVAL {
                 since_leaders = Duration::ZERO;
                 leaders = self.inner.leadership.own();
             }
@@ -611,8 +611,8 @@ impl Node {
             return;
         }
         let hand_over = self.hand_over_leaderships();
-        let patience = Duration::from_millis(self.inner.config.shutdown_ms_max);
-        if tokio::time::timeout(patience, hand_over).await.is_err() {
+        let shutdown_timeout = Duration::from_millis(self.inner.config.shutdown_ms_max);
+        if tokio::time::timeout(shutdown_timeout, hand_over).await.is_err() {
             tracing::warn!("stopping with leaderships still here; the others will hold elections");
         }
         self.inner.cancel.cancel();
@@ -647,7 +647,7 @@ impl Node {
             if left == 0 {
                 return;
             }
-            tokio::time::sleep(STOP_PAUSE).await;
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::replica::{Engine, ReplicaError};
 
 /// Minimum interval between replacements of a replica, so that a failing disk is not refilled
 /// repeatedly.
-const REPLACEMENT_PAUSE: Duration = Duration::from_secs(600);
+const REPLACEMENT_INTERVAL_MIN: Duration = Duration::from_secs(600);
 
 /// The replicas on this node, in service or not.
 pub(super) struct LocalReplicas {
@@ -127,10 +127,10 @@ impl LocalReplicas {
     pub(super) fn check_pause(&self, group: GroupId) -> Result<(), String> {
         let last = self.replaced.lock().get(&group).copied();
         let now = self.clock.monotonic();
-        match last.is_some_and(|last| now.saturating_sub(last) < REPLACEMENT_PAUSE) {
+        match last.is_some_and(|last| now.saturating_sub(last) < REPLACEMENT_INTERVAL_MIN) {
             true => Err(format!(
                 "it was replaced less than {} minutes ago; is the disk failing?",
-                REPLACEMENT_PAUSE.as_secs() / 60
+                REPLACEMENT_INTERVAL_MIN.as_secs() / 60
             )),
             false => Ok(()),
         }

@@ -24,7 +24,7 @@ pub(super) const MEMBERS_TOLD_FROM: u32 = 4;
 
 /// Timeout for a node to catch up with the metadata.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of partitions listed as depending on a node. The rest are only counted.
 const NEEDS_SHOWN_MAX: usize = 10;
 
@@ -72,7 +72,7 @@ impl Node {
         let led: Vec<_> = join_all(led).await.into_iter().flatten().collect();
         let metadata = self.metadata();
         GetMembersResponse {
-            groups: led.iter().map(|leader| self.members_told(leader, &metadata)).collect(),
+            groups: led.iter().map(|leader| self.member_report(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
             problems: self.own_problems(),
             is_stopping: self.is_stopping(),
@@ -80,9 +80,9 @@ impl Node {
     }
 
     /// Builds a leader's report on its group's members.
-    fn members_told(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
+    fn member_report(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
-        let holds_all = holders_of_all(leader);
+        let holds_all = completeness_check(leader);
         let member = |(&replica, &node): (&u64, &u64)| GroupMember {
             replica_id: replica,
             node_id: node,
@@ -105,7 +105,7 @@ impl Node {
         let metadata = self.metadata();
         let standing = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
-            let holds_all = holders_of_all(leader);
+            let holds_all = completeness_check(leader);
             let stands = |id: &u64, node: &u64| {
                 members.voters.contains(id)
                     && !is_given_up(&metadata, group, *id, *node)
@@ -125,19 +125,19 @@ impl Node {
         nodes: &[NodeId],
     ) -> Result<(), String> {
         let metadata = self.metadata();
-        let told = self.ask_with_metadata(group, metadata.applied_index).await?;
+        let report = self.fetch_members_at_index(group, metadata.applied_index).await?;
         let is_gone = |member: &GroupMember| {
             nodes.contains(&member.node_id)
                 || is_given_up(&metadata, group, member.replica_id, member.node_id)
         };
-        shortage(&told, is_gone).map_or(Ok(()), Err)
+        shortage(&report, is_gone).map_or(Ok(()), Err)
     }
 
     /// Waits until this node has applied all metadata committed before the call. Returns a
     /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
     /// or this node cannot catch up.
     pub async fn catch_up_with_metadata(&self) -> Result<Option<String>, String> {
-        let (told, index) = self.ask_for_members(METADATA_GROUP).await?;
+        let (report, index) = self.fetch_members(METADATA_GROUP).await?;
         let mut seen = self.inner.metadata.applied.subscribe();
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
         let applied = tokio::time::timeout(CATCH_UP_MAX, applied).await.map(|seen| seen.is_ok());
@@ -149,7 +149,7 @@ impl Node {
         let target = metadata.metadata_target().voters;
         let is_level = |(replica, node): &(&ReplicaId, &NodeId)| {
             !is_given_up(&metadata, METADATA_GROUP, **replica, **node)
-                && told.members.iter().any(|member| {
+                && report.members.iter().any(|member| {
                     member.replica_id == **replica && member.is_voter && member.is_complete
                 })
         };
@@ -205,16 +205,18 @@ impl Node {
         }
         let members = self.ask_all_for_members(names.keys().copied().collect());
         let (members, nodes) = futures::join!(members, self.node_reports());
-        let told = members.groups;
+        let report = members.groups;
         let why = |(group, name): (&GroupId, &String)| {
-            let Some(told) = told.get(group) else { return Some(format!("{name} has no leader")) };
+            let Some(report) = report.get(group) else {
+                return Some(format!("{name} has no leader"));
+            };
             let is_gone = |member: &GroupMember| {
                 member.node_id == node
                     || nodes.unreachable.contains(&member.node_id)
                     || nodes.stopping.contains(&member.node_id)
                     || is_given_up(&metadata, *group, member.replica_id, member.node_id)
             };
-            shortage(told, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
+            shortage(report, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
         };
         let mut needs: Vec<String> = names.iter().filter_map(why).collect();
         if needs.len() > NEEDS_SHOWN_MAX {
@@ -230,7 +232,7 @@ impl Node {
         let view = self.shared_view();
         let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
         let others = view.nodes.values().filter(|node| node.id != self.id());
-        let asked = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
+        let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let address = &node.internal_address;
             let response = if self.inner.peers.level(node.id) < MEMBERS_TOLD_FROM {
                 self.members_from_in_sync(request.group_ids.clone(), address).await
@@ -240,7 +242,7 @@ impl Node {
             };
             (node.id, response)
         });
-        let (own, responses) = futures::join!(self.members_of_led(request), join_all(asked));
+        let (own, responses) = futures::join!(self.members_of_led(request), join_all(requests));
         let mut reports = MemberReports { groups: HashMap::new(), silent: Vec::new() };
         for (node, response) in responses.into_iter().chain([(self.id(), Ok(own.groups))]) {
             match response {
@@ -253,24 +255,28 @@ impl Node {
 
     /// Fetches a group's members from a leader that has applied the metadata up to `index`. A
     /// lagging leader might still add a superseded replica.
-    async fn ask_with_metadata(&self, group: GroupId, index: u64) -> Result<GroupMembers, String> {
+    async fn fetch_members_at_index(
+        &self,
+        group: GroupId,
+        index: u64,
+    ) -> Result<GroupMembers, String> {
         let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_MAX;
         loop {
-            let (told, known) = self.ask_for_members(group).await?;
+            let (report, known) = self.fetch_members(group).await?;
             // Older versions report no metadata index.
             if known == 0 || known >= index {
-                return Ok(told);
+                return Ok(report);
             }
             if self.inner.deps.clock.monotonic() >= give_up_at {
                 return Err("its leader is behind with the cluster's metadata".to_owned());
             }
-            tokio::time::sleep(CATCH_UP_PAUSE).await;
+            tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
         }
     }
 
     /// Fetches a group's members and the applied metadata index from its leader, which first
     /// confirms its leadership.
-    async fn ask_for_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
+    async fn fetch_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
         let request = GetMembersRequest { group_ids: vec![group], wants_proof: true };
         let view = self.shared_view();
@@ -279,8 +285,8 @@ impl Node {
             _ => view.leaders.get(&group).map_or(0, |(node, _)| *node),
         };
         if leader == self.id() {
-            let told = self.members_of_led(&request).await;
-            return first(told).ok_or_else(no_leader);
+            let report = self.members_of_led(&request).await;
+            return first(report).ok_or_else(no_leader);
         }
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
@@ -289,8 +295,8 @@ impl Node {
             let members = led.map_err(|error| error.to_string())?.pop();
             return Ok((members.ok_or_else(no_leader)?, 0));
         }
-        let told = self.inner.deps.calls.get_members(address, request).await;
-        first(told.map_err(|error| error.to_string())?).ok_or_else(no_leader)
+        let report = self.inner.deps.calls.get_members(address, request).await;
+        first(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
     }
 
     /// Derives members from the metadata and the in-sync set, for a leader that may not support
@@ -325,7 +331,7 @@ impl Node {
 /// Returns a predicate for whether a replica holds every committed entry, according to its leader.
 /// It is always false during a membership change: no replica in the pending configuration may be
 /// removed before the outcome is known.
-fn holders_of_all(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
+fn completeness_check(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
     let (own, followers) = (leader.replica_id(), leader.followers());
     let is_changing = leader.is_changing_members();
     let has_all = move |id| followers.iter().any(|other| other.replica == id && other.caught_up);
@@ -333,25 +339,30 @@ fn holders_of_all(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
 }
 
 /// Extracts the result of a request for a single group.
-fn first(told: GetMembersResponse) -> Option<(GroupMembers, u64)> {
-    told.groups.into_iter().next().map(|group| (group, told.metadata_index))
+fn first(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
+    report.groups.into_iter().next().map(|group| (group, report.metadata_index))
 }
 
 /// Describes the group's quorum shortfall without the members that match `is_gone`; `None` if it
 /// keeps a quorum.
 pub(super) fn shortage(
-    told: &GroupMembers,
+    report: &GroupMembers,
     is_gone: impl Fn(&GroupMember) -> bool,
 ) -> Option<String> {
     let ids = |votes: fn(&GroupMember) -> bool| {
-        told.members.iter().filter(|member| votes(member)).map(|member| member.replica_id).collect()
+        report
+            .members
+            .iter()
+            .filter(|member| votes(member))
+            .map(|member| member.replica_id)
+            .collect()
     };
     let members = Members {
         voters: ids(|member| member.is_voter),
         outgoing: ids(|member| member.is_outgoing),
         ..Members::default()
     };
-    let left = told.members.iter().filter(|member| member.is_complete && !is_gone(member));
+    let left = report.members.iter().filter(|member| member.is_complete && !is_gone(member));
     let left: BTreeMap<ReplicaId, NodeId> =
         left.map(|member| (member.replica_id, member.node_id)).into_map();
     if members.has_complete_majority(|id| left.contains_key(&id)) {
@@ -394,12 +405,12 @@ mod tests {
         GroupMembers { group_id: 7, members: members.iter().map(member).collect() }
     }
 
-    fn without(told: &GroupMembers, nodes: &[NodeId]) -> Option<String> {
-        shortage(told, |member| nodes.contains(&member.node_id))
+    fn without(report: &GroupMembers, nodes: &[NodeId]) -> Option<String> {
+        shortage(report, |member| nodes.contains(&member.node_id))
     }
 
     #[test]
-    fn one_of_three_may_go_and_no_second_before_its_successor_has_caught_up() {
+    fn quorum_survives_losing_one_of_three_in_sync_replicas() {
         let whole =
             group(&[(1, true, false, true), (2, true, false, true), (3, true, false, true)]);
         assert_eq!(without(&whole, &[1]), None);
@@ -418,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_without_a_vote_helps_nobody() {
+    fn learner_does_not_count_towards_quorum() {
         let learner = group(&[(1, true, false, true), (2, false, false, true)]);
         assert!(without(&learner, &[1]).is_some());
     }

@@ -24,7 +24,7 @@ use crate::error::BrokerError;
 use crate::maps::IntoMap;
 use crate::replica::PartitionHandle;
 
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without a metadata leader after which a node checks whether it missed a recovery.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 /// Maximum wait for an unresponsive node to be considered dead. Longer than failure detection
@@ -40,7 +40,7 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let now = self.inner.deps.clock.monotonic();
             if self.metadata_leader() != 0 {
@@ -59,7 +59,7 @@ impl Node {
             let Some(replica) = metadata_replica.filter(PartitionHandle::is_leader) else {
                 continue;
             };
-            let steps = self.look_after_nodes(&replica);
+            let steps = self.run_controller_pass(&replica);
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 outcome = tokio::time::timeout(CHANGE_TIMEOUT, steps) => {
@@ -71,7 +71,7 @@ impl Node {
         }
     }
 
-    async fn look_after_nodes(&self, replica: &PartitionHandle) -> Result<(), BrokerError> {
+    async fn run_controller_pass(&self, replica: &PartitionHandle) -> Result<(), BrokerError> {
         let metadata = self.metadata();
         let MetadataTarget { voters, learners } = metadata.metadata_target();
         let level = |node: &NodeId| match *node == self.id() {
@@ -86,12 +86,12 @@ impl Node {
             next_step: replica.step_towards(&voters, &learners),
         });
         for action in actions {
-            self.look_after_one(replica, action).await?;
+            self.execute_action(replica, action).await?;
         }
         Ok(())
     }
 
-    async fn look_after_one(
+    async fn execute_action(
         &self,
         replica: &PartitionHandle,
         action: Action,
@@ -160,14 +160,14 @@ impl Node {
             return true;
         }
         let request = GetFoundingStateRequest::default();
-        let answer = self.inner.deps.calls.get_founding_state(&known.internal_address, request);
-        if let Some(there) = answer.await.ok().and_then(|answer| answer.member) {
+        let response = self.inner.deps.calls.get_founding_state(&known.internal_address, request);
+        if let Some(there) = response.await.ok().and_then(|response| response.member) {
             return there.incarnation == known.incarnation;
         }
         let clock = &self.inner.deps.clock;
         let until = clock.monotonic() + SILENCE_MAX;
         while self.is_alive(known.id) && clock.monotonic() < until {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.is_alive(known.id)
     }

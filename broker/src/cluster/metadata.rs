@@ -668,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_sent_again_because_its_answer_was_lost_is_no_mistake() {
+    fn retried_change_is_idempotent() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2]));
         let add = |nodes: &[u64]| {
@@ -695,7 +695,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_replaced_in_place_and_a_target_given_up_leaves_no_replica_behind() {
+    fn replacement_in_place_removes_replicas_of_abandoned_targets() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
         let lost = machine.state.topics["a"].partitions[0].replicas[2].0;
@@ -713,7 +713,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_restores_the_same_state() {
+    fn snapshot_restores_the_same_state() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
         apply(&mut machine, 6, reassign(&[1, 2, 4], &[2], 0));

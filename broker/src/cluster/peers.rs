@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_never_heard_from_is_not_alive_and_understands_nothing() {
+    fn unseen_peer_is_not_alive_and_has_level_zero() {
         let peers = Peers::new(Arc::new(SystemClock::new()));
         assert!(!peers.is_heard_within(2, Duration::MAX));
         assert_eq!(peers.level(2), 0);

@@ -21,29 +21,29 @@ use crate::maps::IntoMap;
 use crate::replica::{PartitionHandle, Step};
 
 /// How long a failing quorum check is retried before it is reported.
-const DOUBT_MAX: Duration = Duration::from_secs(3);
+const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between checks for reassignments, and between the steps of one.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Executes reassignments until the node stops.
     pub(super) async fn move_loop(self) {
         // Bound the network and disk load.
         let slots = Semaphore::new(usize::try_from(self.inner.config.moves_max).unwrap_or(1));
-        let mut under_way = BTreeSet::new();
+        let mut in_progress = BTreeSet::new();
         let mut moves = FuturesUnordered::new();
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {
+                () = tokio::time::sleep(POLL_INTERVAL) => {
                     for group in self.reassigned_here() {
-                        if under_way.insert(group) {
+                        if in_progress.insert(group) {
                             moves.push(self.move_while_leading(group, &slots));
                         }
                     }
                 }
                 Some(group) = moves.next() => {
-                    under_way.remove(&group);
+                    in_progress.remove(&group);
                 }
             }
         }
@@ -60,11 +60,11 @@ impl Node {
         let Ok(_slot) = slots.acquire().await else { return group };
         loop {
             match self.move_one_step(group).await {
-                Ok(true) => tokio::time::sleep(LOOK_PAUSE).await,
+                Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
                 Ok(false) => return group,
                 Err(error) => {
                     tracing::debug!(group, %error, "a reassignment step failed; retrying");
-                    tokio::time::sleep(LOOK_PAUSE).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
         }
@@ -165,7 +165,7 @@ impl Node {
         }
         self.check_destination(&holders, &nodes, &replace)?;
         if !replace.is_empty()
-            && let Err(why) = self.check_without_for_a_while(place.group, &replace).await
+            && let Err(why) = self.check_quorum_with_retries(place.group, &replace).await
         {
             return Err(BrokerError::InvalidArgument {
                 field: "replace_node_ids".into(),
@@ -187,19 +187,19 @@ impl Node {
 
     /// Retries the quorum check briefly, because follower progress is unknown during an election
     /// and just after a group is created.
-    async fn check_without_for_a_while(
+    async fn check_quorum_with_retries(
         &self,
         group: GroupId,
         replace: &[NodeId],
     ) -> Result<(), String> {
         let clock = &self.inner.deps.clock;
-        let until = clock.monotonic() + DOUBT_MAX;
+        let until = clock.monotonic() + QUORUM_CHECK_TIMEOUT;
         loop {
             let checked = self.check_without(group, replace).await;
             if checked.is_ok() || clock.monotonic() >= until {
                 return checked;
             }
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -280,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_move_that_waits_for_a_dead_node_gives_way_to_others() {
+    fn move_waiting_for_dead_node_frees_its_slot() {
         let is_up = |id| id != 3;
         assert_eq!(next(Step::Wait(vec![1, 2]), is_up), Next::LookAgain);
         assert_eq!(next(Step::Wait(vec![2, 3]), is_up), Next::GiveWay);

@@ -18,9 +18,9 @@ use crate::open_files;
 use crate::replica::{NewReplica, PartitionSettings, ReplicaError};
 
 /// Interval between checks of whether a group can spare a superseded replica.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of whether a repair has released a directory.
-const REPAIR_PAUSE: Duration = Duration::from_millis(50);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The outcome of the previous pass, which lets the next one skip unchanged topics.
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct LastPass {
 impl LastPass {
     /// Returns the topics to reconcile: only the changed ones, if the last pass was complete and no
     /// replica has left service since.
-    fn topics_to_look_at(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
+    fn topics_to_reconcile(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
         let is_in_order = self.complete_at == Some(taken_out) && !self.is_unfinished;
         match self.metadata.as_ref().filter(|_| is_in_order) {
             Some(before) => metadata.topics.changed_since(&before.topics),
@@ -65,7 +65,7 @@ impl Node {
             let is_done = self.reconcile(metadata, &mut last).await;
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(ROOM_PAUSE), if !is_done => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if !is_done => {}
                 // The replica may have been opened under stale metadata, which an incremental pass
                 // would miss.
                 () = self.inner.replicas.reopened.notified() => last = LastPass::default(),
@@ -81,7 +81,7 @@ impl Node {
             last.set_aside_at = Some(metadata.id_floor);
         }
         let taken_out = self.engine().taken_out();
-        let topics = Arc::new(last.topics_to_look_at(&metadata, taken_out));
+        let topics = Arc::new(last.topics_to_reconcile(&metadata, taken_out));
         let has_deletions = last.has_deletions(&metadata);
         let before = last.metadata.replace(Arc::clone(&metadata));
         let is_clear = self.clear_superseded(&topics).await;
@@ -175,7 +175,7 @@ impl Node {
     async fn clear(&self, partition: &PartitionView) -> bool {
         let group = partition.group;
         while self.inner.replicas.is_repairing(group) {
-            tokio::time::sleep(REPAIR_PAUSE).await;
+            tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
         }
         // The directory may hold the assigned replica by now.
         let Some(assigned) = partition.assigned_to(self.id()) else { return true };
@@ -328,14 +328,14 @@ impl Node {
         let on_disk = self.engine().groups_on_disk();
         last.is_unfinished |= on_disk.is_err();
         let on_disk = on_disk.unwrap_or_default();
-        let strangers = on_disk
+        let unknown_groups = on_disk
             .into_iter()
             .filter(|g| *g != METADATA_GROUP && metadata.topics.partition(*g).is_none());
-        strangers
+        unknown_groups
             .filter(|group| match self.engine().topic_of(*group) {
                 // Without a topic id, the replica's creation was interrupted, and it never
                 // acknowledged anything.
-                Ok(topic_id) => may_go(metadata, None, topic_id.as_deref(), None),
+                Ok(topic_id) => may_delete(metadata, None, topic_id.as_deref(), None),
                 Err(_) => {
                     last.is_unfinished = true;
                     false
@@ -355,7 +355,7 @@ impl Node {
         let touched = partitions.filter(|partition| !partition.removed.is_empty());
         let is_removed =
             |partition: &&PartitionView| match self.engine().replica_of(partition.group) {
-                Ok(here) => may_go(metadata, Some(partition), None, here),
+                Ok(here) => may_delete(metadata, Some(partition), None, here),
                 Err(_) => {
                     // Make the next pass check again, although the topic has not changed.
                     last.complete_at = None;
@@ -371,7 +371,7 @@ impl Node {
 /// Whether a replica's data may be deleted. If its partition exists, this exact replica must have
 /// been removed. Otherwise its topic must have a tombstone. Absence from the metadata is not
 /// enough: the metadata may be stale, or another cluster's.
-fn may_go(
+fn may_delete(
     metadata: &Metadata,
     partition: Option<&PartitionView>,
     topic_id: Option<&str>,
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_topics_are_passed_over_only_while_all_is_in_order() {
+    fn unchanged_topics_are_skipped_only_after_a_complete_pass() {
         let topics = [topic("altered", 1), topic("same", 2)].into_iter().collect();
         let before = Arc::new(Metadata { topics, ..Metadata::default() });
         let mut now = Metadata::clone(&before);
@@ -420,7 +420,7 @@ mod tests {
                 is_unfinished,
                 set_aside_at: None,
             };
-            let topics = last.topics_to_look_at(&now, 5);
+            let topics = last.topics_to_reconcile(&now, 5);
             topics.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>()
         };
         assert_eq!(looked_at(Some(5), false), ["altered", "new"]);
@@ -444,16 +444,20 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_recorded_as_deleted_or_removed_may_go() {
+    fn only_recorded_deletions_and_removals_delete_data() {
         let deleted_topic_ids = [("gone".to_owned(), ())].into_iter().collect();
         let metadata = Metadata { deleted_topic_ids, ..Metadata::default() };
-        let may_go = |partition, topic, replica| may_go(&metadata, partition, topic, replica);
-        assert!(may_go(None, Some("gone"), None));
-        assert!(!may_go(None, Some("never heard of"), None));
-        assert!(!may_go(None, None, Some(7)));
+        let may_delete =
+            |partition, topic, replica| may_delete(&metadata, partition, topic, replica);
+        assert!(may_delete(None, Some("gone"), None));
+        assert!(!may_delete(None, Some("never heard of"), None));
+        assert!(!may_delete(None, None, Some(7)));
         let there = PartitionView { removed: vec![7], ..PartitionView::default() };
-        assert!(may_go(Some(&there), None, Some(7)));
-        assert!(!may_go(Some(&there), Some("gone"), Some(8)), "it is a member, or was never one");
-        assert!(!may_go(Some(&there), None, None));
+        assert!(may_delete(Some(&there), None, Some(7)));
+        assert!(
+            !may_delete(Some(&there), Some("gone"), Some(8)),
+            "it is a member, or was never one"
+        );
+        assert!(!may_delete(Some(&there), None, None));
     }
 }

@@ -25,7 +25,7 @@ use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
 /// Timeout for a node to list its copies.
-const LOOK_MAX: Duration = Duration::from_secs(4);
+const LIST_COPIES_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The group to recover, and the nodes assigned to it.
 struct Lost {
@@ -55,7 +55,7 @@ impl Node {
         };
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {
-            Some(partition) => self.assign_anew(partition, from).await?,
+            Some(partition) => self.assign_new_replicas(partition, from).await?,
             None => self.check_versions_for_recovery().map(|()| 0)?,
         };
         let highest = found.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
@@ -107,15 +107,18 @@ impl Node {
     async fn find_copies(&self, lost: &Lost) -> v1::RecoverResponse {
         let request = GetCopiesRequest { group_id: lost.group };
         let nodes = self.other_nodes();
-        let asked = nodes.iter().map(|(node, address)| async move {
-            let answer = self.inner.deps.calls.get_copies(address, request);
-            (*node, tokio::time::timeout(LOOK_MAX, answer).await.ok().and_then(Result::ok))
+        let requests = nodes.iter().map(|(node, address)| async move {
+            let response = self.inner.deps.calls.get_copies(address, request);
+            (
+                *node,
+                tokio::time::timeout(LIST_COPIES_TIMEOUT, response).await.ok().and_then(Result::ok),
+            )
         });
-        let (own, answers) = futures::join!(self.copies_here(lost.group), join_all(asked));
+        let (own, responses) = futures::join!(self.copies_here(lost.group), join_all(requests));
         let mut found = v1::RecoverResponse { copies: own, silent_node_ids: Vec::new() };
-        for (node, answer) in answers {
-            match answer {
-                Some(answer) => found.copies.extend(answer.copies),
+        for (node, response) in responses {
+            match response {
+                Some(response) => found.copies.extend(response.copies),
                 None if lost.holders.contains(&node) => found.silent_node_ids.push(node),
                 None => {}
             }
@@ -134,7 +137,7 @@ impl Node {
             tracing::warn!(group, %error, "cannot list the copies of a replica");
             Vec::new()
         });
-        let told = copies.into_iter().map(|copy| v1::ReplicaCopy {
+        let reported = copies.into_iter().map(|copy| v1::ReplicaCopy {
             node_id: self.id(),
             leader_epoch: copy.leader_epoch,
             last_index: copy.last_index,
@@ -145,7 +148,7 @@ impl Node {
             is_set_aside: copy.set_aside.is_some(),
             damage: copy.damage.unwrap_or_default(),
         });
-        told.collect()
+        reported.collect()
     }
 
     /// Fails while the group has a leader or could elect one, since no data needs to be given up
@@ -195,7 +198,7 @@ impl Node {
     /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. If
     /// recovery stops here, the old replicas resume once they form a majority: none is replaced
     /// until its group can spare it.
-    async fn assign_anew(
+    async fn assign_new_replicas(
         &self,
         partition: &PartitionView,
         from: NodeId,

@@ -25,11 +25,11 @@ use crate::maps::IntoMap;
 use crate::replica::ReplicaError;
 
 /// Interval between checks for corrupt replicas.
-const LOOK_PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent repairs.
 const REPAIRS_MAX: usize = 2;
 /// Backoff after no other replica could supply the missing entries.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum payload of one `FetchEntries` response.
 const FETCH_BYTES: u64 = 2 << 20;
 
@@ -44,7 +44,7 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {
+                () = tokio::time::sleep(POLL_INTERVAL) => {
                     let (out, damaged) = (self.inner.replicas.all_out(), self.inner.replicas.damaged());
                     for action in plan(&Facts { out: &out, damaged: &damaged, taken: &taken }) {
                         match action {
@@ -128,13 +128,13 @@ impl Node {
                 Err(waits_for) => waits_for,
             };
             self.inner.replicas.note_repair(group, format!("not possible: {why}; {next}"));
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
     async fn wait_for_others(&self, group: GroupId, why: &str) {
         self.inner.replicas.note_repair(group, format!("waiting: {why}"));
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 
     /// Returns the local replicas that are out of service.
@@ -213,25 +213,25 @@ impl Node {
                 first_index: gap.first_index,
                 end_index: gap.end_index,
             };
-            let answer = match self.inner.deps.calls.fetch_entries(&address, request).await {
-                Ok(answer) => answer,
+            let response = match self.inner.deps.calls.fetch_entries(&address, request).await {
+                Ok(response) => response,
                 Err(error) => {
                     misses.push((node, Miss::NoAnswer(error.to_string())));
                     continue;
                 }
             };
-            if answer.first_index > first {
-                misses.push((node, Miss::Dropped { first_index: answer.first_index }));
+            if response.first_index > first {
+                misses.push((node, Miss::Dropped { first_index: response.first_index }));
                 continue;
             }
-            let count = answer.entries.len() as u64;
+            let count = response.entries.len() as u64;
             let supplying = self.off_thread(move || {
                 let origin = Origin {
-                    last_term: answer.last_term,
-                    end_term: answer.end_term,
-                    committed: answer.committed_index,
+                    last_term: response.last_term,
+                    end_term: response.end_term,
+                    committed: response.committed_index,
                 };
-                let entries: Vec<StoredEntry> = answer.entries.into_iter().map(stored).collect();
+                let entries: Vec<StoredEntry> = response.entries.into_iter().map(stored).collect();
                 let outcome = repair.supply(&entries, origin);
                 (repair, outcome)
             });

@@ -13,64 +13,69 @@ use crate::together::join_all;
 
 /// Initial and maximum backoff between searches. A restart with unchanged addresses usually
 /// reconnects before the first.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 /// Maximum number of addresses queried per search, besides the seeds.
-const ASKED_MAX: usize = 16;
+const QUERIED_MAX: usize = 16;
 
 /// An address and the result of querying it.
-pub(super) type Heard = (String, Result<GetFoundingStateResponse, PeerError>);
+pub(super) type SearchResult = (String, Result<GetFoundingStateResponse, PeerError>);
 
 impl Node {
     /// Searches whenever the node is out of contact, until it stops.
     pub(super) async fn search_loop(self) {
-        let mut pause = PAUSE.0;
+        let mut backoff = BACKOFF.0;
         let mut turn = 0;
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(backoff) => {}
             }
             if !self.inner.membership.is_member()
                 || (self.is_caught_up() && self.is_alive(self.metadata_leader()))
             {
-                pause = PAUSE.0;
+                backoff = BACKOFF.0;
                 self.inner.membership.note_unheard(String::new());
                 continue;
             }
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                heard = self.search(turn) => self.inner.membership.note_unheard(self.unheard(&heard)),
+                results = self.search(turn) => self.inner.membership.note_unheard(self.unheard(&results)),
             }
             turn += 1;
-            pause = (pause * 2).min(PAUSE.1);
+            backoff = (backoff * 2).min(BACKOFF.1);
         }
     }
 
     /// Queries the seeds and other nodes, and merges the addresses that they report. In a large
     /// cluster, `turn` selects the subset.
-    pub(super) async fn search(&self, turn: usize) -> Vec<Heard> {
+    pub(super) async fn search(&self, turn: usize) -> Vec<SearchResult> {
         let config = &self.inner.config;
         let mut addresses = config.seeds.clone();
         let known: Vec<String> = self.other_nodes().into_values().collect();
-        let from = turn.wrapping_mul(ASKED_MAX) % known.len().max(1);
-        addresses.extend(known.iter().cycle().skip(from).take(known.len().min(ASKED_MAX)).cloned());
+        let from = turn.wrapping_mul(QUERIED_MAX) % known.len().max(1);
+        addresses
+            .extend(known.iter().cycle().skip(from).take(known.len().min(QUERIED_MAX)).cloned());
         addresses.sort_unstable();
         addresses.dedup();
         addresses.retain(|address| *address != config.internal_advertise);
         let request = self.introduction();
-        let asked = addresses.into_iter().map(|address| async {
-            let answer = self.inner.deps.calls.get_founding_state(&address, request.clone()).await;
-            (address, answer)
+        let requests = addresses.into_iter().map(|address| async {
+            let response =
+                self.inner.deps.calls.get_founding_state(&address, request.clone()).await;
+            (address, response)
         });
-        let mut heard = join_all(asked).await;
+        let mut results = join_all(requests).await;
         // A seed may be this node under another name.
         let own = &self.inner.membership.founder.own.incarnation;
-        heard.retain(|(_, answer)| {
-            let member = answer.as_ref().ok().and_then(|answer| answer.member.as_ref());
+        results.retain(|(_, response)| {
+            let member = response.as_ref().ok().and_then(|response| response.member.as_ref());
             member.is_none_or(|member| member.incarnation != *own)
         });
-        heard.iter().filter_map(|(_, answer)| answer.as_ref().ok()).for_each(|it| self.learn(it));
-        heard
+        results
+            .iter()
+            .filter_map(|(_, response)| response.as_ref().ok())
+            .for_each(|it| self.learn(it));
+        results
     }
 
     /// Builds a state request that also announces this node's address.
@@ -85,11 +90,11 @@ impl Node {
     }
 
     /// Adopts the fences and addresses in a response, if it comes from this cluster.
-    pub(super) fn learn(&self, answer: &GetFoundingStateResponse) {
-        if answer.cluster_id == self.inner.membership.cluster_id() {
-            self.learn_fences(&answer.fences);
-            self.inner.addresses.tell(answer.nodes.clone(), answer.metadata_index);
-            self.meet(answer.member.as_ref(), answer.boot_counter);
+    pub(super) fn learn(&self, response: &GetFoundingStateResponse) {
+        if response.cluster_id == self.inner.membership.cluster_id() {
+            self.learn_fences(&response.fences);
+            self.inner.addresses.tell(response.nodes.clone(), response.metadata_index);
+            self.meet(response.member.as_ref(), response.boot_counter);
         }
     }
 
@@ -103,15 +108,15 @@ impl Node {
     }
 
     /// Describes the nodes that a search failed to reach; empty if there are none.
-    fn unheard(&self, heard: &[Heard]) -> String {
+    fn unheard(&self, results: &[SearchResult]) -> String {
         let own = self.inner.membership.cluster_id();
-        let silent = heard.iter().filter_map(|(address, answer)| match answer {
-            Ok(answer) if answer.cluster_id == own => None,
-            Ok(answer) if answer.cluster_id.is_empty() => {
+        let silent = results.iter().filter_map(|(address, response)| match response {
+            Ok(response) if response.cluster_id == own => None,
+            Ok(response) if response.cluster_id.is_empty() => {
                 Some(format!("the node at {address} belongs to no cluster"))
             }
-            Ok(answer) => {
-                Some(format!("the node at {address} belongs to cluster {}", answer.cluster_id))
+            Ok(response) => {
+                Some(format!("the node at {address} belongs to cluster {}", response.cluster_id))
             }
             Err(error) => Some(error.to_string()),
         });
@@ -126,10 +131,11 @@ impl Node {
     }
 
     /// Returns an error message if this data directory and the seeds belong to different clusters.
-    pub(super) fn foreign_directory(&self, heard: &[Heard]) -> Option<String> {
+    pub(super) fn foreign_directory(&self, results: &[SearchResult]) -> Option<String> {
         let own = self.inner.membership.cluster_id();
-        let answered = || heard.iter().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?)));
-        if answered().any(|(_, answer)| answer.cluster_id == own) {
+        let responses =
+            || results.iter().filter_map(|(at, response)| Some((at, response.as_ref().ok()?)));
+        if responses().any(|(_, response)| response.cluster_id == own) {
             return None;
         }
         let config = &self.inner.config;
@@ -140,12 +146,12 @@ impl Node {
             // have bootstrapped another cluster. Keep running until this cluster returns.
             return None;
         }
-        let (seed, answer) = answered()
-            .find(|(at, answer)| config.seeds.contains(at) && !answer.cluster_id.is_empty())?;
+        let (seed, response) = responses()
+            .find(|(at, response)| config.seeds.contains(at) && !response.cluster_id.is_empty())?;
         Some(format!(
             "the data directory belongs to cluster {own}, but seed {seed} to cluster {}; give this node its own directory of that \
              cluster, or the seeds of this one",
-            answer.cluster_id
+            response.cluster_id
         ))
     }
 }

@@ -139,7 +139,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nodes_lead_as_many_partitions_as_one_finds_by_counting(
+        fn incremental_leader_counts_match_full_scan(
             changes_between_views in prop::collection::vec(
                 prop::collection::vec((0..6_u8, 0..=20_u64, 1..=3_u64), 0..6),
                 0..40,

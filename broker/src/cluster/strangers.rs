@@ -13,9 +13,9 @@ use highwater_proto::internal::GetFoundingStateRequest;
 use super::node::Node;
 use crate::together::join_all;
 
-const LOOK_PAUSE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of addresses queried per poll.
-const ASKED_MAX: usize = 4;
+const QUERIED_MAX: usize = 4;
 /// Maximum number of removed nodes to check, highest ids first.
 const REMEMBERED_MAX: usize = 100;
 
@@ -37,7 +37,7 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             if !self.is_caught_up() {
                 continue;
@@ -45,11 +45,11 @@ impl Node {
             let left = self.left_addresses();
             self.inner.strangers.lock().retain(|address, _| left.contains(address));
             let next = left.iter().cycle().skip(turn % left.len().max(1));
-            let next: Vec<String> = next.take(left.len().min(ASKED_MAX)).cloned().collect();
+            let next: Vec<String> = next.take(left.len().min(QUERIED_MAX)).cloned().collect();
             turn = turn.wrapping_add(next.len());
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                _ = join_all(next.iter().map(|address| self.ask_stranger(address))) => {}
+                _ = join_all(next.iter().map(|address| self.check_former_address(address))) => {}
             }
         }
     }
@@ -68,14 +68,14 @@ impl Node {
         left
     }
 
-    async fn ask_stranger(&self, address: &str) {
+    async fn check_former_address(&self, address: &str) {
         let request = GetFoundingStateRequest {
             seeds: self.inner.config.seeds.clone(),
             ..GetFoundingStateRequest::default()
         };
         // No response is the normal case.
-        let answer = self.inner.deps.calls.get_founding_state(address, request).await;
-        let cluster = answer.map(|answer| answer.cluster_id).unwrap_or_default();
+        let response = self.inner.deps.calls.get_founding_state(address, request).await;
+        let cluster = response.map(|response| response.cluster_id).unwrap_or_default();
         let own = self.inner.membership.cluster_id();
         let mut strangers = self.inner.strangers.lock();
         if cluster.is_empty() || cluster == own {

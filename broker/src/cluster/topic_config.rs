@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_and_values_out_of_bounds_are_refused_with_the_mend() {
+    fn unknown_keys_and_invalid_values_are_rejected_with_a_hint() {
         let error = checked(one("retention.hours", "1")).unwrap_err().to_string();
         assert!(error.contains("'retention.hours'") && error.contains("retention.ms"), "{error}");
         for (name, value) in [
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_as_people_and_kafka_write_them() {
+    fn values_accept_units_and_kafka_spellings() {
         for (name, value, held) in [
             ("retention.ms", "7d", "604800000"),
             ("segment.ms", "50s", "50000"),
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_a_default_topic_of_kafka_are_taken() {
+    fn kafka_default_topic_settings_are_accepted() {
         // Output of `kafka-configs --describe --all` for a topic without overrides.
         let printed = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 \
             compression.type=producer compression.zstd.level=3 delete.retention.ms=86400000 \
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_of_kafkas_that_cannot_be_kept_says_what_is_so_instead() {
+    fn unsupported_kafka_value_is_rejected_with_a_reason() {
         let kept = one("min.insync.replicas", "2");
         assert_eq!(checked(kept.clone()).unwrap(), kept);
         for (name, value, why) in [
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_message_repeats_is_cut() {
+    fn long_input_is_truncated_in_errors() {
         let long = "x".repeat(20 << 10);
         for config in [one(&long, "1"), one("cleanup.policy", &long)] {
             assert!(checked(config).unwrap_err().to_string().len() < 1_000);
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_brings_is_said_so() {
+    fn unsupported_value_is_reported_as_planned() {
         let error = checked(one("message.timestamp.type", "LogAppendTime")).unwrap_err();
         assert!(error.to_string().contains("later version"), "{error}");
     }

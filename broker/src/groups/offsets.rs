@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_only_grows_within_a_topic_and_starts_anew_in_another_of_the_same_name() {
+    fn offset_only_increases_until_topic_is_recreated() {
         let place = || ("orders".to_owned(), 0);
         let mut offsets = Offsets::default();
         assert!(offsets.advance(place(), progress(5, "a")));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_younger_than_the_group_begins_at_its_first_event() {
+    fn partition_newer_than_group_starts_at_first_event() {
         let place = |partition| ("orders".to_owned(), partition);
         let topic = |id: &str, partitions| Topic { id: id.to_owned(), partitions };
         let begun = |id: &str| progress(0, id);

@@ -53,19 +53,19 @@ pub(crate) struct GroupOptions {
 
 impl GroupOptions {
     /// Clamps a requested session timeout; 0 selects the default.
-    pub(crate) fn session_timeout(&self, asked_ms: u32) -> Duration {
-        bounded(asked_ms, self.session_timeout, SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX)
+    pub(crate) fn session_timeout(&self, requested_ms: u32) -> Duration {
+        bounded(requested_ms, self.session_timeout, SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX)
     }
 
     /// Clamps a requested progress timeout; 0 selects the default.
-    pub(crate) fn progress_timeout(&self, asked_ms: u32) -> Duration {
-        bounded(asked_ms, self.progress_timeout, PROGRESS_TIMEOUT_MIN, PROGRESS_TIMEOUT_MAX)
+    pub(crate) fn progress_timeout(&self, requested_ms: u32) -> Duration {
+        bounded(requested_ms, self.progress_timeout, PROGRESS_TIMEOUT_MIN, PROGRESS_TIMEOUT_MAX)
     }
 }
 
-fn bounded(asked_ms: u32, default: Duration, min: Duration, max: Duration) -> Duration {
-    match asked_ms {
+fn bounded(requested_ms: u32, default: Duration, min: Duration, max: Duration) -> Duration {
+    match requested_ms {
         0 => default,
-        asked_ms => Duration::from_millis(asked_ms.into()).clamp(min, max),
+        requested_ms => Duration::from_millis(requested_ms.into()).clamp(min, max),
     }
 }

@@ -18,15 +18,15 @@ use super::offsets::NewOffset;
 use crate::error::BrokerError;
 
 /// Special member epochs: join, leave, and leave temporarily as a static member.
-const COMES: i32 = 0;
-const GOES: i32 = -1;
-const PAUSES: i32 = -2;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 /// Timeout for a new member's first assignment, and for a commit.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of heartbeats per session timeout.
-const CALLS_PER_SESSION: u32 = 5;
+const HEARTBEATS_PER_SESSION: u32 = 5;
 /// Maximum heartbeat interval, which bounds how late a member learns of a new assignment.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// A member's heartbeat. A `None` field is unchanged since its previous one.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ struct Session {
     /// The full subscription. The engine sees only the topics that exist.
     topics: BTreeSet<String>,
     /// The connection to the coordinator; `None` until one of the topics exists.
-    line: Option<(MemberLine, mpsc::Receiver<ToMember>)>,
+    connection: Option<(MemberLine, mpsc::Receiver<ToMember>)>,
     owned: Vec<Assigned>,
     group_epoch: u64,
     /// The last member epoch sent. The previous one stays valid, because the response may have been
@@ -104,25 +104,25 @@ fn place(assigned: &Assigned) -> Place {
 impl Session {
     /// Whether the coordinator has closed the connection.
     fn is_over(&self) -> bool {
-        self.line.as_ref().is_some_and(|(_, told)| told.is_closed())
+        self.connection.as_ref().is_some_and(|(_, told)| told.is_closed())
     }
 
     /// Joins or rejoins if the set of existing subscribed topics has changed.
     async fn follow_topics(&mut self, groups: &Groups) -> Result<(), Unpolled> {
         let exist = groups.existing(&self.topics)?;
-        if exist.is_empty() || (self.line.is_some() && exist == self.spec.topics) {
+        if exist.is_empty() || (self.connection.is_some() && exist == self.spec.topics) {
             return Ok(());
         }
         self.spec.topics = exist;
-        let returns = self.line.is_some();
-        self.line = Some(groups.join(&self.group, self.spec.clone(), returns).await?);
+        let returns = self.connection.is_some();
+        self.connection = Some(groups.join(&self.group, self.spec.clone(), returns).await?);
         // Every join is followed by an assignment.
-        self.hear_until(|message| matches!(message, ToMember::Assignment { .. })).await.map(drop)
+        self.receive_until(|message| matches!(message, ToMember::Assignment { .. })).await.map(drop)
     }
 
     /// Processes the coordinator's pending messages.
-    fn hear(&mut self) -> Result<(), Unpolled> {
-        while let Some((_, told)) = &mut self.line {
+    fn receive_pending(&mut self) -> Result<(), Unpolled> {
+        while let Some((_, told)) = &mut self.connection {
             match told.try_recv() {
                 Ok(message) => self.take(&message)?,
                 Err(mpsc::error::TryRecvError::Empty) => break,
@@ -135,12 +135,12 @@ impl Session {
     }
 
     /// Processes the coordinator's messages until one matches, and returns it.
-    async fn hear_until(
+    async fn receive_until(
         &mut self,
         is_it: impl Fn(&ToMember) -> bool,
     ) -> Result<Option<ToMember>, Unpolled> {
-        let hear = async {
-            while let Some((_, told)) = &mut self.line {
+        let receive_pending = async {
+            while let Some((_, told)) = &mut self.connection {
                 let none = || BrokerError::NotCoordinator { leader: None };
                 let message = told.recv().await.ok_or_else(none)?;
                 self.take(&message)?;
@@ -154,7 +154,7 @@ impl Session {
             Err(BrokerError::Timeout { what: "a response from the group coordinator".to_owned() }
                 .into())
         };
-        tokio::time::timeout(ANSWER_MAX, hear).await.unwrap_or_else(late)
+        tokio::time::timeout(RESPONSE_TIMEOUT, receive_pending).await.unwrap_or_else(late)
     }
 
     fn take(&mut self, message: &ToMember) -> Result<(), Unpolled> {
@@ -172,7 +172,7 @@ impl Session {
 
     /// Releases revoked partitions that the member no longer owns or was never sent.
     async fn release(&mut self, has: Option<&BTreeSet<Place>>) {
-        let Some((line, _)) = &self.line else { return };
+        let Some((connection, _)) = &self.connection else { return };
         let is_given_up = |it: &Assigned| {
             let place = place(it);
             let is_left = has.is_some_and(|has| !has.contains(&place));
@@ -182,23 +182,28 @@ impl Session {
             std::mem::take(&mut self.owned).into_iter().partition(is_given_up);
         self.owned = kept;
         if !given_up.is_empty() {
-            line.release(given_up.into_iter().map(|it| it.owned).collect()).await;
+            connection.release(given_up.into_iter().map(|it| it.owned).collect()).await;
         }
     }
 
     /// Builds the response. The member advances to the group's epoch once it has released all
     /// revoked partitions.
-    fn answer(&mut self, is_anew: bool, mut is_visible: impl FnMut(&str) -> bool) -> Told {
+    fn build_response(
+        &mut self,
+        is_full_request: bool,
+        mut is_visible: impl FnMut(&str) -> bool,
+    ) -> Told {
         let epoch = i32::try_from(self.group_epoch).unwrap_or(i32::MAX).max(1);
         let is_settled = !self.owned.iter().any(|it| it.is_wanted_back);
-        if is_settled || self.epoch == COMES {
+        if is_settled || self.epoch == JOIN_EPOCH {
             (self.epoch_before, self.epoch) = (self.epoch, epoch);
         }
         let kept = self.owned.iter().filter(|it| !it.is_wanted_back);
         let has = kept.filter(|it| is_visible(&it.owned.topic)).map(place).collect();
-        let is_news = is_anew || self.told != has;
+        let is_news = is_full_request || self.told != has;
         self.told.clone_from(&has);
-        let pause = (self.spec.session_timeout / CALLS_PER_SESSION).min(PAUSE_MAX);
+        let pause =
+            (self.spec.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_INTERVAL_MAX);
         Told { epoch: self.epoch, pause, has: is_news.then_some(has) }
     }
 
@@ -207,7 +212,7 @@ impl Session {
         &mut self,
         offsets: Vec<NewOffset>,
     ) -> Result<Vec<(Place, NotStored)>, Unpolled> {
-        self.hear()?;
+        self.receive_pending()?;
         let mut not_stored = Vec::new();
         let mut own = Vec::new();
         for new in offsets {
@@ -224,14 +229,14 @@ impl Session {
                 None => not_stored.push(((new.topic, new.partition), NotStored::NotOwned)),
             }
         }
-        let Some((line, _)) = self.line.as_ref().filter(|_| !own.is_empty()) else {
+        let Some((connection, _)) = self.connection.as_ref().filter(|_| !own.is_empty()) else {
             return Ok(not_stored);
         };
         self.commits += 1;
         let number = self.commits;
-        line.commit(number, own).await;
+        connection.commit(number, own).await;
         let is_it = |message: &ToMember| matches!(message, ToMember::Committed { request_id, .. } if *request_id == number);
-        if let Some(ToMember::Committed { outcome, .. }) = self.hear_until(is_it).await? {
+        if let Some(ToMember::Committed { outcome, .. }) = self.receive_until(is_it).await? {
             let fenced = |it: Owned| ((it.topic, it.partition), NotStored::NotOwned);
             not_stored.extend(outcome?.into_iter().map(fenced));
         }
@@ -263,81 +268,81 @@ impl Groups {
     /// accepts.
     pub(crate) async fn poll(
         &self,
-        said: Poll,
+        request: Poll,
         is_visible: impl FnMut(&str) -> bool,
     ) -> Result<Told, Unpolled> {
-        let name = (said.group.clone(), said.member_id.clone());
-        if [GOES, PAUSES].contains(&said.epoch) {
+        let name = (request.group.clone(), request.member_id.clone());
+        if [LEAVE_EPOCH, STATIC_LEAVE_EPOCH].contains(&request.epoch) {
             let Some(session) = self.polled().remove(&name) else { return Err(Unpolled::Unknown) };
-            if let Some((line, _)) = &session.lock().await.line {
-                match said.epoch {
-                    GOES => line.leave().await,
-                    _ => line.disconnected().await,
+            if let Some((connection, _)) = &session.lock().await.connection {
+                match request.epoch {
+                    LEAVE_EPOCH => connection.leave().await,
+                    _ => connection.disconnected().await,
                 }
             }
-            return Ok(Told { epoch: said.epoch, pause: PAUSE_MAX, has: None });
+            return Ok(Told { epoch: request.epoch, pause: HEARTBEAT_INTERVAL_MAX, has: None });
         }
-        let session = match said.epoch {
-            COMES => {
-                let session = self.new_session(&said);
+        let session = match request.epoch {
+            JOIN_EPOCH => {
+                let session = self.new_session(&request);
                 self.polled().put(name.clone(), session)
             }
             _ => self.polled().find(&name).ok_or(Unpolled::Unknown)?,
         };
         let mut session = session.lock().await;
-        let outcome = self.hear_member(&mut session, said, is_visible).await;
+        let outcome = self.handle_heartbeat(&mut session, request, is_visible).await;
         if outcome.is_err() {
             self.polled().remove(&name);
         }
         outcome
     }
 
-    fn new_session(&self, said: &Poll) -> Session {
+    fn new_session(&self, request: &Poll) -> Session {
         let options = self.options();
         Session {
-            group: said.group.clone(),
+            group: request.group.clone(),
             spec: JoinSpec {
-                member_id: said.member_id.clone(),
-                static_id: said.static_id.clone().unwrap_or_default(),
-                client_id: said.client_id.clone(),
+                member_id: request.member_id.clone(),
+                static_id: request.static_id.clone().unwrap_or_default(),
+                client_id: request.client_id.clone(),
                 topics: BTreeSet::new(),
                 session_timeout: options.session_timeout(0),
                 // A Kafka client that makes no progress leaves the group on its own.
                 progress_timeout: options.progress_timeout(0),
             },
             topics: BTreeSet::new(),
-            line: None,
+            connection: None,
             owned: Vec::new(),
             group_epoch: 0,
-            epoch: COMES,
-            epoch_before: COMES,
+            epoch: JOIN_EPOCH,
+            epoch_before: JOIN_EPOCH,
             told: BTreeSet::new(),
             commits: 0,
         }
     }
 
-    async fn hear_member(
+    async fn handle_heartbeat(
         &self,
         session: &mut Session,
-        said: Poll,
+        request: Poll,
         is_visible: impl FnMut(&str) -> bool,
     ) -> Result<Told, Unpolled> {
-        if said.epoch != session.epoch && said.epoch != session.epoch_before {
+        if request.epoch != session.epoch && request.epoch != session.epoch_before {
             return Err(Unpolled::Fenced);
         }
-        let is_anew = said.topics.is_some();
-        if let Some(topics) = said.topics {
+        let is_full_request = request.topics.is_some();
+        if let Some(topics) = request.topics {
             session.topics = topics;
         }
-        session.hear()?;
+        session.receive_pending()?;
         session.follow_topics(self).await?;
-        if let Some((line, _)) = &session.line {
+        if let Some((connection, _)) = &session.connection {
             let (sequence, has_progressed) = (0, true);
             let (extend, reports) = (Duration::ZERO, Vec::new());
-            line.heartbeat(Heartbeat { sequence, has_progressed, extend, reports }).await;
+            connection.heartbeat(Heartbeat { sequence, has_progressed, extend, reports }).await;
         }
-        session.release(said.has.as_ref()).await;
-        Ok(session.answer(is_anew, is_visible))
+        session.release(request.has.as_ref()).await;
+        Ok(session.build_response(is_full_request, is_visible))
     }
 
     /// Commits offsets for a KIP-848 member. Returns `None` if there is no such member.

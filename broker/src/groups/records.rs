@@ -241,13 +241,13 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_can_be_stored_whoever_owns_it() {
+    fn largest_group_fits_in_its_record() {
         let (_, stored) = group("g", &large(), Duration::MAX);
         assert!(stored.unwrap().len() <= GROUP_BYTES_MAX);
     }
 
     #[test]
-    fn a_group_comes_back_as_it_was_stored() {
+    fn group_record_round_trips() {
         let group = large();
         let before = value(&group, Duration::from_secs(7));
         let again = restore(Duration::ZERO, before.clone());

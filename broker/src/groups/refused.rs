@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_told_of_as_long_as_somebody_is_kept_out() {
+    fn full_group_is_reported_while_joins_are_rejected() {
         let (refused, second) = (RefusedGroups::default(), Duration::from_secs(1));
         refused.note(second, "billing", "it is full".into());
         assert_eq!(refused.problems(second * 60), ["group 'billing' lacks members: it is full"]);

@@ -33,15 +33,15 @@ use crate::metrics::{GroupGauges, Metrics};
 use crate::replica::{PartitionHandle, Source};
 
 /// Maximum number of commands per iteration.
-const BURST_MAX: usize = 256;
+const COMMANDS_PER_ITERATION_MAX: usize = 256;
 /// Approximate size of one record batch.
 const BATCH_BYTES: usize = 512 << 10;
 /// Size of each read while loading.
 const LOAD_BYTES: u64 = 1 << 20;
 /// Interval between checks for lost leadership and changed topics.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Poll interval while waiting for the metadata to catch up.
-const METADATA_PAUSE: Duration = Duration::from_millis(20);
+const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 /// How many times per retention period an empty group's age is stored. Each change of coordinator
@@ -59,7 +59,7 @@ pub(super) struct Surroundings {
 }
 
 /// A response that is sent once the current iteration's records are committed.
-type Saying = Box<dyn FnOnce() + Send>;
+type PendingResponse = Box<dyn FnOnce() + Send>;
 
 /// The coordinator of the groups in one partition of the offsets topic.
 pub(super) struct Shard {
@@ -69,12 +69,12 @@ pub(super) struct Shard {
     leader_epoch: u64,
     groups: HashMap<String, GroupState>,
     outcome: Outcome,
-    sayings: Vec<Saying>,
+    pending_responses: Vec<PendingResponse>,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
     /// The metadata index whose topics have been applied. `seen` is the latest such index in the
     /// log.
-    taken_in: u64,
+    applied_index: u64,
     seen: u64,
     expires_at: Duration,
     /// When the last committed write was started. No other coordinator had taken over by then.
@@ -95,9 +95,9 @@ impl Shard {
             leader_epoch,
             groups: HashMap::new(),
             outcome: Outcome::default(),
-            sayings: Vec::new(),
+            pending_responses: Vec::new(),
             view: Arc::default(),
-            taken_in: 0,
+            applied_index: 0,
             seen: 0,
             expires_at: Duration::ZERO,
             proven_at: Duration::ZERO,
@@ -110,10 +110,10 @@ impl Shard {
             tracing::info!(%error, "a coordinator of consumer groups could not begin");
             return;
         }
-        let mut burst = Vec::with_capacity(BURST_MAX);
+        let mut burst = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
         while self.leads() {
             let wait = self.until_due();
-            let asked = commands.recv_many(&mut burst, BURST_MAX);
+            let asked = commands.recv_many(&mut burst, COMMANDS_PER_ITERATION_MAX);
             // A timeout or a command starts an iteration. Zero commands means that the channel is
             // closed.
             if let Ok(0) = tokio::time::timeout(wait, asked).await {
@@ -122,7 +122,7 @@ impl Shard {
             if self.surroundings.node.is_stopping() {
                 return;
             }
-            self.take_in_topics();
+            self.apply_topic_changes();
             for command in burst.drain(..) {
                 self.take(command);
             }
@@ -145,9 +145,9 @@ impl Shard {
 
     fn until_due(&self) -> Duration {
         let due = self.groups.values().filter_map(GroupState::next_deadline).min();
-        let wait = due.map_or(LOOK_INTERVAL, |due| due.saturating_sub(self.now()));
+        let wait = due.map_or(POLL_INTERVAL, |due| due.saturating_sub(self.now()));
         // A timer may fire early. An idle iteration after a millisecond is better than a late one.
-        wait.clamp(Duration::from_millis(1), LOOK_INTERVAL)
+        wait.clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
     /// Loads everything committed before this leader epoch, up to a marker that it writes first.
@@ -207,7 +207,7 @@ impl Shard {
             if !self.leads() || node.is_stopping() {
                 return Err(BrokerError::NotCoordinator { leader: None });
             }
-            tokio::time::sleep(METADATA_PAUSE).await;
+            tokio::time::sleep(METADATA_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -243,16 +243,16 @@ impl Shard {
     /// Commits this iteration's records, then sends its messages and responses.
     async fn flush(&mut self) -> Result<(), BrokerError> {
         let Outcome { mut records, messages, moved } = std::mem::take(&mut self.outcome);
-        let sayings = std::mem::take(&mut self.sayings);
-        let says_something = !messages.is_empty() || !sayings.is_empty();
+        let pending_responses = std::mem::take(&mut self.pending_responses);
+        let has_output = !messages.is_empty() || !pending_responses.is_empty();
         let proof_age = self.now().saturating_sub(self.proven_at);
-        if records.is_empty() && says_something && proof_age > PROOF_AGE_MAX / 2 {
+        if records.is_empty() && has_output && proof_age > PROOF_AGE_MAX / 2 {
             // Prove leadership with a write before responding: this node may have been deposed.
             records.push(records::beginning());
         }
         if !records.is_empty() {
-            if self.taken_in > self.seen {
-                self.seen = self.taken_in;
+            if self.applied_index > self.seen {
+                self.seen = self.applied_index;
                 records.push(records::seen(self.seen));
             }
             self.write(records).await?;
@@ -268,7 +268,7 @@ impl Shard {
                 state.disconnected(&to.member_id, to.session);
             }
         }
-        for say in sayings {
+        for say in pending_responses {
             say();
         }
         Ok(())
@@ -282,11 +282,11 @@ impl Shard {
 
     /// Applies topic changes. Runs first in each iteration, so that no response includes offsets of
     /// a deleted topic.
-    fn take_in_topics(&mut self) {
+    fn apply_topic_changes(&mut self) {
         let seen = std::mem::replace(&mut self.view, self.surroundings.node.shared_view());
         let (now, now_ms) = (self.now(), self.surroundings.clock.wall_ms());
-        let is_new = self.view.metadata_index != self.taken_in;
-        self.taken_in = self.view.metadata_index;
+        let is_new = self.view.metadata_index != self.applied_index;
+        self.applied_index = self.view.metadata_index;
         for (name, state) in &mut self.groups {
             if !is_new && state.group.left_out() == 0 {
                 continue;
@@ -328,7 +328,7 @@ impl Shard {
     /// Queues a response until this iteration's records are committed.
     fn answer<T: Send + 'static>(&mut self, answer: Answer<T>, value: Result<T, BrokerError>) {
         // The caller may have stopped waiting.
-        self.sayings.push(Box::new(move || _ = answer.send(value)));
+        self.pending_responses.push(Box::new(move || _ = answer.send(value)));
     }
 
     fn take(&mut self, command: Command) {

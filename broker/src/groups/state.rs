@@ -24,12 +24,12 @@ use crate::maps::IntoMap;
 
 /// A connected member's stream.
 #[derive(Debug)]
-struct Line {
+struct Connection {
     ticket: Ticket,
     outbox: mpsc::Sender<ToMember>,
 }
 
-impl Line {
+impl Connection {
     fn message(&self, body: ToMember) -> Message {
         Message { to: self.ticket.clone(), outbox: self.outbox.clone(), body }
     }
@@ -66,7 +66,7 @@ pub(super) struct GroupState {
     empty_before: Duration,
     /// The empty duration last written to the log.
     empty_stored: Duration,
-    lines: HashMap<String, Line>,
+    connections: HashMap<String, Connection>,
     activity: HashMap<Place, Activity>,
 }
 
@@ -121,8 +121,8 @@ impl GroupState {
         let id = spec.member_id.clone();
         (self.empty_since, self.empty_before) = (None, Duration::ZERO);
         self.group.join(now, spec);
-        let line = Line { ticket: ticket.clone(), outbox };
-        if let Some(old) = self.lines.insert(id, line) {
+        let connection = Connection { ticket: ticket.clone(), outbox };
+        if let Some(old) = self.connections.insert(id, connection) {
             outcome.messages.push(old.message(ToMember::Gone(Gone::Replaced)));
         }
     }
@@ -179,20 +179,22 @@ impl GroupState {
 
     /// Whether `session` is the member's current stream.
     pub(super) fn is_current(&self, member_id: &str, session: u64) -> bool {
-        self.lines.get(member_id).is_some_and(|line| line.ticket.session == session)
+        self.connections
+            .get(member_id)
+            .is_some_and(|connection| connection.ticket.session == session)
     }
 
     /// Forgets a closed stream. The member may reconnect.
     pub(super) fn disconnected(&mut self, member_id: &str, session: u64) {
         if self.is_current(member_id, session) {
-            self.lines.remove(member_id);
+            self.connections.remove(member_id);
         }
     }
 
     /// Queues a message for a member, if it is connected.
     pub(super) fn say(&self, member_id: &str, body: ToMember, outcome: &mut Outcome) {
-        if let Some(line) = self.lines.get(member_id) {
-            outcome.messages.push(line.message(body));
+        if let Some(connection) = self.connections.get(member_id) {
+            outcome.messages.push(connection.message(body));
         }
     }
 
@@ -218,8 +220,8 @@ impl GroupState {
             self.say(&id, self.assignment(&id), outcome);
         }
         for (id, why) in effects.gone {
-            if let Some(line) = self.lines.remove(&id) {
-                outcome.messages.push(line.message(ToMember::Gone(why)));
+            if let Some(connection) = self.connections.remove(&id) {
+                outcome.messages.push(connection.message(ToMember::Gone(why)));
             }
         }
     }
@@ -282,7 +284,7 @@ impl GroupState {
             member_id: id.clone(),
             static_id: member.spec.static_id.clone(),
             client_id: member.spec.client_id.clone(),
-            is_connected: self.lines.contains_key(id),
+            is_connected: self.connections.contains_key(id),
             topics: member.spec.topics.iter().cloned().collect(),
             partitions: self.group.owned_by(id).count(),
             session_ends_in: member.session_ends.saturating_sub(now),
@@ -401,7 +403,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn how_long_a_group_has_been_empty_is_counted_on_by_the_next_coordinator() {
+    fn empty_duration_carries_over_to_next_coordinator() {
         let mut outcome = Outcome::default();
         let mut state = GroupState::default();
         let progress = Progress {

@@ -58,7 +58,7 @@ impl Leader {
 }
 
 #[test]
-fn a_lease_that_is_not_renewed_is_over_after_its_duration() {
+fn unrenewed_lease_expires_after_its_duration() {
     let (mut leader, registry) = (Leader::new(), registry(&[1, 2]));
     assert!(leader.pass(LEASE / 2, &registry).is_empty());
     assert!(leader.renew(&registry, 2));
@@ -70,7 +70,7 @@ fn a_lease_that_is_not_renewed_is_over_after_its_duration() {
 }
 
 #[test]
-fn an_instance_that_is_announced_again_has_a_whole_lease() {
+fn registering_again_restarts_the_lease() {
     let (mut leader, mut registry) = (Leader::new(), registry(&[1]));
     assert!(leader.pass(LEASE - MS, &registry).is_empty());
     grant(&mut registry, 1, 9);
@@ -93,7 +93,7 @@ fn a_new_leader_gives_every_lease_its_whole_duration() {
 }
 
 #[test]
-fn time_in_which_the_leader_stood_still_does_not_count() {
+fn leader_stall_does_not_age_leases() {
     let (mut leader, registry) = (Leader::new(), registry(&[1]));
     assert!(leader.pass(Duration::ZERO, &registry).is_empty());
     leader.clock += 60 * LEASE;
@@ -102,7 +102,7 @@ fn time_in_which_the_leader_stood_still_does_not_count() {
 }
 
 #[test]
-fn what_is_gone_is_forgotten() {
+fn deadline_of_removed_instance_is_dropped() {
     let (mut leader, mut registry) = (Leader::new(), registry(&[1, 2]));
     leader.pass(Duration::ZERO, &registry);
     registry.end(&EndedLease { service: "pricing".into(), id: "1".into(), granted_index: 0 });

@@ -139,12 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_in_order_is_left_alone() {
+    fn healthy_cluster_needs_no_action() {
         assert_eq!(plan(facts(&metadata(3, &[], &[&[1, 2, 3]]))), []);
     }
 
     #[test]
-    fn the_feature_level_rises_once_every_node_has_said_that_it_understands_more() {
+    fn feature_level_rises_once_every_node_supports_it() {
         let metadata = metadata(3, &[], &[]);
         for (levels, to) in [([3, 3, 4], Some(3)), ([3, 3, 2], None), ([9, 9, 0], None)] {
             let facts = Facts { levels: (1..).zip(levels).collect(), ..facts(&metadata) };
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_partitions_are_on_their_way_at_once() {
+    fn concurrent_drain_moves_are_limited() {
         let placed = vec![[3].as_slice(); DRAINING_MAX + 10];
         let mut metadata = metadata(3, &[3], &placed);
         assert_eq!(plan(facts(&metadata)).len(), DRAINING_MAX);

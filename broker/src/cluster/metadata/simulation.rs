@@ -29,7 +29,7 @@ const NODES: usize = 9;
 const TOPICS: u32 = 8;
 const INSTANCES: u32 = 6;
 /// Number of responses after which no client still retries an earlier command.
-const ASKED_AGAIN_WITHIN: u64 = 200;
+const RETRY_WINDOW: u64 = 200;
 
 /// Minimum number of occurrences of each event per simulated hour.
 const EXPECTED: &[(&str, u64)] = &[
@@ -55,7 +55,7 @@ const EXPECTED: &[(&str, u64)] = &[
 ];
 
 /// The simulated clients, and a model of the responses they received.
-struct Users {
+struct Clients {
     /// Injected bug: removes data from a snapshot as it is restored.
     forget: fn(&mut MetadataImage),
     /// Injected bug: expires tombstones while `CreateTopic` may still be retried.
@@ -76,7 +76,7 @@ struct Users {
     deleted: BTreeSet<String>,
 }
 
-impl Users {
+impl Clients {
     fn new(forget: fn(&mut MetadataImage)) -> Self {
         Self {
             forget,
@@ -189,7 +189,7 @@ impl Users {
             }
             95..98 => {
                 let deleted = state.deleted_topic_ids.keys();
-                let topic_ids = deleted.filter(|id| !self.may_ask_again(id)).cloned().collect();
+                let topic_ids = deleted.filter(|id| !self.may_be_retried(id)).cloned().collect();
                 Some(Command::ForgetTopics(ForgetTopics { topic_ids }))
             }
             98 => state.topics.partitions().next().map(|partition| {
@@ -208,13 +208,13 @@ impl Users {
     }
 
     /// Whether a topic's creation is recent enough to be retried.
-    fn may_ask_again(&self, id: &str) -> bool {
-        self.created.get(id).is_none_or(|answer| answer + ASKED_AGAIN_WITHIN > self.answers)
+    fn may_be_retried(&self, id: &str) -> bool {
+        self.created.get(id).is_none_or(|answer| answer + RETRY_WINDOW > self.answers)
     }
 
     /// Deletes a topic, then expires its tombstone, while its creation may still be retried.
     fn undo_new_topic(&self) -> Option<Command> {
-        let is_new = |id: &str| self.may_ask_again(id);
+        let is_new = |id: &str| self.may_be_retried(id);
         if let Some(id) = self.state.deleted_topic_ids.keys().find(|id| is_new(id)) {
             return Some(Command::ForgetTopics(ForgetTopics { topic_ids: vec![id.clone()] }));
         }
@@ -297,7 +297,7 @@ impl Users {
     }
 }
 
-impl Subject for Users {
+impl Subject for Clients {
     fn machine(&self) -> Box<dyn StateMachine> {
         let machine = MetadataMachine::new(watch::Sender::new(Arc::default()));
         Box::new(Forgetful { machine, forget: self.forget })
@@ -325,7 +325,7 @@ impl Subject for Users {
         state.topics.assert_in_step();
         self.check_ids(&state);
         if outcome.reason.is_empty() {
-            check_again(&state, index, &command);
+            check_retry(&state, index, &command);
         }
         self.state = state;
     }
@@ -376,7 +376,7 @@ impl Subject for Users {
 }
 
 /// Checks that retrying a command succeeds and changes nothing.
-fn check_again(state: &Metadata, index: u64, command: &MetadataCommand) {
+fn check_retry(state: &Metadata, index: u64, command: &MetadataCommand) {
     let mut again = state.clone();
     let outcome = again.apply(index, command);
     match &command.command {
@@ -435,8 +435,11 @@ fn founding() -> Founding {
     }
 }
 
-const METADATA: Runs =
-    Runs { group: "metadata", subject: || Some(Box::new(Users::new(|_| {}))), expected: EXPECTED };
+const METADATA: Runs = Runs {
+    group: "metadata",
+    subject: || Some(Box::new(Clients::new(|_| {}))),
+    expected: EXPECTED,
+};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -452,7 +455,7 @@ fn nothing_acknowledged_is_lost_by_the_metadata_group() {
 fn an_id_counter_that_is_not_in_the_image_is_found() {
     // Detected when a client receives ids that were already issued.
     let forgetful = Runs {
-        subject: || Some(Box::new(Users::new(|image| image.next_producer_id = 1))),
+        subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
         ..METADATA
     };
     forgetful.finds("a forgotten id counter", "were given to others", 20, false);
@@ -462,7 +465,7 @@ fn an_id_counter_that_is_not_in_the_image_is_found() {
 fn deletions_that_are_forgotten_are_found() {
     // Invisible to clients, but nodes would keep the data of deleted topics.
     let forgetful = Runs {
-        subject: || Some(Box::new(Users::new(|image| image.deleted_topic_ids.clear()))),
+        subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
         ..METADATA
     };
     forgetful.finds("forgotten deletions", "has another state", 20, true);
@@ -472,7 +475,7 @@ fn deletions_that_are_forgotten_are_found() {
 fn deletions_that_are_forgotten_too_early_are_found() {
     // Detected when a retried creation resurrects a deleted topic.
     let hasty = Runs {
-        subject: || Some(Box::new(Users { forgets_early: true, ..Users::new(|_| {}) })),
+        subject: || Some(Box::new(Clients { forgets_early: true, ..Clients::new(|_| {}) })),
         ..METADATA
     };
     hasty.finds("early forgetting", "was deleted, and is there", 20, true);

@@ -87,7 +87,7 @@ fn replicas_go_to_different_racks_where_there_are_enough() {
 }
 
 #[test]
-fn another_takes_the_place_of_a_node_that_leaves_in_another_rack_than_those_that_stay() {
+fn draining_node_is_replaced_from_an_unused_rack() {
     let mut staying = racks(&["x", "y", "x", "z"]);
     staying.racks.remove(&2);
     let mut loads = empty(&staying);
@@ -149,7 +149,7 @@ fn a_dead_node_neither_gets_nor_loses_replicas_by_a_plan() {
 }
 
 #[test]
-fn replicas_that_share_a_rack_are_parted() {
+fn rebalance_separates_replicas_in_the_same_rack() {
     let four = racks(&["x", "x", "y", "y"]);
     let placed: Vec<&[NodeId]> = vec![&[1, 2], &[3, 4], &[1, 3], &[2, 4]];
     for pair in plan(&four, &placed).1 {

@@ -19,7 +19,7 @@ fn ended(service: &str, id: &str, granted_index: u64) -> EndedLease {
 }
 
 #[test]
-fn what_is_announced_again_has_a_new_lease_and_is_the_same_instance() {
+fn registering_again_grants_new_lease_and_reuses_instance() {
     let mut registry = Registry::default();
     registry.grant(&instance("pricing", "a", "h1"), 5).unwrap();
     let first = registry.service("pricing")["a"].clone();
@@ -38,7 +38,7 @@ fn what_is_announced_again_has_a_new_lease_and_is_the_same_instance() {
 }
 
 #[test]
-fn there_is_room_for_so_many_and_their_places_are_used_again() {
+fn instance_count_is_limited_and_slots_are_reused() {
     let mut registry = Registry::default();
     for number in 0..INSTANCES_MAX {
         registry.grant(&instance("s", &number.to_string(), ""), number as u64 + 1).unwrap();
@@ -52,7 +52,7 @@ fn there_is_room_for_so_many_and_their_places_are_used_again() {
 }
 
 #[test]
-fn there_is_room_for_so_many_bytes() {
+fn registry_size_is_limited() {
     let mut registry = Registry::default();
     let large = |number: usize| ServiceInstance {
         attributes: (0..ATTRIBUTES_MAX)
@@ -71,7 +71,7 @@ fn there_is_room_for_so_many_bytes() {
 }
 
 #[test]
-fn what_may_not_be_announced_is_refused_with_the_field_and_the_bound() {
+fn invalid_instance_is_rejected_with_field_and_limit() {
     let good = || instance("pricing", "5ca1ab1e-0000", "10.0.0.7:9000");
     assert_eq!(checked(ServiceInstance { lease_ms: 0, ..good() }).unwrap().lease_ms, 10_000);
     let attribute = |key: &str, value: &str| ServiceInstance {
@@ -136,7 +136,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn it_holds_what_was_granted_last_and_not_ended_since(steps in proptest::collection::vec(step(), 0..60)) {
+    fn registry_matches_model(steps in proptest::collection::vec(step(), 0..60)) {
         let mut registry = Registry::default();
         let mut model: BTreeMap<(String, String), (String, u64)> = BTreeMap::new();
         for (step, index) in steps.into_iter().zip(1u64..) {

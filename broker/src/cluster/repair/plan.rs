@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_other_holders_are_asked_and_without_any_the_repair_is_given_up() {
+    fn repair_uses_other_replicas_and_fails_permanently_without_any() {
         let asked = |holders: &[NodeId]| {
             let addresses = (1..=3).map(|node| (node, format!("host{node}"))).collect();
             whom_to_ask(1, holders, addresses)

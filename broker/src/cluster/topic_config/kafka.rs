@@ -14,11 +14,11 @@ pub(super) struct KafkaKey {
     kind: ValueKind,
     /// `None` if Kafka has removed the setting.
     default_value: Option<&'static str>,
-    said: Said,
+    accepted: AcceptedValues,
 }
 
 #[derive(Debug)]
-enum Said {
+enum AcceptedValues {
     /// Any value is accepted, because the setting tunes Kafka's internals.
     Anything,
     /// Only these values match this broker's behavior. Others are rejected with the given reason.
@@ -74,7 +74,7 @@ const KEYS: &[KafkaKey] = &[
 ];
 
 const fn anything(name: &'static str, kind: ValueKind, default_value: &'static str) -> KafkaKey {
-    KafkaKey { name, kind, default_value: Some(default_value), said: Said::Anything }
+    KafkaKey { name, kind, default_value: Some(default_value), accepted: AcceptedValues::Anything }
 }
 
 /// The first of the values is the default.
@@ -84,7 +84,12 @@ const fn only(
     values: &'static [&'static str],
     why: &'static str,
 ) -> KafkaKey {
-    KafkaKey { name, kind, default_value: Some(values[0]), said: Said::Only(values, why) }
+    KafkaKey {
+        name,
+        kind,
+        default_value: Some(values[0]),
+        accepted: AcceptedValues::Only(values, why),
+    }
 }
 
 const fn past(key: KafkaKey) -> KafkaKey {
@@ -108,10 +113,14 @@ impl KafkaKey {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("'{}' has more than {VALUE_BYTES_MAX} bytes", excerpt(&value)));
         }
-        match self.said {
-            Said::Anything => Ok(value),
-            Said::Only(values, _) if values.contains(&value.trim()) => Ok(value.trim().to_owned()),
-            Said::Only(_, why) => Err(format!("is a Kafka-only setting: {why}; leave it out")),
+        match self.accepted {
+            AcceptedValues::Anything => Ok(value),
+            AcceptedValues::Only(values, _) if values.contains(&value.trim()) => {
+                Ok(value.trim().to_owned())
+            }
+            AcceptedValues::Only(_, why) => {
+                Err(format!("is a Kafka-only setting: {why}; leave it out"))
+            }
         }
     }
 }

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn subscriptions_and_assignments_round_trip() {
         let topics = ["orders".to_owned(), "payments".to_owned()];
         assert_eq!(topics_wanted(&subscription(topics.iter())), topics);
         let places =
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_is_nothing() {
+    fn undecodable_bytes_yield_no_topics() {
         for bytes in [&b""[..], b"\0", b"\0\0\x7f\xff\xff\xff", b"\0\0\0\0\0\x01\x7f\xffx"] {
             let bytes = Bytes::from_static(bytes);
             assert!(topics_wanted(&bytes).is_empty() && places_given(&bytes).is_empty());

@@ -9,13 +9,13 @@ const GATHER: Duration = Duration::from_secs(3);
 
 /// A group whose pending requests are identified by numbers.
 #[derive(Default)]
-struct Told {
+struct Harness {
     group: Classic<u32>,
     now: Duration,
     replies: BTreeMap<u32, Reply>,
 }
 
-impl Told {
+impl Harness {
     fn request(id: &str, new_id: &str) -> JoinRequest {
         JoinRequest {
             member_id: id.into(),
@@ -71,94 +71,94 @@ impl Told {
 
     /// Two members in a stable group, 'a' leading.
     fn two() -> Self {
-        let mut told = Self::default();
-        told.join(1, Self::request("", "a"));
-        told.join(2, Self::request("", "b"));
-        assert!(told.replies.is_empty(), "the first members wait for others");
-        told.pass(GATHER);
-        let (first, second) = (told.joined(1), told.joined(2));
+        let mut harness = Self::default();
+        harness.join(1, Self::request("", "a"));
+        harness.join(2, Self::request("", "b"));
+        assert!(harness.replies.is_empty(), "the first members wait for others");
+        harness.pass(GATHER);
+        let (first, second) = (harness.joined(1), harness.joined(2));
         assert_eq!((first.generation, second.generation), (1, 1));
         assert_eq!((first.leader_id.as_str(), first.members.len()), ("a", 2));
         assert!(second.members.is_empty(), "only the leader needs to know the others");
-        told.sync(3, "b", 1, &[]);
-        assert!(told.replies.is_empty(), "the leader has not said yet");
-        told.sync(4, "a", 1, &[("a", b"0"), ("b", b"1")]);
-        assert_eq!((told.assignment(3), told.assignment(4)), ("1".into(), "0".into()));
-        told
+        harness.sync(3, "b", 1, &[]);
+        assert!(harness.replies.is_empty(), "the leader has not said yet");
+        harness.sync(4, "a", 1, &[("a", b"0"), ("b", b"1")]);
+        assert_eq!((harness.assignment(3), harness.assignment(4)), ("1".into(), "0".into()));
+        harness
     }
 }
 
 #[test]
-fn a_generation_begins_when_all_have_come_and_ends_when_one_more_comes() {
-    let mut told = Told::two();
-    assert_eq!(told.heartbeat("a", 1), Ok(()));
-    told.join(5, Told::request("", "c"));
+fn generation_starts_when_all_join_and_new_member_triggers_rebalance() {
+    let mut harness = Harness::two();
+    assert_eq!(harness.heartbeat("a", 1), Ok(()));
+    harness.join(5, Harness::request("", "c"));
     for _ in 0..2 {
-        assert_eq!(told.heartbeat("a", 1), Err(Refusal::RebalanceInProgress), "until it joins");
+        assert_eq!(harness.heartbeat("a", 1), Err(Refusal::RebalanceInProgress), "until it joins");
     }
-    told.join(6, Told::request("a", ""));
-    assert!(told.replies.is_empty(), "'b' is missing");
-    told.join(7, Told::request("b", ""));
-    assert_eq!(told.joined(6).members.len(), 3);
-    assert_eq!((told.joined(5).generation, told.joined(7).generation), (2, 2));
-    assert_eq!(told.heartbeat("b", 1), Err(Refusal::IllegalGeneration));
+    harness.join(6, Harness::request("a", ""));
+    assert!(harness.replies.is_empty(), "'b' is missing");
+    harness.join(7, Harness::request("b", ""));
+    assert_eq!(harness.joined(6).members.len(), 3);
+    assert_eq!((harness.joined(5).generation, harness.joined(7).generation), (2, 2));
+    assert_eq!(harness.heartbeat("b", 1), Err(Refusal::IllegalGeneration));
 }
 
 #[test]
-fn who_is_not_back_in_time_is_left_out() {
-    let mut told = Told::two();
-    told.join(5, Told::request("a", ""));
+fn member_that_misses_rebalance_timeout_is_removed() {
+    let mut harness = Harness::two();
+    harness.join(5, Harness::request("a", ""));
     for _ in 0..11 {
         // 'b' sends heartbeats, but does not rejoin.
-        told.pass(SECOND * 5);
-        assert_eq!(told.heartbeat("b", 1), Err(Refusal::RebalanceInProgress));
+        harness.pass(SECOND * 5);
+        assert_eq!(harness.heartbeat("b", 1), Err(Refusal::RebalanceInProgress));
     }
-    told.pass(SECOND * 5);
-    assert_eq!(told.joined(5).members.len(), 1);
-    assert_eq!(told.heartbeat("b", 1), Err(Refusal::UnknownMember));
+    harness.pass(SECOND * 5);
+    assert_eq!(harness.joined(5).members.len(), 1);
+    assert_eq!(harness.heartbeat("b", 1), Err(Refusal::UnknownMember));
 }
 
 #[test]
-fn a_silent_member_is_gone_but_not_one_that_waits_for_an_answer() {
-    let mut told = Told::two();
-    told.join(5, Told::request("a", ""));
-    told.pass(SECOND * 10);
-    assert_eq!(told.joined(5).members.len(), 1, "'b' expired; 'a' had a pending join");
+fn session_expires_unless_a_request_is_pending() {
+    let mut harness = Harness::two();
+    harness.join(5, Harness::request("a", ""));
+    harness.pass(SECOND * 10);
+    assert_eq!(harness.joined(5).members.len(), 1, "'b' expired; 'a' had a pending join");
 }
 
 #[test]
-fn a_newcomer_is_given_an_id_first_where_its_client_knows_of_that() {
-    let mut told = Told::two();
-    let request = JoinRequest { needs_id_first: true, ..Told::request("", "c") };
-    told.join(5, request.clone());
-    assert_eq!(told.replies.remove(&5), Some(Reply::Refused(Refusal::NeedsId("c".into()))));
-    assert_eq!(told.heartbeat("a", 1), Ok(()), "the new member has not joined yet");
-    told.join(6, JoinRequest { member_id: "c".into(), ..request });
-    assert_eq!(told.heartbeat("a", 1), Err(Refusal::RebalanceInProgress));
-    told.join(7, Told::request("ghost", ""));
-    assert_eq!(told.replies.remove(&7), Some(Reply::Refused(Refusal::UnknownMember)));
+fn new_member_gets_member_id_required_if_supported() {
+    let mut harness = Harness::two();
+    let request = JoinRequest { needs_id_first: true, ..Harness::request("", "c") };
+    harness.join(5, request.clone());
+    assert_eq!(harness.replies.remove(&5), Some(Reply::Refused(Refusal::NeedsId("c".into()))));
+    assert_eq!(harness.heartbeat("a", 1), Ok(()), "the new member has not joined yet");
+    harness.join(6, JoinRequest { member_id: "c".into(), ..request });
+    assert_eq!(harness.heartbeat("a", 1), Err(Refusal::RebalanceInProgress));
+    harness.join(7, Harness::request("ghost", ""));
+    assert_eq!(harness.replies.remove(&7), Some(Reply::Refused(Refusal::UnknownMember)));
 }
 
 #[test]
 fn a_static_member_that_restarts_gets_what_it_had_and_fences_its_predecessor() {
-    let mut told = Told::default();
+    let mut harness = Harness::default();
     let with = |request| JoinRequest { instance_id: Some("one".into()), ..request };
-    told.join(1, with(Told::request("", "a")));
-    told.pass(GATHER);
-    told.joined(1);
+    harness.join(1, with(Harness::request("", "a")));
+    harness.pass(GATHER);
+    harness.joined(1);
     let speaker = Speaker { member_id: "a", instance_id: Some("one") };
-    told.group.sync(told.now, speaker, 1, None, vec![("a".into(), "all".into())], 2);
-    told.gather();
-    assert_eq!(told.assignment(2), "all");
-    told.join(3, with(Told::request("", "a2")));
-    let joined = told.joined(3);
+    harness.group.sync(harness.now, speaker, 1, None, vec![("a".into(), "all".into())], 2);
+    harness.gather();
+    assert_eq!(harness.assignment(2), "all");
+    harness.join(3, with(Harness::request("", "a2")));
+    let joined = harness.joined(3);
     assert_eq!((joined.generation, joined.member_id.as_str()), (1, "a2"), "no rebalance");
     assert_ne!(joined.leader_id, "a2", "an old client would compute a new assignment");
-    assert_eq!(told.group.heartbeat(told.now, speaker, 1), Err(Refusal::FencedInstance));
+    assert_eq!(harness.group.heartbeat(harness.now, speaker, 1), Err(Refusal::FencedInstance));
     let speaker = Speaker { member_id: "a2", instance_id: Some("one") };
-    told.group.sync(told.now, speaker, 1, None, Vec::new(), 4);
-    told.gather();
-    assert_eq!(told.assignment(4), "all");
+    harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 4);
+    harness.gather();
+    assert_eq!(harness.assignment(4), "all");
 }
 
 #[test]
@@ -169,83 +169,83 @@ fn a_static_member_that_restarts_causes_a_rebalance_only_if_it_wants_other_topic
         JoinRequest {
             instance_id: Some("one".into()),
             protocols: vec![("range".into(), metadata.into())],
-            ..Told::request("", topic)
+            ..Harness::request("", topic)
         }
     };
-    let mut told = Told::default();
-    told.join(1, saying("orders", b"two partitions in generation 7"));
-    told.pass(GATHER);
+    let mut harness = Harness::default();
+    harness.join(1, saying("orders", b"two partitions in generation 7"));
+    harness.pass(GATHER);
     let speaker = Speaker { member_id: "orders", instance_id: Some("one") };
-    assert_eq!(told.joined(1).generation, 1);
-    told.group.sync(told.now, speaker, 1, None, Vec::new(), 2);
-    told.gather();
+    assert_eq!(harness.joined(1).generation, 1);
+    harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 2);
+    harness.gather();
     // After its restart it reports no owned partitions.
     let again = JoinRequest { new_id: "again".into(), ..saying("orders", b"") };
-    told.join(3, again);
-    assert_eq!(told.joined(3).generation, 1);
-    told.join(4, saying("payments", b""));
-    assert_eq!(told.joined(4).generation, 2);
+    harness.join(3, again);
+    assert_eq!(harness.joined(3).generation, 1);
+    harness.join(4, saying("payments", b""));
+    assert_eq!(harness.joined(4).generation, 2);
 }
 
 #[test]
-fn members_must_have_a_way_to_share_out_in_common() {
-    let mut told = Told::two();
+fn members_must_share_an_assignment_protocol() {
+    let mut harness = Harness::two();
     let other = |kind: &str, name: &str| JoinRequest {
         protocol_type: kind.into(),
         protocols: vec![(name.into(), Bytes::new())],
-        ..Told::request("", "c")
+        ..Harness::request("", "c")
     };
     for (waiting, request) in [(5, other("consumer", "sticky")), (6, other("connect", "range"))] {
-        told.join(waiting, request);
+        harness.join(waiting, request);
         let refused = Some(Reply::Refused(Refusal::InconsistentProtocol));
-        assert_eq!(told.replies.remove(&waiting), refused);
+        assert_eq!(harness.replies.remove(&waiting), refused);
     }
 }
 
 #[test]
-fn progress_is_taken_from_members_in_their_generation_and_from_others_only_without_any() {
-    let mut told = Told::two();
-    let commit = |told: &mut Told, member_id, generation| {
+fn commit_needs_current_generation_or_empty_group() {
+    let mut harness = Harness::two();
+    let commit = |harness: &mut Harness, member_id, generation| {
         let speaker = Speaker { member_id, instance_id: None };
-        told.group.may_commit(told.now, speaker, generation)
+        harness.group.may_commit(harness.now, speaker, generation)
     };
-    assert_eq!(commit(&mut told, "a", 1), Ok(()));
-    assert_eq!(commit(&mut told, "a", 0), Err(Refusal::IllegalGeneration));
-    assert_eq!(commit(&mut told, "", -1), Err(Refusal::UnknownMember));
-    told.join(5, Told::request("", "c"));
-    assert_eq!(commit(&mut told, "a", 1), Ok(()), "before it joins again it stores what it did");
+    assert_eq!(commit(&mut harness, "a", 1), Ok(()));
+    assert_eq!(commit(&mut harness, "a", 0), Err(Refusal::IllegalGeneration));
+    assert_eq!(commit(&mut harness, "", -1), Err(Refusal::UnknownMember));
+    harness.join(5, Harness::request("", "c"));
+    assert_eq!(commit(&mut harness, "a", 1), Ok(()), "before it joins again it stores what it did");
     for id in ["a", "b", "c"] {
         let speaker = Speaker { member_id: id, instance_id: None };
-        told.group.leave(told.now, speaker).unwrap();
+        harness.group.leave(harness.now, speaker).unwrap();
     }
-    assert_eq!(told.group.phase(), Phase::Empty);
-    assert_eq!(commit(&mut told, "", -1), Ok(()));
-    assert_eq!(commit(&mut told, "a", 2), Err(Refusal::UnknownMember));
+    assert_eq!(harness.group.phase(), Phase::Empty);
+    assert_eq!(commit(&mut harness, "", -1), Ok(()));
+    assert_eq!(commit(&mut harness, "a", 2), Err(Refusal::UnknownMember));
 }
 
 #[test]
-fn a_leader_that_shares_nothing_out_is_left_out() {
-    let mut told = Told::default();
-    told.join(1, Told::request("", "a"));
-    told.join(2, Told::request("", "b"));
-    told.pass(GATHER);
-    told.sync(3, "b", 1, &[]);
+fn leader_that_never_syncs_is_removed() {
+    let mut harness = Harness::default();
+    harness.join(1, Harness::request("", "a"));
+    harness.join(2, Harness::request("", "b"));
+    harness.pass(GATHER);
+    harness.sync(3, "b", 1, &[]);
     for _ in 0..12 {
-        told.pass(SECOND * 5);
-        let _ = told.heartbeat("a", 1);
+        harness.pass(SECOND * 5);
+        let _ = harness.heartbeat("a", 1);
     }
-    assert_eq!(told.replies.remove(&3), Some(Reply::Refused(Refusal::RebalanceInProgress)));
-    told.join(4, Told::request("b", ""));
-    assert_eq!(told.joined(4).leader_id, "b");
+    assert_eq!(harness.replies.remove(&3), Some(Reply::Refused(Refusal::RebalanceInProgress)));
+    harness.join(4, Harness::request("b", ""));
+    assert_eq!(harness.joined(4).leader_id, "b");
 }
 
 #[test]
-fn the_group_forgets_nobody_who_waits() {
-    let mut told = Told::default();
+fn every_pending_join_gets_a_response() {
+    let mut harness = Harness::default();
     for waiting in 0..20 {
-        told.join(waiting, Told::request("", &format!("m{waiting}")));
+        harness.join(waiting, Harness::request("", &format!("m{waiting}")));
     }
-    told.pass(GATHER);
-    assert_eq!(told.replies.len(), 20);
-    assert!(told.group.next_deadline().is_some());
+    harness.pass(GATHER);
+    assert_eq!(harness.replies.len(), 20);
+    assert!(harness.group.next_deadline().is_some());
 }

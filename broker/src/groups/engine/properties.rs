@@ -16,7 +16,7 @@ const TOPIC: &str = "orders";
 
 /// A member's client-side state.
 #[derive(Default)]
-struct Side {
+struct Client {
     /// The partitions that it reads, with epochs.
     reads: BTreeMap<Place, u64>,
     wanted_back: BTreeSet<Place>,
@@ -32,7 +32,7 @@ struct Side {
 struct World {
     now: Duration,
     group: Group,
-    sides: BTreeMap<String, Side>,
+    clients: BTreeMap<String, Client>,
     partitions: u32,
     /// How often the topic was deleted and created again.
     incarnation: u32,
@@ -46,7 +46,7 @@ impl World {
         Self {
             now,
             group,
-            sides: BTreeMap::new(),
+            clients: BTreeMap::new(),
             partitions: 7,
             incarnation: 0,
             created_at: vec![],
@@ -58,8 +58,8 @@ impl World {
         let effects = self.group.take_effects();
         for (id, _) in effects.gone {
             // The member may never be notified, so safety must rest on its lease.
-            if let Some(side) = self.sides.get_mut(&id) {
-                side.inbox.clear();
+            if let Some(client) = self.clients.get_mut(&id) {
+                client.inbox.clear();
             }
         }
         for id in effects.tell {
@@ -68,8 +68,8 @@ impl World {
                 (Owned { topic, partition, epoch: owner.epoch }, owner.is_wanted_back)
             });
             let owned = owned.collect();
-            if let Some(side) = self.sides.get_mut(&id) {
-                side.inbox.push_back(owned);
+            if let Some(client) = self.clients.get_mut(&id) {
+                client.inbox.push_back(owned);
             }
         }
         let partitions = self.partitions;
@@ -92,45 +92,45 @@ impl World {
             session_timeout: SESSION,
             progress_timeout: Duration::from_secs(1_000_000),
         };
-        let side = self.sides.entry(id.to_owned()).or_default();
-        side.is_frozen = false;
+        let client = self.clients.entry(id.to_owned()).or_default();
+        client.is_frozen = false;
         // Messages on an earlier stream are lost.
-        side.inbox.clear();
-        if side.lease_ends <= self.now {
-            side.reads.clear();
-            side.wanted_back.clear();
+        client.inbox.clear();
+        if client.lease_ends <= self.now {
+            client.reads.clear();
+            client.wanted_back.clear();
         }
-        side.lease_ends = self.now + SESSION;
+        client.lease_ends = self.now + SESSION;
         self.group.join(self.now, spec);
         self.settle();
     }
 
     fn heartbeat(&mut self, id: &str) {
-        let Some(side) = self.sides.get_mut(id) else { return };
-        if side.is_frozen || side.lease_ends <= self.now {
+        let Some(client) = self.clients.get_mut(id) else { return };
+        if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
         if self.group.heard(self.now, id, true, Duration::ZERO) {
-            side.lease_ends = self.now + SESSION;
+            client.lease_ends = self.now + SESSION;
         }
     }
 
     /// Makes a member process its next assignment.
     fn listen(&mut self, id: &str) {
-        let Some(side) = self.sides.get_mut(id) else { return };
-        if side.is_frozen || side.lease_ends <= self.now {
+        let Some(client) = self.clients.get_mut(id) else { return };
+        if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
-        if let Some(owned) = side.inbox.pop_front() {
+        if let Some(owned) = client.inbox.pop_front() {
             let place = |owned: &Owned| (owned.topic.clone(), owned.partition);
             let is_news = |(it, _): &&(Owned, bool)| {
-                side.released.get(&place(it)).is_none_or(|released| it.epoch > *released)
+                client.released.get(&place(it)).is_none_or(|released| it.epoch > *released)
             };
             let (owned, unheard): (Vec<_>, Vec<_>) =
                 owned.iter().cloned().partition(|it| is_news(&it));
-            side.wanted_back =
+            client.wanted_back =
                 owned.iter().filter(|(_, wanted)| *wanted).map(|(it, _)| place(it)).collect();
-            side.reads = owned.iter().map(|(it, _)| (place(it), it.epoch)).collect();
+            client.reads = owned.iter().map(|(it, _)| (place(it), it.epoch)).collect();
             if !unheard.is_empty() {
                 let unheard: Vec<Owned> = unheard.into_iter().map(|(it, _)| it).collect();
                 self.group.release(id, &unheard);
@@ -142,13 +142,13 @@ impl World {
     /// Makes a member release one revoked partition. If `is_heard` is false, the coordinator dies
     /// before storing the release.
     fn release(&mut self, id: &str, is_heard: bool) {
-        let Some(side) = self.sides.get_mut(id) else { return };
-        if side.is_frozen || side.lease_ends <= self.now {
+        let Some(client) = self.clients.get_mut(id) else { return };
+        if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
-        let Some(place) = side.wanted_back.pop_first() else { return };
-        let Some(epoch) = side.reads.remove(&place) else { return };
-        side.released.insert(place.clone(), epoch);
+        let Some(place) = client.wanted_back.pop_first() else { return };
+        let Some(epoch) = client.reads.remove(&place) else { return };
+        client.released.insert(place.clone(), epoch);
         if !is_heard {
             return self.fail_over();
         }
@@ -172,8 +172,8 @@ impl World {
         self.settle();
         let (now, members) = (self.now, self.group.members.keys().cloned().collect::<Vec<_>>());
         for id in members {
-            let is_awake = |side: &Side| !side.is_frozen && side.lease_ends > now;
-            if self.sides.get(&id).is_some_and(is_awake) {
+            let is_awake = |client: &Client| !client.is_frozen && client.lease_ends > now;
+            if self.clients.get(&id).is_some_and(is_awake) {
                 self.join(&id);
             }
         }
@@ -188,11 +188,11 @@ impl World {
     /// Checks that no two members read the same partition of the same topic.
     fn check(&self) {
         let mut readers: BTreeMap<(&Place, usize), &str> = BTreeMap::new();
-        for (id, side) in &self.sides {
-            if side.is_frozen || side.lease_ends <= self.now {
+        for (id, client) in &self.clients {
+            if client.is_frozen || client.lease_ends <= self.now {
                 continue;
             }
-            for (place, epoch) in &side.reads {
+            for (place, epoch) in &client.reads {
                 let incarnation = self.created_at.partition_point(|created| created < epoch);
                 let other = readers.insert((place, incarnation), id);
                 assert!(other.is_none(), "{place:?} is read by {id} and {other:?}");
@@ -204,8 +204,8 @@ impl World {
     }
 
     /// Runs all live members until nothing changes.
-    fn calm_down(&mut self) {
-        let ids: Vec<String> = self.sides.keys().cloned().collect();
+    fn converge(&mut self) {
+        let ids: Vec<String> = self.clients.keys().cloned().collect();
         self.quiet(&ids);
         // Long enough for the sessions of frozen members to expire.
         for _ in 0..3 {
@@ -218,10 +218,10 @@ impl World {
     }
 
     fn quiet(&mut self, ids: &[String]) {
-        let has_work = |side: &Side| !side.inbox.is_empty() || !side.wanted_back.is_empty();
+        let has_work = |client: &Client| !client.inbox.is_empty() || !client.wanted_back.is_empty();
         let now = self.now;
-        let is_awake = |side: &Side| !side.is_frozen && side.lease_ends > now;
-        while self.sides.values().any(|side| is_awake(side) && has_work(side)) {
+        let is_awake = |client: &Client| !client.is_frozen && client.lease_ends > now;
+        while self.clients.values().any(|client| is_awake(client) && has_work(client)) {
             for id in ids {
                 self.heartbeat(id);
                 self.listen(id);
@@ -236,13 +236,13 @@ impl World {
         match action % 9 {
             0 => self.join(&id),
             1 => {
-                if self.sides.remove(&id).is_some() {
+                if self.clients.remove(&id).is_some() {
                     self.group.leave(&id);
                     self.settle();
                 }
             }
             // It crashes, and may return later with the same id.
-            2 => self.sides.entry(id).or_default().is_frozen = true,
+            2 => self.clients.entry(id).or_default().is_frozen = true,
             3 => self.heartbeat(&id),
             4 | 5 => self.listen(&id),
             6 => self.release(&id, amount < 128),
@@ -262,17 +262,17 @@ impl World {
 }
 
 #[test]
-fn a_release_that_died_with_its_coordinator_is_said_to_the_next_one() {
+fn release_lost_in_failover_is_resent() {
     let mut world = World::new();
     world.join("a");
     world.join("b");
-    while world.sides["a"].wanted_back.is_empty() {
+    while world.clients["a"].wanted_back.is_empty() {
         world.listen("a");
     }
     world.release("a", false);
-    world.calm_down();
+    world.converge();
     assert_eq!(world.group.owned_by("b").count(), 3);
-    assert_eq!(world.sides["a"].reads.len(), 4);
+    assert_eq!(world.clients["a"].reads.len(), 4);
 }
 
 proptest! {
@@ -286,7 +286,7 @@ proptest! {
         for (action, who, amount) in steps {
             world.step(action, who, amount);
         }
-        world.calm_down();
+        world.converge();
         let group = &world.group;
         if group.members.is_empty() {
             prop_assert!(group.owners.is_empty());
@@ -297,10 +297,10 @@ proptest! {
         let counts = group.members.keys().map(|id| group.owned_by(id).count());
         let (least, most) = (counts.clone().min().unwrap(), counts.max().unwrap());
         prop_assert!(most - least <= 1, "{} to {}", least, most);
-        for (id, side) in world.sides.iter().filter(|(id, _)| group.members.contains_key(*id)) {
+        for (id, client) in world.clients.iter().filter(|(id, _)| group.members.contains_key(*id)) {
             let owned: BTreeMap<Place, u64> =
                 group.owned_by(id).map(|(place, owner)| (place.clone(), owner.epoch)).collect();
-            prop_assert_eq!(&side.reads, &owned);
+            prop_assert_eq!(&client.reads, &owned);
         }
     }
 
@@ -312,23 +312,23 @@ proptest! {
         for member in 0..members {
             world.join(&format!("m{member:02}"));
         }
-        world.calm_down();
+        world.converge();
         let owners = |world: &World| -> BTreeMap<Place, String> {
             let owners = world.group.owners.iter();
             owners.map(|(place, owner)| (place.clone(), owner.member_id.clone())).collect()
         };
         let before = owners(&world);
         world.join("newcomer");
-        world.calm_down();
+        world.converge();
         let with = owners(&world);
         let moved = before.iter().filter(|(place, owner)| with[*place] != **owner);
         let share = partitions as usize / (members + 1);
         prop_assert_eq!(moved.clone().count(), share);
         prop_assert!(moved.clone().all(|(place, _)| with[place] == "newcomer"));
-        world.sides.remove("newcomer");
+        world.clients.remove("newcomer");
         world.group.leave("newcomer");
         world.settle();
-        world.calm_down();
+        world.converge();
         let after = owners(&world);
         let moved = with.iter().filter(|(place, owner)| after[*place] != **owner).count();
         prop_assert_eq!(moved, share);

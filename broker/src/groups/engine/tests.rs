@@ -70,7 +70,7 @@ fn a_newcomer_gets_a_partition_only_when_its_owner_has_released_it() {
 }
 
 #[test]
-fn what_a_former_owner_says_does_not_count() {
+fn former_owner_is_fenced() {
     let mut group = group(&["a"]);
     let old: Vec<Owned> = (0..4)
         .map(|partition| {
@@ -90,7 +90,7 @@ fn what_a_former_owner_says_does_not_count() {
 }
 
 #[test]
-fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
+fn silent_member_is_removed_exactly_at_session_timeout() {
     let mut group = group(&["a", "b"]);
     assert_eq!(group.next_deadline(), Some(SECOND * 10));
     group.heard(SECOND * 9, "b", false, Duration::ZERO);
@@ -155,7 +155,7 @@ fn wanted_epoch(group: &mut Group, id: &str) -> u64 {
 }
 
 #[test]
-fn the_epoch_grows_once_for_each_thing_that_is_stored() {
+fn epoch_increases_once_per_stored_change() {
     let mut group = Group::new(100);
     group.join(Duration::ZERO, spec("a", ""));
     set_partitions(&mut group, 50);
@@ -188,7 +188,7 @@ fn members_that_read_different_topics_get_only_those() {
 }
 
 #[test]
-fn a_topic_that_was_made_again_is_given_out_anew() {
+fn recreated_topic_is_assigned_at_a_new_epoch() {
     let mut group = group(&["a"]);
     let before = wanted_epoch(&mut group, "a");
     group.set_topics(|_| topic("2", 4), usize::MAX);

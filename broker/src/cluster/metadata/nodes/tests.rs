@@ -54,7 +54,7 @@ fn learners(state: &Metadata) -> BTreeSet<NodeId> {
 }
 
 #[test]
-fn a_node_that_joins_gets_the_next_id_once_however_often_it_asks() {
+fn retried_join_allocates_one_node_id() {
     let mut machine = machine();
     assert_eq!(join(&mut machine, 0, "new").reason, "");
     assert_eq!(join(&mut machine, 0, "new").reason, "");
@@ -100,7 +100,7 @@ fn a_lost_directory_comes_back_as_new_replicas_in_the_old_places() {
 }
 
 #[test]
-fn a_directory_that_was_not_lost_after_all_shuts_the_door() {
+fn original_directory_returning_cancels_permission_to_rejoin() {
     let mut machine = machine();
     admit(&mut machine, 3);
     assert_eq!(apply(&mut machine, 9, started(3, "incarnation-3")).reason, "");
@@ -151,7 +151,7 @@ fn the_highest_id_is_not_given_out_again_after_its_node_left() {
 }
 
 #[test]
-fn a_node_may_be_kept_after_all_and_the_last_one_cannot_leave() {
+fn drain_can_be_cancelled_and_last_node_cannot_be_drained() {
     let mut machine = machine();
     for node in 2..=7 {
         assert_eq!(drain(&mut machine, node).reason, "");
@@ -189,7 +189,7 @@ fn partitions_are_added_once() {
 }
 
 #[test]
-fn a_level_is_raised_once_all_nodes_were_asked_and_older_software_is_refused_from_then_on() {
+fn raising_the_level_needs_all_nodes_and_then_rejects_older_versions() {
     let mut machine = machine();
     let raise = |to, nodes: &[u64]| {
         Command::RaiseFeatureLevel(RaiseFeatureLevel { to, node_ids: nodes.to_vec() })

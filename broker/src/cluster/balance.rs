@@ -100,7 +100,7 @@ impl Node {
                 continue;
             }
             if let Err(error) = replica.transfer_leadership(preferred).await {
-                tracing::debug!(group, %error, "a leadership was not handed back");
+                tracing::debug!(group, %error, "cannot transfer leadership to the preferred leader");
             }
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,

@@ -83,7 +83,7 @@ impl Node {
                 match self.try_propose(&command).await {
                     Ok(outcome) => return (outcome, requested_at),
                     Err(error) => {
-                        tracing::debug!(%error, "the metadata group does not answer; trying again");
+                        tracing::debug!(%error, "the metadata group did not respond; retrying");
                         tokio::time::sleep(RETRY_PAUSE).await;
                     }
                 }

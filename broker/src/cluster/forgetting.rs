@@ -81,7 +81,7 @@ impl Node {
         let count = topic_ids.len();
         let forget = Command::ForgetTopics(ForgetTopics { topic_ids });
         match self.propose_metadata(command(forget)).await {
-            Ok(_) => tracing::debug!(count, "the ids of topics deleted long ago are forgotten"),
+            Ok(_) => tracing::debug!(count, "expired the tombstones of deleted topics"),
             Err(error) => tracing::debug!(%error, "cannot expire the tombstones of deleted topics"),
         }
     }

@@ -305,7 +305,7 @@ impl Founder {
         for seed in self.others(&seats) {
             let request = ConfirmFoundingRequest { cluster_id: cluster_id.to_owned() };
             if let Err(error) = self.calls.confirm_founding(seed, request).await {
-                tracing::debug!(%error, "a seed will find out later that the cluster is founded");
+                tracing::debug!(%error, "cannot notify a seed that the cluster is founded; it will poll");
             }
         }
     }

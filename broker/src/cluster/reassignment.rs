@@ -102,7 +102,7 @@ impl Node {
                 let finish =
                     FinishReassignment { group_id: group, reassignments: partition.reassignments };
                 self.propose_metadata(command(Command::FinishReassignment(finish))).await?;
-                tracing::info!(group, "a partition has the replicas it was to get");
+                tracing::info!(group, "partition reassignment finished");
                 if let Some((_, preferred)) = partition.target.first() {
                     // Leader balancing retries if this fails.
                     let _ = replica.transfer_leadership(*preferred).await;

@@ -51,7 +51,7 @@ impl Node {
         let chosen =
             found.copies.iter().find(|copy| copy.node_id == from && copy.damage.is_empty());
         let Some(chosen) = chosen else {
-            return Err(refuse(format!("node {from} has no copy of it that can be read")));
+            return Err(refuse(format!("node {from} has no copy of it that is readable")));
         };
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {

@@ -76,7 +76,7 @@ impl Node {
                     return self.hold_metadata_replica(joined, lost).await;
                 }
                 Ok(_) => answers.push(format!(
-                    "node {node} does not know how a replica of the metadata group is replaced; upgrade all nodes"
+                    "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
                 )),
                 Err(error) => answers.push(format!("node {node}: {error}")),
             }

@@ -84,7 +84,7 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         name: "message.timestamp.type",
         default_value: "CreateTime",
         bounds: "CreateTime (LogAppendTime comes with a later version)",
-        description: "Whose clock a record's timestamp is: CreateTime is the publisher's.",
+        description: "Source of a record's timestamp: CreateTime uses the publisher's clock.",
         kind: Kind::Word { accepted: &["CreateTime"], later: &["LogAppendTime"] },
     },
     TopicKey {

@@ -107,7 +107,7 @@ impl Shard {
     /// Runs until this node stops leading the partition in this leader epoch.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         if let Err(error) = self.load().await {
-            tracing::info!(%error, "a coordinator of consumer groups could not begin");
+            tracing::info!(%error, "a coordinator of consumer groups could not start");
             return;
         }
         let mut burst = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
@@ -128,7 +128,7 @@ impl Shard {
             }
             self.pass_time();
             if let Err(error) = self.flush().await {
-                tracing::info!(%error, "a coordinator of consumer groups ends");
+                tracing::info!(%error, "a coordinator of consumer groups stopped");
                 return;
             }
             self.count();
@@ -552,7 +552,7 @@ impl Shard {
                 partition = owned.partition,
                 from,
                 to = start,
-                "retention deleted events before a consumer group had read them; it goes on at the first one that is left"
+                "retention deleted events before a consumer group had read them; it continues at the first remaining event"
             );
             self.surroundings.metrics.group_skipped(start.abs_diff(from));
             let progress = Progress { offset: start, committed_at_ms: now_ms, ..known };

@@ -125,7 +125,7 @@ impl Metadata {
             return refused("INVALID_ARGUMENT", "the join request does not identify a node");
         };
         if member.incarnation.is_empty() || member.internal_address.is_empty() {
-            let message = "a node that joins must name its data directory and its address";
+            let message = "the join request must specify a data directory and an address";
             return refused("INVALID_ARGUMENT", message);
         }
         if self.nodes.values().any(|node| node.incarnation == member.incarnation) {

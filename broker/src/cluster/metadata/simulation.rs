@@ -388,9 +388,9 @@ fn check_retry(state: &Metadata, index: u64, command: &MetadataCommand) {
         // May be rejected as stale, because the state does not show which command replaced a
         // replica.
         Some(Command::ReassignPartition(reassign)) if !reassign.replace_node_ids.is_empty() => {}
-        _ => assert_eq!(outcome.reason, "", "sent again it is refused: {command:?}"),
+        _ => assert_eq!(outcome.reason, "", "a retry was rejected: {command:?}"),
     }
-    assert_eq!(again.to_image(), state.to_image(), "sent again it does more: {command:?}");
+    assert_eq!(again.to_image(), state.to_image(), "a retry changed the state: {command:?}");
 }
 
 /// The real state machine, with an injected bug in restoring snapshots.

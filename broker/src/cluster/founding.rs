@@ -195,7 +195,7 @@ impl Founder {
             let why = match self.ask(advertised).await {
                 Ok(response) => match response.member {
                     Some(there) if there.incarnation == member.incarnation => continue,
-                    _ => "another node answers there".to_owned(),
+                    _ => "a different node responds there".to_owned(),
                 },
                 Err(error) => error.to_string(),
             };

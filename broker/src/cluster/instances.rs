@@ -116,7 +116,7 @@ impl Node {
         let end = EndLeases { leases };
         self.propose_metadata(command(Command::EndLeases(end))).await?;
         for instance in expired {
-            tracing::info!(instance, "an instance of a service did not renew its lease");
+            tracing::info!(instance, "a service instance did not renew its lease");
         }
         Ok(())
     }

@@ -286,9 +286,7 @@ impl Node {
             return self.engine().create(new, Some(machine)).map(drop);
         }
         let Some(founding) = self.inner.membership.founder.promises.held() else {
-            return Err(
-                corrupt("the node is a member, but what it was founded with is missing").into()
-            );
+            return Err(corrupt("the node is a member, but its bootstrap record is missing").into());
         };
         let (voters, learners) = Metadata::metadata_members(&founding);
         let mut members = voters.iter().chain(&learners);

@@ -359,7 +359,7 @@ impl Groups {
             Err(BrokerError::TopicExists { .. }) => {
                 let topic = node.shared_view().topics.get(OFFSETS_TOPIC).cloned();
                 topic.map(|topic| topic.partitions.len()).ok_or_else(|| BrokerError::NotReady {
-                    why: "the topic of the consumer groups is being created".into(),
+                    why: "the consumer offsets topic is being created".into(),
                 })
             }
             Err(error) => Err(error),

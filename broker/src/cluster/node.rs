@@ -207,7 +207,7 @@ impl Node {
             let why = &out.quarantine.why;
             let repair = match out.repair.as_str() {
                 "" => "not begun",
-                how_it_goes => how_it_goes,
+                status => status,
             };
             let detail = format!("group {group} is out of service here: {why}; repair: {repair}");
             check(true, "quarantine", detail);
@@ -259,7 +259,7 @@ impl Node {
         topic: &str,
         topic_id: &str,
         partition: u32,
-        will_do: impl Fn(&PartitionHandle) -> bool,
+        accepts: impl Fn(&PartitionHandle) -> bool,
     ) -> Result<(Arc<TopicView>, PartitionHandle), BrokerError> {
         let found = self.topic(topic, topic_id)?;
         if !topic_id.is_empty() && topic_id != found.id {
@@ -280,7 +280,7 @@ impl Node {
         let is_current =
             |it: &PartitionHandle| !self.inner.fences.is_fenced(slot.group, it.replica_id());
         match self.engine().get(slot.group).filter(is_current) {
-            Some(replica) if will_do(&replica) => Ok((found, replica)),
+            Some(replica) if accepts(&replica) => Ok((found, replica)),
             _ => Err(BrokerError::NotLeader { leader: self.leader_of(slot.group) }),
         }
     }
@@ -319,8 +319,8 @@ impl Node {
             return true;
         }
         let config = &self.inner.config;
-        let patience = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
-        self.inner.peers.is_heard_within(node, patience)
+        let timeout = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
+        self.inner.peers.is_heard_within(node, timeout)
     }
 
     /// Returns the metadata leader; 0 if none is known.

@@ -152,12 +152,12 @@ pub(crate) fn without_strangers(
         }
         let others: Vec<NodeId> = placed.iter().copied().filter(|id| *id != leaving).collect();
         let free = nodes.racks.keys().filter(|id| !placed.contains(id) && nodes.alive.contains(id));
-        let heir = free.copied().min_by_key(|id| {
+        let successor = free.copied().min_by_key(|id| {
             let load = loads.of(*id);
             (nodes.rack_mates(*id, &others), load.replicas, load.leaders)
         })?;
-        loads.count(heir, at == 0);
-        placed[at] = heir;
+        loads.count(successor, at == 0);
+        placed[at] = successor;
     }
     Some(placed)
 }

@@ -60,8 +60,8 @@ impl Node {
                 from: wanted.from,
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
-            let answer = self.inner.deps.calls.read_compacted(&address, request).await;
-            let data = answer.map_err(|error| error.to_string())?.data;
+            let response = self.inner.deps.calls.read_compacted(&address, request).await;
+            let data = response.map_err(|error| error.to_string())?.data;
             let took = self.blocking(move || receiver.take(&data).map(|()| receiver)).await?;
             receiver = took.map_err(|error| error.to_string())?;
         }

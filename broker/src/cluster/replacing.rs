@@ -30,8 +30,8 @@ impl Node {
         self.check_without(group, &[self.id()]).await?;
         self.inner.replicas.check_pause(group)?;
         let topic = &topic.name;
-        let asked = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
-        asked.map_err(|error| error.to_string())?;
+        let requested = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
+        requested.map_err(|error| error.to_string())?;
         self.inner.replicas.note_replaced(group);
         tracing::warn!(group, topic, number, "a replica that cannot be repaired is replaced");
         Ok(())
@@ -46,7 +46,7 @@ impl Node {
         let is_decided =
             self.is_replaced(METADATA_GROUP) || self.engine().has_nothing_of(METADATA_GROUP);
         if !is_decided {
-            self.ask_for_metadata_replica().await?;
+            self.request_metadata_replica().await?;
         }
         match self.begin_metadata_anew().await {
             Ok(()) => Ok(()),
@@ -55,7 +55,7 @@ impl Node {
     }
 
     /// Requests a new metadata replica. Returns once it is committed and saved locally.
-    async fn ask_for_metadata_replica(&self) -> Result<(), String> {
+    async fn request_metadata_replica(&self) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
             return Err("cluster.replace_damaged is off: stop the node, delete its data directory and let it join again with \
                  'broker-cli cluster add-node'"
@@ -66,7 +66,7 @@ impl Node {
         let mut own = self.inner.membership.founder.own.clone();
         own.node_id = self.id();
         let cluster_id = self.inner.membership.cluster_id();
-        let mut answers = Vec::new();
+        let mut errors = Vec::new();
         for (node, address) in self.other_nodes() {
             let node_image = Some(own.clone());
             let request =
@@ -75,13 +75,13 @@ impl Node {
                 Ok(joined) if is_newer(&joined, &cluster_id, self.id(), lost) => {
                     return self.hold_metadata_replica(joined, lost).await;
                 }
-                Ok(_) => answers.push(format!(
+                Ok(_) => errors.push(format!(
                     "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
                 )),
-                Err(error) => answers.push(format!("node {node}: {error}")),
+                Err(error) => errors.push(format!("node {node}: {error}")),
             }
         }
-        Err(answers.join("; "))
+        Err(errors.join("; "))
     }
 
     pub(super) async fn hold_metadata_replica(

@@ -143,7 +143,14 @@ impl Groups {
         };
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
         let line = MemberLine { ticket: ticket.clone(), commands: commands.clone() };
-        ask(&commands, |answer| Command::Join { ticket, spec, returns, outbox, answer }).await?;
+        call_coordinator(&commands, |answer| Command::Join {
+            ticket,
+            spec,
+            returns,
+            outbox,
+            answer,
+        })
+        .await?;
         Ok((line, inbox))
     }
 
@@ -157,7 +164,8 @@ impl Groups {
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::CommitUnowned { group, offsets, answer }).await
+        call_coordinator(&commands, |answer| Command::CommitUnowned { group, offsets, answer })
+            .await
     }
 
     /// Resets the committed offsets of a group without members. `dry_run` only validates the
@@ -172,35 +180,36 @@ impl Groups {
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Reset { group, offsets, dry_run, answer }).await
+        call_coordinator(&commands, |answer| Command::Reset { group, offsets, dry_run, answer })
+            .await
     }
 
     /// Returns a group's committed offsets.
     pub(crate) async fn fetch(&self, group: &str) -> Result<Vec<(Place, Progress)>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Fetch { group, answer }).await
+        call_coordinator(&commands, |answer| Command::Fetch { group, answer }).await
     }
 
     /// Describes a group with its members and partitions.
     pub(crate) async fn describe(&self, group: &str) -> Result<Described, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Describe { group, answer }).await
+        call_coordinator(&commands, |answer| Command::Describe { group, answer }).await
     }
 
     /// Deletes a group without members.
     pub(crate) async fn delete(&self, group: &str) -> Result<(), BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Delete { group, answer }).await
+        call_coordinator(&commands, |answer| Command::Delete { group, answer }).await
     }
 
     /// Lists the groups that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<Listed>, BrokerError> {
         let mut listed = Vec::new();
         for commands in self.shards_here()? {
-            listed.extend(ask(&commands, |answer| Command::List { answer }).await?);
+            listed.extend(call_coordinator(&commands, |answer| Command::List { answer }).await?);
         }
         sort_by_key(&mut listed, |it| it.group.clone());
         Ok(listed)
@@ -211,7 +220,8 @@ impl Groups {
     pub(crate) async fn observe(&self) -> Result<Vec<Observed>, BrokerError> {
         let mut observed = Vec::new();
         for commands in self.shards_here()? {
-            observed.extend(ask(&commands, |answer| Command::Observe { answer }).await?);
+            observed
+                .extend(call_coordinator(&commands, |answer| Command::Observe { answer }).await?);
         }
         Ok(observed)
     }
@@ -235,7 +245,7 @@ impl Groups {
     ) -> Result<Vec<Place>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Forget { group, places, answer }).await
+        call_coordinator(&commands, |answer| Command::Forget { group, places, answer }).await
     }
 
     /// Returns the node that coordinates a group.
@@ -264,7 +274,7 @@ impl Groups {
                 setting: "fixed",
             });
         }
-        self.ask_classic(group, |answer| ClassicCall::Join { request, answer }).await
+        self.call_classic(group, |answer| ClassicCall::Join { request, answer }).await
     }
 
     /// Handles `SyncGroup` for a classic member. The leader's request carries every member's
@@ -278,7 +288,7 @@ impl Groups {
         assignments: Vec<(String, bytes::Bytes)>,
     ) -> Result<Reply, BrokerError> {
         let call = |answer| ClassicCall::Sync { member, generation, protocol, assignments, answer };
-        self.ask_classic(group, call).await
+        self.call_classic(group, call).await
     }
 
     /// Handles `Heartbeat` for a classic member.
@@ -289,7 +299,7 @@ impl Groups {
         generation: i32,
     ) -> Result<Result<(), Refusal>, BrokerError> {
         let call = |answer| ClassicCall::Heartbeat { member, generation, answer };
-        self.ask_classic(group, call).await
+        self.call_classic(group, call).await
     }
 
     /// Handles `LeaveGroup`, with one outcome per member.
@@ -298,7 +308,7 @@ impl Groups {
         group: &str,
         members: Vec<MemberName>,
     ) -> Result<Vec<Result<(), Refusal>>, BrokerError> {
-        self.ask_classic(group, |answer| ClassicCall::Leave { members, answer }).await
+        self.call_classic(group, |answer| ClassicCall::Leave { members, answer }).await
     }
 
     /// Commits offsets for a classic member, or for a non-member while the group is empty. Returns
@@ -313,17 +323,17 @@ impl Groups {
         check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
         let call = |answer| ClassicCall::Commit { member, generation, offsets, answer };
-        self.ask_classic(group, call).await
+        self.call_classic(group, call).await
     }
 
-    async fn ask_classic<T>(
+    async fn call_classic<T>(
         &self,
         group: &str,
         call: impl FnOnce(Answer<T>) -> ClassicCall,
     ) -> Result<T, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        ask(&commands, |answer| Command::Classic { group, call: call(answer) }).await
+        call_coordinator(&commands, |answer| Command::Classic { group, call: call(answer) }).await
     }
 
     /// Returns the command queue of a group's coordinator. The first request for any group creates
@@ -398,36 +408,36 @@ impl Groups {
 impl MemberLine {
     /// Sends a heartbeat.
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
-        self.say(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
+        self.send_command(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
     }
 
     /// Releases partitions that the member has stopped reading.
     pub(crate) async fn release(&self, partitions: Vec<Owned>) {
-        self.say(Command::Release(self.ticket.clone(), partitions)).await;
+        self.send_command(Command::Release(self.ticket.clone(), partitions)).await;
     }
 
     /// Commits offsets. The outcome arrives as a `ToMember::Committed` message.
     pub(crate) async fn commit(&self, request_id: u64, offsets: Vec<MemberOffset>) {
         let ticket = self.ticket.clone();
-        self.say(Command::Commit { ticket, request_id, offsets }).await;
+        self.send_command(Command::Commit { ticket, request_id, offsets }).await;
     }
 
     /// Reports log start offsets that have overtaken the group's committed offsets.
     pub(crate) async fn pass(&self, starts: Vec<(Owned, i64)>) {
-        self.say(Command::Pass(self.ticket.clone(), starts)).await;
+        self.send_command(Command::Pass(self.ticket.clone(), starts)).await;
     }
 
     /// Leaves the group.
     pub(crate) async fn leave(&self) {
-        self.say(Command::Leave(self.ticket.clone())).await;
+        self.send_command(Command::Leave(self.ticket.clone())).await;
     }
 
     /// Reports that the member's stream has closed.
     pub(crate) async fn disconnected(&self) {
-        self.say(Command::Disconnected(self.ticket.clone())).await;
+        self.send_command(Command::Disconnected(self.ticket.clone())).await;
     }
 
-    async fn say(&self, command: Command) {
+    async fn send_command(&self, command: Command) {
         // If the coordinator has stopped, the member sees its receiver close.
         let _ = self.commands.send(command).await;
     }
@@ -435,14 +445,14 @@ impl MemberLine {
 
 /// Sends a command and waits for the response. Fails with `NotCoordinator` if the coordinator stops
 /// first.
-async fn ask<T>(
+async fn call_coordinator<T>(
     commands: &mpsc::Sender<Command>,
     command: impl FnOnce(Answer<T>) -> Command,
 ) -> Result<T, BrokerError> {
-    let (answer, answered) = oneshot::channel();
+    let (answer, response) = oneshot::channel();
     let none = || BrokerError::NotCoordinator { leader: None };
     commands.send(command(answer)).await.map_err(|_| none())?;
-    answered.await.map_err(|_| none())?
+    response.await.map_err(|_| none())?
 }
 
 /// Validates a group name or static id: short, and without control characters.

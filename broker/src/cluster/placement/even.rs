@@ -51,12 +51,13 @@ fn spread_racks<K>(nodes: &Nodes, loads: &mut Loads, alive: &[NodeId], planned: 
                 continue;
             }
             let free = alive.iter().copied().filter(|id| !one.to.contains(id));
-            let heir =
+            let successor =
                 free.min_by_key(|id| (nodes.rack_mates(*id, &others), loads.of(*id).replicas));
-            let Some(heir) = heir.filter(|id| nodes.rack_mates(*id, &others) < mates) else {
+            let Some(successor) = successor.filter(|id| nodes.rack_mates(*id, &others) < mates)
+            else {
                 continue;
             };
-            replace(loads, one, at, heir);
+            replace(loads, one, at, successor);
         }
     }
 }
@@ -94,24 +95,24 @@ fn move_one<K>(
     false
 }
 
-fn replace<K>(loads: &mut Loads, one: &mut Planned<K>, at: usize, heir: NodeId) {
+fn replace<K>(loads: &mut Loads, one: &mut Planned<K>, at: usize, successor: NodeId) {
     let leads = isize::from(at == 0);
     loads.change(one.to[at], -1, -leads);
-    loads.change(heir, 1, leads);
-    one.to[at] = heir;
+    loads.change(successor, 1, leads);
+    one.to[at] = successor;
 }
 
 /// Shifts preferred leadership to less loaded nodes, through a chain of partitions if no single
 /// swap helps.
 fn even_leaders<K>(loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K>]) {
     while let Some(path) = path_to_fewer(loads, alive, planned) {
-        for (at, heir) in path {
+        for (at, successor) in path {
             let one = &mut planned[at];
             let before = one.to[0];
-            if let Some(place) = one.to.iter().position(|id| *id == heir) {
+            if let Some(place) = one.to.iter().position(|id| *id == successor) {
                 one.to.swap(0, place);
                 loads.change(before, 0, -1);
-                loads.change(heir, 0, 1);
+                loads.change(successor, 0, 1);
             }
         }
     }

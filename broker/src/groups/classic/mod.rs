@@ -308,7 +308,7 @@ impl<W> Classic<W> {
         waiting: W,
     ) {
         let was_empty = self.members.is_empty();
-        let patience = request.rebalance_timeout;
+        let timeout = request.rebalance_timeout;
         self.protocol_type.clone_from(&request.protocol_type);
         let member = Member {
             session_ends: now + request.session_timeout,
@@ -322,7 +322,7 @@ impl<W> Classic<W> {
         if was_empty && self.phase == Phase::Empty {
             self.phase = Phase::Preparing;
             self.phase_ends = now + gather;
-            self.gathers_until = Some(now + patience.max(gather));
+            self.gathers_until = Some(now + timeout.max(gather));
         } else if let Some(latest) = self.gathers_until {
             // Services that start together should cause only one rebalance.
             self.phase_ends = (now + gather).min(latest);
@@ -351,8 +351,9 @@ impl<W> Classic<W> {
         };
         let wants_the_same = topics(&before) == topics(&member.metadata(&self.protocol));
         self.members.insert(id.clone(), member);
-        let is_same =
-            self.phase == Phase::Stable && wants_the_same && self.voted() == self.protocol;
+        let is_same = self.phase == Phase::Stable
+            && wants_the_same
+            && self.select_protocol() == self.protocol;
         let did_lead = self.leader_id == old;
         if did_lead {
             self.leader_id.clone_from(&id);
@@ -403,9 +404,9 @@ impl<W> Classic<W> {
                 self.replies.push((waiting, Reply::Refused(Refusal::RebalanceInProgress)));
             }
         }
-        let patience = self.members.values().map(|member| member.request.rebalance_timeout).max();
+        let timeout = self.members.values().map(|member| member.request.rebalance_timeout).max();
         self.phase = Phase::Preparing;
-        self.phase_ends = now + patience.unwrap_or_default();
+        self.phase_ends = now + timeout.unwrap_or_default();
         self.gathers_until = None;
     }
 
@@ -434,21 +435,21 @@ impl<W> Classic<W> {
         if self.leader_id.is_empty() {
             // Only static members are left, and none has rejoined.
             self.phase = if self.members.is_empty() { Phase::Empty } else { Phase::Preparing };
-            let patience =
+            let timeout =
                 self.members.values().map(|member| member.request.rebalance_timeout).max();
-            self.phase_ends = now + patience.unwrap_or_default();
+            self.phase_ends = now + timeout.unwrap_or_default();
             return;
         }
         self.phase = Phase::Completing;
-        self.protocol = self.voted();
-        let mut patience = Duration::ZERO;
+        self.protocol = self.select_protocol();
+        let mut timeout = Duration::ZERO;
         for (_, member) in &mut self.members {
             member.assignment = Bytes::new();
             member.has_synced = false;
             member.session_ends = now + member.request.session_timeout;
-            patience = patience.max(member.request.rebalance_timeout);
+            timeout = timeout.max(member.request.rebalance_timeout);
         }
-        self.phase_ends = now + patience;
+        self.phase_ends = now + timeout;
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
             let joined = self.joined(&id);
@@ -458,7 +459,7 @@ impl<W> Classic<W> {
     }
 
     /// Selects the protocol with the most votes among those that all members support.
-    fn voted(&self) -> String {
+    fn select_protocol(&self) -> String {
         let knows = |member: &Member<W>, name: &str| {
             member.request.protocols.iter().any(|(known, _)| known == name)
         };
@@ -491,15 +492,15 @@ impl<W> Classic<W> {
     }
 
     /// Checks the sender's membership and, if given, its generation.
-    fn check(&self, speaker: Speaker<'_>, generation: Option<i32>) -> Result<(), Refusal> {
-        if let Some(instance) = speaker.instance_id {
+    fn check(&self, sender: Speaker<'_>, generation: Option<i32>) -> Result<(), Refusal> {
+        if let Some(instance) = sender.instance_id {
             match self.holder_of(instance) {
                 None => return Err(Refusal::UnknownMember),
-                Some(holder) if holder != speaker.member_id => return Err(Refusal::FencedInstance),
+                Some(holder) if holder != sender.member_id => return Err(Refusal::FencedInstance),
                 Some(_) => {}
             }
         }
-        if !self.members.contains_key(speaker.member_id) {
+        if !self.members.contains_key(sender.member_id) {
             return Err(Refusal::UnknownMember);
         }
         match generation {
@@ -512,7 +513,7 @@ impl<W> Classic<W> {
     pub(crate) fn sync(
         &mut self,
         now: Duration,
-        speaker: Speaker<'_>,
+        sender: Speaker<'_>,
         generation: i32,
         protocol: Option<(&str, &str)>,
         assignments: Vec<(String, Bytes)>,
@@ -522,13 +523,13 @@ impl<W> Classic<W> {
             (!kind.is_empty() && kind != self.protocol_type)
                 || (!name.is_empty() && name != self.protocol)
         };
-        let refusal = match self.check(speaker, Some(generation)) {
+        let refusal = match self.check(sender, Some(generation)) {
             Err(refusal) => Some(refusal),
             Ok(()) if protocol.is_some_and(is_other) => Some(Refusal::InconsistentProtocol),
             Ok(()) if self.phase == Phase::Preparing => Some(Refusal::RebalanceInProgress),
             Ok(()) => None,
         };
-        let id = speaker.member_id;
+        let id = sender.member_id;
         let (true, Some(member)) = (refusal.is_none(), self.members.get_mut(id)) else {
             let refusal = refusal.unwrap_or(Refusal::UnknownMember);
             return self.replies.push((waiting, Reply::Refused(refusal)));
@@ -547,11 +548,11 @@ impl<W> Classic<W> {
             self.phase = Phase::Stable;
         }
         if self.phase == Phase::Stable {
-            self.answer_syncs(now);
+            self.complete_syncs(now);
         }
     }
 
-    fn answer_syncs(&mut self, now: Duration) {
+    fn complete_syncs(&mut self, now: Duration) {
         for (_, member) in &mut self.members {
             let Some(waiting) = member.syncing.take() else { continue };
             member.session_ends = now + member.request.session_timeout;
@@ -568,11 +569,11 @@ impl<W> Classic<W> {
     pub(crate) fn heartbeat(
         &mut self,
         now: Duration,
-        speaker: Speaker<'_>,
+        sender: Speaker<'_>,
         generation: i32,
     ) -> Result<(), Refusal> {
-        self.check(speaker, Some(generation))?;
-        if let Some(member) = self.members.get_mut(speaker.member_id) {
+        self.check(sender, Some(generation))?;
+        if let Some(member) = self.members.get_mut(sender.member_id) {
             member.session_ends = now + member.request.session_timeout;
         }
         match self.phase {
@@ -582,17 +583,17 @@ impl<W> Classic<W> {
     }
 
     /// Handles `LeaveGroup`. A static member can be removed by its static id alone.
-    pub(crate) fn leave(&mut self, now: Duration, speaker: Speaker<'_>) -> Result<(), Refusal> {
-        if self.awaited.remove(speaker.member_id).is_some() {
+    pub(crate) fn leave(&mut self, now: Duration, sender: Speaker<'_>) -> Result<(), Refusal> {
+        if self.awaited.remove(sender.member_id).is_some() {
             self.complete(now);
             return Ok(());
         }
-        let holder = speaker.instance_id.and_then(|instance| self.holder_of(instance));
+        let holder = sender.instance_id.and_then(|instance| self.holder_of(instance));
         let id = match holder {
-            Some(holder) if speaker.member_id.is_empty() => holder,
+            Some(holder) if sender.member_id.is_empty() => holder,
             _ => {
-                self.check(speaker, None)?;
-                speaker.member_id.to_owned()
+                self.check(sender, None)?;
+                sender.member_id.to_owned()
             }
         };
         self.remove(now, &id);
@@ -616,15 +617,15 @@ impl<W> Classic<W> {
     pub(crate) fn may_commit(
         &mut self,
         now: Duration,
-        speaker: Speaker<'_>,
+        sender: Speaker<'_>,
         generation: i32,
     ) -> Result<(), Refusal> {
-        if generation < 0 && speaker.member_id.is_empty() {
+        if generation < 0 && sender.member_id.is_empty() {
             // An admin tool, or a consumer with manually assigned partitions.
             return if self.members.is_empty() { Ok(()) } else { Err(Refusal::UnknownMember) };
         }
-        self.check(speaker, Some(generation))?;
-        if let Some(member) = self.members.get_mut(speaker.member_id) {
+        self.check(sender, Some(generation))?;
+        if let Some(member) = self.members.get_mut(sender.member_id) {
             member.session_ends = now + member.request.session_timeout;
         }
         match self.phase {

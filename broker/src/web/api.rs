@@ -1,7 +1,7 @@
-//! The HTTP API: publishing and reading events under `/v1`.
+//! The HTTP API under `/v1`: publishing and reading events.
 //!
-//! Owns: its routes and their parameters, which `openapi.json` beside this file describes. Never: more than one call of [`service`](crate::service)
-//! could do for any other door.
+//! `openapi.json` in this directory describes the routes and their parameters. The handlers only
+//! translate requests into calls of [`service`](crate::service).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,24 +28,23 @@ use super::shapes::{LostShape, PageShape, PlacedShape, RecordShape};
 use crate::quantity::Quantity;
 use crate::service::{Cursor, PageBounds, Way};
 
-/// The events of a topic.
 const EVENTS: &str = "/v1/topics/{topic}/events";
-/// How far a group has come in a topic.
+/// A group's committed offsets in a topic.
 const PROGRESS: &str = "/v1/topics/{topic}/progress";
-/// What this API is, for programs.
+/// The OpenAPI document.
 const DESCRIPTION: &str = "/v1/openapi.json";
 
 const PUBLISH_PARAMETERS: [&str; 2] = ["key", "partition"];
 const STREAM_PARAMETERS: [&str; 3] = ["from", "partition", "group"];
 const PAGE_PARAMETERS: [&str; 5] = ["from", "partition", "group", "max", "wait"];
 
-/// Where a browser says which event it saw last.
+/// The header in which a reconnecting SSE client sends the id of its last event.
 const LAST_EVENT_ID: &str = "last-event-id";
 
-/// Events on a page that does not say, and at most.
+/// The default number of events per page.
 const PAGE_EVENTS: usize = 100;
 const PAGE_EVENTS_MAX: usize = 1_000;
-/// Longest wait for the first event of a page, or for an answer.
+/// The upper bound for the `wait` and `timeout` parameters.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn routes() -> Router<Arc<Web>> {
@@ -60,7 +59,7 @@ async fn describe() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json")).into_response()
 }
 
-/// Publishes what the body brings; answers once it is durable.
+/// Publishes the events in the body, and responds once they are durable.
 async fn publish(
     State(web): State<Arc<Web>>,
     Named(topic): Named<String>,
@@ -88,7 +87,7 @@ async fn publish(
     Ok((StatusCode::CREATED, answer).into_response())
 }
 
-/// What a reader has done.
+/// The body of a commit request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Done {
@@ -97,7 +96,7 @@ struct Done {
     next: String,
 }
 
-/// Stores how far a group has come, so that whoever reads for it goes on there.
+/// Commits a group's offsets, so that its next reader resumes there.
 async fn commit(
     State(web): State<Arc<Web>>,
     Named(topic): Named<String>,
@@ -121,7 +120,7 @@ pub(super) fn query(uri: &axum::http::Uri) -> &[u8] {
     uri.query().unwrap_or_default().as_bytes()
 }
 
-/// Reads events: as they come, or a page for who asks for JSON.
+/// Reads events as an SSE stream, or as one page if the client accepts JSON.
 async fn read(
     State(web): State<Arc<Web>>,
     Named(topic): Named<String>,
@@ -145,7 +144,7 @@ async fn read(
     web.follow(&caller, cursor).await
 }
 
-/// Whether JSON is asked for, and not a stream.
+/// Returns whether the `Accept` header selects a JSON page instead of a stream.
 fn wants_page(headers: &HeaderMap) -> Result<bool, Refusal> {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let Some(accept) = accept else { return Ok(false) };
@@ -203,7 +202,7 @@ async fn page(
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-/// A time that somebody is ready to wait, if one was said.
+/// Parses an optional duration parameter, which must have a unit and be at most `WAIT_MAX`.
 pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duration>, Refusal> {
     let Some(text) = parameters.text(name) else { return Ok(None) };
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
@@ -218,7 +217,8 @@ pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duratio
 }
 
 impl Web {
-    /// Where the parameters `from`, `partition` and `group` lead, or `default` without them.
+    /// Resolves the parameters `from`, `partition` and `group` to a cursor. Without `from` and
+    /// `group`, it starts at `default`.
     async fn cursor(
         &self,
         caller: &Caller,
@@ -231,7 +231,7 @@ impl Web {
         let group = parameters.text("group");
         let place = match parameters.text("from") {
             Some(from) => places::place(topic, from, now_ms)?,
-            // A group misses nothing of what it has not read yet.
+            // Without committed offsets, a group starts at the beginning so that it misses nothing.
             None if group.is_some() => Place::At(places::start()),
             None => Place::At(default),
         };
@@ -259,7 +259,7 @@ impl Web {
 mod tests {
     use super::*;
 
-    /// What the document says of a call's parameters is compared with a running broker in the tests of the whole.
+    /// The integration tests check the documented parameters against a running broker.
     #[test]
     fn the_description_has_these_paths_and_no_others() {
         let document: serde_json::Value =

@@ -1,6 +1,4 @@
-//! Questions to services over HTTP.
-//!
-//! Owns: how a question and its answers are written there. Never: who gets a question.
+//! Request/reply over HTTP: forwards a request to a service and returns its reply.
 
 use std::sync::Arc;
 
@@ -23,16 +21,15 @@ use super::refusal::Refusal;
 use super::shapes::{SaidShape, SilentShape};
 use super::streams::written;
 
-/// Asks a service.
 pub(super) const ASK: &str = "/v1/services/{service}/ask";
 
 const PARAMETERS: [&str; 3] = ["timeout", "idempotent", "all"];
-/// What goes along with a question.
+/// The HTTP headers that are forwarded to the service.
 const PASSED_ON: [&str; 3] = ["content-type", "traceparent", "tracestate"];
-/// Which instance has answered.
+/// The response header that identifies the instance that replied.
 const INSTANCE: HeaderName = HeaderName::from_static("highwater-instance");
 
-/// Gives the body to one instance of a service, or to all, and answers with what they say.
+/// Sends the body to one instance of a service, or to all, and responds with the replies.
 pub(super) async fn ask(
     State(web): State<Arc<Web>>,
     Named(service): Named<String>,
@@ -86,7 +83,7 @@ fn answer(said: v1::AskResponse) -> Result<Response, Refusal> {
     let mut response = Body::from(reply.value).into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, content_type);
-    // It is what a service says, not a page of ours: no browser shows it as one.
+    // The service controls this content, so browsers must not render it under our origin.
     headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     if let Ok(instance) = HeaderValue::from_str(&said.instance_id) {
         headers.insert(INSTANCE, instance);
@@ -94,7 +91,7 @@ fn answer(said: v1::AskResponse) -> Result<Response, Refusal> {
     Ok(response)
 }
 
-/// One of several answers, or their end.
+/// Converts one instance's reply, or the end of the replies, to a server-sent event.
 fn event(heard: &Heard) -> Event {
     match heard {
         Heard::Answer(said) => written(Event::default(), &SaidShape::new(said)),

@@ -1,6 +1,5 @@
-//! Bodies of requests.
-//!
-//! Owns: how large they may be, how long they may take, and how many of the large ones are in memory at once. Never: what is in them.
+//! Reads request bodies, with limits on their size, their arrival time and the memory that large
+//! ones use together.
 
 use std::time::Duration;
 
@@ -14,21 +13,21 @@ use super::Web;
 use super::refusal::Refusal;
 use crate::error::BrokerError;
 
-/// Largest body: the largest batch, with room for what is written around it.
+/// The body size limit: the largest batch, plus room for its encoding.
 const BODY_BYTES_MAX: usize = 8 << 20;
 /// Bodies up to this size need no permit.
 const SMALL_BYTES: usize = 64 << 10;
 /// How long a body may take to arrive.
 const BODY_MAX: Duration = Duration::from_secs(30);
 
-/// A body, whose room is taken until it is dropped.
+/// A request body, which holds its share of the memory budget until it is dropped.
 pub(super) struct Read {
     pub(super) bytes: Bytes,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Read {
-    /// The bytes, which keep their room until the last reference to them is dropped.
+    /// Returns the bytes, which hold the permit until the last reference to them is dropped.
     pub(super) fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -47,7 +46,7 @@ pub(super) fn declared_bytes(body: &Body) -> Option<u64> {
 }
 
 impl Web {
-    /// Reads a body whole, or refuses it as soon as it is too large.
+    /// Reads the whole body. Fails as soon as it exceeds the size limit, or on timeout.
     pub(super) async fn read(&self, body: Body) -> Result<Read, Refusal> {
         let late = |_| {
             let detail = format!("the body did not arrive within {BODY_MAX:?}");

@@ -1,6 +1,6 @@
-//! Who sends a request, and what its path names.
+//! Extractors for the authenticated caller and the path parameters of a request.
 //!
-//! Owns: taking both out of a request. Never: rights; [`service`](crate::service) is asked for them.
+//! Authorization is left to [`service`](crate::service).
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
 
-/// Who asks.
+/// The authenticated sender of a request.
 pub(super) struct Caller {
     pub(super) principal: Principal,
-    /// Bounds what it publishes.
+    /// Limits the publishes in flight on the caller's connection.
     pub(super) in_flight: Arc<InFlight>,
 }
 
@@ -32,7 +32,8 @@ impl FromRequestParts<Arc<Web>> for Caller {
         let missing = || BrokerError::Internal("a request without its connection".to_owned());
         let connection = connection.ok_or_else(missing)?;
         let principal = web.service.identify_on(connection, shown, "HTTP").await?;
-        // Also where nothing would be shown: browsers ask for a name and a password only when they are refused.
+        // Reject anonymous callers even where the response would be empty: browsers prompt for
+        // credentials only after a 401.
         web.service.check_proven(&principal)?;
         web.service.throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
@@ -40,7 +41,7 @@ impl FromRequestParts<Arc<Web>> for Caller {
     }
 }
 
-/// What stands in the path for a route's names.
+/// Like axum's `Path`, but rejects with an [`HttpError`].
 pub(super) struct Named<T>(pub(super) T);
 
 impl<T, S> FromRequestParts<S> for Named<T>

@@ -1,7 +1,8 @@
-//! CloudEvents over HTTP as records, and any other body.
+//! Converts HTTP request bodies, CloudEvents or plain, to records.
 //!
-//! An event becomes the record that a client library would have made of it: attributes are headers as the Kafka protocol binding spells them, the
-//! data are the value. Owns: the three ways in which HTTP writes events (its protocol binding 1.0.2). Never: what an event means.
+//! Supports the binary, structured and batched modes of the CloudEvents HTTP binding 1.0.2. An
+//! event becomes the record that a client library would produce: attributes become headers as in
+//! the Kafka protocol binding, and the data becomes the value.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use serde_json::value::RawValue;
 
 use super::refusal::Refusal;
 
-/// What every way of writing whole events into a body begins with.
+/// The prefix of all media types of the structured and batched modes.
 const STRUCTURED: &str = "application/cloudevents";
 const ONE: &str = "application/cloudevents+json";
 const BATCH: &str = "application/cloudevents-batch+json";
@@ -23,14 +24,14 @@ const BATCH: &str = "application/cloudevents-batch+json";
 /// Attributes that every event has.
 const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
 
-/// What a request brings.
+/// The records in a request body.
 #[derive(Debug, PartialEq)]
 pub(super) enum Brought {
     One(v1::Record),
     Several(Vec<v1::Record>),
 }
 
-/// Reads what a request brings. An event that says no key gets this one.
+/// Converts a request to records. `key`, if given, overrides each event's `partitionkey`.
 pub(super) fn read(
     headers: &HeaderMap,
     body: Bytes,
@@ -70,7 +71,7 @@ fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, Refusal> {
     Ok(text.map(str::to_owned))
 }
 
-/// An event whose attributes are headers of the request, or a body that is no CloudEvent at all.
+/// Converts a binary-mode event (attributes in `ce-` headers), or a body that is not a CloudEvent.
 fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Record, Refusal> {
     let mut attributes = BTreeMap::new();
     for name in headers.keys() {
@@ -87,7 +88,7 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
     Ok(record)
 }
 
-/// An attribute as it was before it became a header: without quotes, and with every byte that a header cannot hold.
+/// Decodes an attribute from a header value: removes quoting and percent-encoding.
 fn unescaped(name: &str, value: &str) -> Result<String, Refusal> {
     let bare = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let bare = bare.map_or_else(
@@ -98,7 +99,7 @@ fn unescaped(name: &str, value: &str) -> Result<String, Refusal> {
     decoded.map(Into::into).map_err(|_| Refusal::invalid(name, "is no UTF-8 where it is decoded"))
 }
 
-/// An event that is a JSON object with everything in it.
+/// Converts a structured-mode event, which is one JSON object.
 fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
     let wrong =
         |error: serde_json::Error| Refusal::invalid("body", format!("is no event: {error}"));
@@ -129,7 +130,8 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
             Some(bytes.ok_or_else(|| Refusal::invalid("data_base64", "is no base64"))?.into())
         }
         (Some(data), None) => {
-            // Only JSON stands in an event as it is; other text is a string there.
+            // JSON data is embedded as it is. Data of other content types is wrapped in a JSON
+            // string.
             let text = serde_json::from_str::<String>(data.get()).ok().filter(|_| !is_json);
             content_type = content_type.or_else(|| Some("application/json".to_owned()));
             Some(text.unwrap_or_else(|| data.get().to_owned()).into())
@@ -138,7 +140,7 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
     Ok(v1::Record { value, ..record(attributes, content_type)? })
 }
 
-/// The text of an attribute that JSON writes as text, a whole number or a truth value.
+/// Returns the text of an attribute that is a JSON string, integer or boolean.
 fn attribute(json: &str) -> Option<String> {
     match json.as_bytes().first()? {
         b'"' => serde_json::from_str(json).ok(),
@@ -147,14 +149,15 @@ fn attribute(json: &str) -> Option<String> {
     }
 }
 
-/// A whole number that its writer gave a fraction, as some do with all numbers: 5.0. From 2^53 on it might come out as its neighbour.
+/// Parses an integer written as a float, such as `5.0`. Rejects magnitudes of 2^53 and above, which
+/// may have been rounded.
 fn whole(json: &str) -> Option<i64> {
     let number: f64 = json.parse().ok()?;
     let is_exact = number.fract() == 0.0 && number.abs() < (1_u64 << 53) as f64;
     is_exact.then(|| format!("{number:.0}").parse().ok()).flatten()
 }
 
-/// A record with these attributes, and without a value yet.
+/// Builds a record with these attributes and no value.
 fn record(
     mut attributes: BTreeMap<String, String>,
     content_type: Option<String>,

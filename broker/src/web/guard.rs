@@ -1,8 +1,9 @@
-//! What every request passes on its way in, and every answer on its way out.
+//! Middleware for every request: browser security checks, security headers, error rendering,
+//! metrics and traces.
 //!
-//! A browser sends requests wherever the page that it shows tells it to. So a page from elsewhere could change things here, or read them under a
-//! name of its own that leads to this address (DNS rebinding). Owns: the checks against both, and the headers that tell browsers what a page of ours
-//! may do. Never: who somebody is, or what he may do.
+//! It stops a page on another site from changing state here (cross-site request forgery), and from
+//! reading through a host name of its own that resolves to this address (DNS rebinding).
+//! Authentication and authorization happen in the handlers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use axum::response::Response;
 use super::Web;
 use super::refusal::Refusal;
 
-/// What browsers are told with every answer. Pages load nothing from elsewhere and run no script but ours.
+/// The security headers on every response. Pages load resources and scripts only from this origin.
 const HEADERS: [(HeaderName, &str); 7] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -25,20 +26,20 @@ const HEADERS: [(HeaderName, &str); 7] = [
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::X_FRAME_OPTIONS, "DENY"),
-    // Not 'no-referrer': forms would not say then which page they come from.
+    // With `no-referrer`, browsers would send `Origin: null` for our own forms.
     (header::REFERRER_POLICY, "same-origin"),
     (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-/// The names by which visitors may call this node.
+/// The host names that this node accepts in requests.
 pub(super) struct Hosts {
     names: Vec<String>,
 }
 
 impl Hosts {
-    /// These, in small letters, beside those of the loopback interface.
+    /// Accepts `names`, which must be lowercase, and the loopback names and addresses.
     pub(super) fn new(names: Vec<String>) -> Self {
         Self { names }
     }
@@ -54,10 +55,10 @@ impl Hosts {
         is_loopback || self.names.contains(&host)
     }
 
-    /// Refuses a request for somebody else: the name in it is not one of ours.
+    /// Rejects a request for an unknown host name.
     fn check(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), Refusal> {
         let named = text(headers, &header::HOST).unwrap_or_default();
-        // A request line may name a host too, and then that one counts.
+        // The request line may contain a host too, so check both.
         let is_ours = |name: &str| self.admit(name);
         if is_ours(named) && uri.authority().is_none_or(|it| is_ours(it.as_str())) {
             return Ok(());
@@ -70,11 +71,12 @@ impl Hosts {
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    // What is no text is none of the values that are looked for.
+    // A value that is not ASCII must not count as absent, and `?` matches nothing.
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
-/// Refuses changes that a page from elsewhere asks for. Who is no browser says nothing of pages, and is let through.
+/// Rejects cross-site requests that change state. Clients other than browsers send neither `Origin`
+/// nor `Sec-Fetch-Site`, and pass.
 fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
     if method.is_safe() {
         return Ok(());
@@ -93,7 +95,7 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
     Err(Refusal::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail))
 }
 
-/// Lets a request through, or not, and finishes the answer.
+/// Checks a request, runs its handler, renders any error and adds the security headers.
 pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
     let began = web.service.clock.monotonic();
     let name = name(request.method(), request.uri().path());
@@ -129,10 +131,10 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
     response
 }
 
-/// Pages for people, and all that is none of the API.
+/// The metric label for every request outside the API.
 const CONSOLE: &str = "http/console";
 
-/// What a request counts as. There are few, whatever visitors ask for.
+/// Returns the request's metric label. The set of labels is fixed, whatever paths clients request.
 fn name(method: &Method, path: &str) -> &'static str {
     match (path.starts_with("/v1/"), method.is_safe()) {
         (true, false) if path.starts_with("/v1/services/") => "http/ask",
@@ -143,7 +145,7 @@ fn name(method: &Method, path: &str) -> &'static str {
     }
 }
 
-/// A status in the words that the series has for the other doors.
+/// Maps an HTTP status to the gRPC code name that the request metrics use for all protocols.
 fn code(status: StatusCode) -> &'static str {
     match status.as_u16() {
         401 => "UNAUTHENTICATED",

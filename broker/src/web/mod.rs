@@ -1,7 +1,7 @@
-//! The door for browsers and HTTP clients: the console, and an API under `/v1`.
+//! The HTTP/1.1 front end: the web console, and the API under `/v1`.
 //!
-//! Owns: HTTP/1.1, what keeps foreign pages out, and between its words and those of [`service`](crate::service). Never: a rule of ours, or anything
-//! that a visitor's own rights do not allow.
+//! It translates between HTTP and [`service`](crate::service), which implements the broker's rules
+//! and checks the caller's permissions.
 
 mod api;
 mod ask;
@@ -35,12 +35,12 @@ pub(crate) use route::get;
 pub(crate) use serve::{HEAD_MAX, serve_http1};
 use topic_locks::TopicLocks;
 
-/// Streams of events on this node: each holds its place in a topic.
+/// The limit on open event streams per node.
 const STREAMS_MAX: usize = 1_000;
-/// Bytes of large requests that are on their way at the same time; further ones wait.
+/// The memory budget for large request bodies. Requests wait when it is used up.
 const BODIES_BYTES_MAX: u64 = 64 << 20;
 
-/// What all requests share.
+/// The state shared by all handlers.
 struct Web {
     service: Arc<Service>,
     hosts: Hosts,
@@ -48,13 +48,13 @@ struct Web {
     bodies: ByteBudget,
     closing: watch::Receiver<bool>,
     rates: console::Rates,
-    /// Held while a topic's dead letters go back.
+    /// Held while a topic's dead letters are requeued.
     returning: TopicLocks,
-    /// Whether other machines can reach it without a certificate.
+    /// Whether other machines can reach the listener without a client certificate.
     is_exposed: bool,
 }
 
-/// Serves visitors until closing.
+/// Serves the web listener until `closing` is set.
 pub(crate) async fn serve(
     service: Arc<Service>,
     socket: TcpListener,

@@ -1,20 +1,20 @@
-//! Parameters of requests and fields of forms.
+//! Parses query parameters and form fields.
 //!
-//! Owns: reading them, so that a mistyped one is refused by name instead of counting for nothing. Never: what they mean.
+//! Unknown names are rejected, so that a typo is reported instead of ignored.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::refusal::Refusal;
 
-/// What was given, by name.
+/// The parameters of a request, by name.
 #[derive(Debug, Default)]
 pub(super) struct Parameters {
     given: BTreeMap<String, String>,
 }
 
 impl Parameters {
-    /// From the query of a URL, or from the body of a form: they are written in the same way.
+    /// Parses a URL query or a form body. Rejects duplicates, and names that are not in `known`.
     pub(super) fn read(text: &[u8], known: &[&str]) -> Result<Self, Refusal> {
         let mut given = BTreeMap::new();
         for (name, value) in form_urlencoded::parse(text) {
@@ -32,17 +32,17 @@ impl Parameters {
         Ok(Self { given })
     }
 
-    /// As it was given.
+    /// Returns the value unchanged.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(String::as_str)
     }
 
-    /// The same, but what is empty was not said: forms send every field.
+    /// Returns the trimmed value. An empty one counts as absent, because forms submit every field.
     pub(super) fn said(&self, name: &str) -> Option<&str> {
         self.text(name).map(str::trim).filter(|text| !text.is_empty())
     }
 
-    /// Whether something is wanted; not, if nothing was said.
+    /// Parses a boolean, which defaults to `false`.
     pub(super) fn truth(&self, name: &str) -> Result<bool, Refusal> {
         match self.said(name) {
             None | Some("false") => Ok(false),
@@ -51,7 +51,7 @@ impl Parameters {
         }
     }
 
-    /// A number, if one was said.
+    /// Parses an optional number.
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
         let read = |text: &str| {
             text.parse()

@@ -1,6 +1,4 @@
-//! Places in a topic as they are written: `start`, `end`, an offset, `@TIME`, and what stands for a place in all partitions.
-//!
-//! Owns: their grammar, and that of times. Never: what is there.
+//! Parses and formats positions in a topic: `start`, `end`, an offset, `@TIME`, or a cursor.
 
 use std::fmt::Write;
 
@@ -12,12 +10,12 @@ use super::refusal::Refusal;
 use crate::quantity::Quantity;
 use crate::service::{Cursor, LogPosition};
 
-/// Where to begin.
+/// Where to start reading.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Place {
-    /// The same word for every partition.
+    /// One position that applies to every partition.
     At(Position),
-    /// A place in each of them: what an event's id or a page's `next` has said.
+    /// An offset per partition, from an event's id or a page's `next`.
     Cursor(Cursor),
 }
 
@@ -41,7 +39,7 @@ pub(super) fn at_time(time_ms: i64) -> Position {
     at(At::TimestampMs(time_ms))
 }
 
-/// Reads a place in this topic.
+/// Parses a start position in `topic`.
 pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, Refusal> {
     let wrong = || {
         let why = format!(
@@ -63,13 +61,14 @@ pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, Refus
     }
 }
 
-/// How to write a time, for messages.
+/// The accepted time formats, for error messages.
 const TIMES: &str =
     "write 2026-01-31, 2026-01-31T12:00:00Z, -15m (ago), or seconds or milliseconds since 1970";
 const YEAR_1971_MS: i64 = 31_536_000_000;
 const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
 
-/// Milliseconds since 1970. Seconds and milliseconds are told apart by their size, as on the command line.
+/// Parses a time into Unix milliseconds. As in the CLI, a number's magnitude decides whether it
+/// means seconds or milliseconds.
 pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
     let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");
     if let Some(ago) = text.strip_prefix('-') {
@@ -83,7 +82,7 @@ pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
         Ok(ms) if ms == 0 || ms >= YEAR_1971_MS => Ok(ms),
         Ok(_) => Err(unreadable()),
         Err(_) => {
-            // Browsers leave seconds out.
+            // Browsers omit the seconds.
             let text = if text.len() == "2026-01-31T12:00".len() {
                 format!("{text}:00")
             } else {

@@ -1,6 +1,5 @@
-//! What a visitor is told who does not get what was asked for: problem details (RFC 9457).
-//!
-//! Owns: the one table between reasons and HTTP's statuses. Never: reasons of the broker's own; they are the same through every door.
+//! HTTP error responses as problem details (RFC 9457), and the mapping from the broker's reason
+//! codes to HTTP statuses.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +10,22 @@ use serde::Serialize;
 use crate::error::BrokerError;
 use crate::service::{CallError, facts, may_pass};
 
-/// An error as it goes over the wire. Clients branch on the reason; the detail is for people.
+/// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Refusal {
     title: &'static str,
     status: u16,
     pub(super) detail: String,
     pub(super) reason: String,
-    /// Whether the same request may succeed when it is sent again.
+    /// Whether a retry of the same request may succeed.
     retriable: bool,
     may_have_been_written: bool,
-    /// What goes with the reason, by name.
+    /// Additional fields that depend on the reason.
     #[serde(flatten)]
     facts: BTreeMap<String, String>,
 }
 
-/// The status of a reason. Those of [`BrokerError::reason`] are the same as in gRPC.
+/// Maps a reason code, as in [`BrokerError::reason`], to an HTTP status.
 fn status(reason: &str) -> StatusCode {
     match reason {
         "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" | "UNKNOWN_GROUP" | "UNKNOWN_INSTANCE" => {
@@ -45,7 +44,7 @@ fn status(reason: &str) -> StatusCode {
         | "UNKNOWN_PRODUCER" => StatusCode::CONFLICT,
         "OVERLOADED" => StatusCode::TOO_MANY_REQUESTS,
         "DISK_FULL" => StatusCode::INSUFFICIENT_STORAGE,
-        // Proxies and libraries send again on their own after a 503, which is right where nothing was written and only there.
+        // Proxies and libraries retry a 503 automatically, so use it only when nothing was written.
         "NOT_LEADER" | "NOT_COORDINATOR" | "NOT_READY" | "QUARANTINED" | "NO_RESPONDERS"
         | "BUSY" => StatusCode::SERVICE_UNAVAILABLE,
         "RESPONDER_LOST" => StatusCode::BAD_GATEWAY,
@@ -56,7 +55,7 @@ fn status(reason: &str) -> StatusCode {
 }
 
 impl Refusal {
-    /// One of HTTP's own, for which the broker has no word.
+    /// Creates an error that is specific to HTTP and has no [`BrokerError`] variant.
     pub(super) fn new(status: StatusCode, reason: &str, detail: impl Into<String>) -> Self {
         Self {
             title: status.canonical_reason().unwrap_or("Error"),
@@ -69,18 +68,19 @@ impl Refusal {
         }
     }
 
-    /// The same with something that goes with the reason.
+    /// Adds a field to the problem details.
     pub(super) fn with_fact(mut self, name: &str, fact: String) -> Self {
         self.facts.insert(name.to_owned(), fact);
         self
     }
 
-    /// A part of the request that is not what it should be.
+    /// Creates an `INVALID_ARGUMENT` error for `field`.
     pub(super) fn invalid(field: &str, why: impl Into<String>) -> Self {
         BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }.into()
     }
 
-    /// Whether nothing was written because of what the records are, so that they will never be taken there.
+    /// Returns whether the records themselves were rejected: nothing was written, and a retry
+    /// cannot succeed.
     pub(super) fn is_about_records(&self) -> bool {
         ["INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"].contains(&&*self.reason)
     }
@@ -89,7 +89,7 @@ impl Refusal {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
-    /// For programs.
+    /// Renders the error as `application/problem+json`.
     pub(super) fn as_problem(&self) -> Response {
         let json = serde_json::to_string(self).unwrap_or_default();
         let mut response = (self.status(), json).into_response();
@@ -101,7 +101,7 @@ impl Refusal {
 
 impl From<BrokerError> for Refusal {
     fn from(error: BrokerError) -> Self {
-        // Addresses of leaders are of no use here: whichever node is asked finds them.
+        // HTTP clients need no leader addresses, because every node forwards requests.
         let facts = facts(&error, &|_| None);
         let is_over_limit = matches!(&error, BrokerError::InvalidBatch(why) if why.is_over_limit());
         let status = match is_over_limit {
@@ -133,11 +133,12 @@ impl From<CallError> for Refusal {
 }
 
 impl IntoResponse for Refusal {
-    /// An empty answer that carries this along: who looks at all answers knows whether a program or a person has asked.
+    /// Returns an empty response with the error in its extensions. The `guard` middleware renders
+    /// it as JSON or HTML.
     fn into_response(self) -> Response {
         let mut response = self.status().into_response();
         if self.status == 401 {
-            // Browsers ask their user for a name and a password then.
+            // Makes browsers prompt for a user name and password.
             let ask = HeaderValue::from_static("Basic realm=\"Highwater\", charset=\"UTF-8\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
         }

@@ -1,7 +1,7 @@
-//! Routes to handlers.
+//! Routing helpers that erase the types of handlers.
 //!
-//! Owns: that all handlers have one type. axum compiles a hundred functions for each type: with 35 of them checking and compiling the broker took
-//! seconds longer. Never: paths.
+//! axum instantiates about a hundred functions per handler type. With 35 types, that added seconds
+//! to every build of the broker.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use futures::future::BoxFuture;
 
-/// What axum's own handlers answer with.
+/// The future type of axum's handlers.
 type Answer = BoxFuture<'static, Response>;
 
-/// Any handler.
+/// A type-erased handler.
 #[derive(Clone)]
 pub(super) struct Boxed<S>(Arc<dyn Fn(Request, S) -> Answer + Send + Sync>);
 
@@ -26,7 +26,7 @@ impl<S: Clone + 'static> Handler<(), S> for Boxed<S> {
     }
 }
 
-/// A handler as one of the same type as all others.
+/// Erases the type of `handler`.
 pub(super) fn boxed<H, T, S>(handler: H) -> Boxed<S>
 where
     H: Handler<T, S, Future = Answer>,
@@ -34,7 +34,7 @@ where
     Boxed(Arc::new(move |request, state| handler.clone().call(request, state)))
 }
 
-/// Answers GET, and HEAD without the body.
+/// Routes GET and HEAD requests to `handler`.
 pub(crate) fn get<H, T, S>(handler: H) -> MethodRouter<S>
 where
     H: Handler<T, S, Future = Answer>,
@@ -43,7 +43,7 @@ where
     routing::get(boxed(handler))
 }
 
-/// Answers POST.
+/// Routes POST requests to `handler`.
 pub(super) fn post<H, T, S>(handler: H) -> MethodRouter<S>
 where
     H: Handler<T, S, Future = Answer>,

@@ -1,6 +1,4 @@
-//! HTTP/1.1 on accepted sockets.
-//!
-//! Owns: how long a visitor may take to ask and to read, and the end of connections. Never: what a request does.
+//! Serves HTTP/1.1 on accepted sockets, with read and write timeouts and graceful shutdown.
 
 use std::io;
 use std::pin::Pin;
@@ -19,10 +17,10 @@ use tower::ServiceExt;
 
 use crate::net::{Connection, Opening, Socket, run_http};
 
-/// How connections begin.
+/// How HTTP/1.1 connections are opened, and rejected at the connection limit.
 pub(super) const HTTP1: Opening = Opening {
     protocol: b"http/1.1",
-    // The shortest request line there is.
+    // The shortest possible request line.
     greeting_bytes: b"GET / HTTP/1.1\r\n".len(),
     farewell: || {
         let why = "the broker has as many connections as limits.connections allows\n";
@@ -31,14 +29,16 @@ pub(super) const HTTP1: Opening = Opening {
     },
 };
 
-/// How long the head of a request may take. A connection that waits for the next one is closed after the same time.
+/// The timeout for receiving a request's headers. It is also the idle timeout between requests.
 pub(crate) const HEAD_MAX: Duration = Duration::from_secs(30);
-/// Longest head of a request, and what is read ahead of a body.
+/// The size limit of a request's headers, and of the read buffer.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// How long a visitor may take to read anything. An answer holds on to the log.
+/// How long a client may read nothing before it is disconnected. An unsent response keeps log data
+/// in memory.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
 
-/// Serves a connection until closing: then it ends with the request that it is at. Requests find `connection` in their extensions.
+/// Serves one connection. Once `closing` is set, it finishes the current request and closes. Each
+/// request gets `connection` as an extension.
 pub(crate) fn serve_http1(
     socket: Socket,
     connection: Option<Connection>,
@@ -57,10 +57,10 @@ pub(crate) fn serve_http1(
     run_http(http.serve_connection(socket, service_fn(answer)), closing)
 }
 
-/// A connection that ends when the other side reads nothing for too long.
+/// A socket whose writes fail once the peer has read nothing for too long.
 struct Impatient {
     socket: Socket,
-    /// Runs while something cannot be written.
+    /// Runs while a write is blocked.
     stuck: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 

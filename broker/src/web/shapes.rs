@@ -1,6 +1,5 @@
-//! Records as JSON: the keys are those of `broker-cli consume -o json`, and as much a contract.
-//!
-//! Owns: these shapes. Never: writes them anywhere.
+//! The JSON types of the HTTP API. A record's keys match `broker-cli consume -o json`, and are
+//! equally stable.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +7,7 @@ use bytes::Bytes;
 use highwater_proto::v1;
 use serde::Serialize;
 
-/// Text where it is UTF-8, else `{"base64": ...}`.
+/// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Text<'a> {
@@ -61,7 +60,7 @@ impl<'a> RecordShape<'a> {
     }
 }
 
-/// Where a record went.
+/// The partition and offset of a published record.
 #[derive(Debug, Serialize)]
 pub(super) struct PlacedShape {
     pub(super) partition: u32,
@@ -72,13 +71,13 @@ pub(super) struct PlacedShape {
 #[derive(Debug, Serialize)]
 pub(super) struct LostShape {
     pub(super) partition: u32,
-    /// Where reading stood.
+    /// The offset that the reader had reached.
     pub(super) from: i64,
-    /// Where it goes on.
+    /// The offset at which it continues.
     pub(super) to: i64,
 }
 
-/// What one of several instances of a service says.
+/// The reply or error from one instance of a service.
 #[derive(Debug, Serialize)]
 pub(super) struct SaidShape<'a> {
     instance: &'a str,
@@ -108,7 +107,7 @@ impl<'a> SaidShape<'a> {
     }
 }
 
-/// Who did not answer.
+/// The instances that did not reply.
 #[derive(Debug, Serialize)]
 pub(super) struct SilentShape<'a> {
     pub(super) silent: &'a [String],
@@ -118,7 +117,7 @@ pub(super) struct SilentShape<'a> {
 #[derive(Debug, Serialize)]
 pub(super) struct PageShape<'a> {
     pub(super) events: Vec<RecordShape<'a>>,
-    /// What `from` takes for the next page.
+    /// The value of `from` for the next page.
     pub(super) next: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) reset: Vec<LostShape>,

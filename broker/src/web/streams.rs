@@ -1,7 +1,7 @@
-//! Events of a topic as they come: server-sent events.
+//! Streams a topic's events as server-sent events.
 //!
-//! The id of each event holds the next place in every partition, so that who comes back with the last one that it saw misses nothing and gets
-//! nothing twice. Owns: that, and how many streams there are. Never: progress of any group.
+//! Each event's id is a cursor with the next offset in every partition, so a client that reconnects
+//! with its last id sees no gaps and no duplicates. Streams commit no offsets.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::error::BrokerError;
 use crate::net::turned_on;
 use crate::service::{CallError, Cursor, LogPosition, Piece, Service, Tail, memory_bytes};
 
-/// The JSON of one record that needs no reservation.
+/// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
 /// The most that JSON escapes add to a record, as a factor: a control character takes six bytes.
 const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
-    /// Follows a topic from a cursor on, until the visitor goes or the broker does.
+    /// Streams a topic from `cursor` until the client disconnects or the broker stops.
     pub(super) async fn follow(
         &self,
         caller: &Caller,
@@ -49,11 +49,12 @@ impl Web {
                 Err(error) => (problem(error), None),
             })
         });
-        // Without data it is not shown to anybody, but who is cut off before the first event comes back to the same place.
+        // The first event has an id but no data, so applications do not see it. It lets a client
+        // that disconnects before the first record resume at the same position.
         self.stream(caller, stream::iter([first]).chain(events))
     }
 
-    /// Sends events until the broker stops, or what the visitor may do has become less.
+    /// Sends `events` until the broker stops, or the caller loses its credential or a permission.
     pub(super) fn stream(
         &self,
         caller: &Caller,
@@ -88,11 +89,12 @@ struct Follower {
     /// The position after the last event.
     sent: Cursor,
     unsent: Unsent,
-    /// Covers the last event. The connection asks for the next one once that is mostly written.
+    /// The reservation for the last event. The connection polls for the next one once that is
+    /// mostly written.
     json_memory: Reservation,
 }
 
-/// The rest of a piece.
+/// The fetched records that have not been sent yet.
 #[derive(Default)]
 struct Unsent {
     partition: u32,
@@ -142,11 +144,12 @@ impl Follower {
 }
 
 pub(super) fn written(event: Event, data: &impl serde::Serialize) -> Event {
-    // It holds text and numbers, which can always be written.
+    // The data consists of strings and numbers, so serialization cannot fail.
     event.data(serde_json::to_string(data).unwrap_or_default())
 }
 
-/// Why nothing follows. Whoever comes back is refused for the same reason, and browsers stop asking then.
+/// Returns the final event, which reports why the stream ends. A browser that reconnects gets the
+/// same error as an HTTP status, and then stops retrying.
 fn problem(error: CallError) -> Event {
     written(Event::default().event("problem"), &Refusal::from(error))
 }

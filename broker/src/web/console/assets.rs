@@ -1,4 +1,4 @@
-//! The stylesheet, the script and the icon. Owns: serving them. Never: anything from another host.
+//! Serves the console's embedded stylesheet, script and icon.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -6,14 +6,15 @@ use axum::response::{IntoResponse, Response};
 use crate::web::caller::Named;
 use crate::web::refusal::Refusal;
 
-/// Name, type, content.
+/// The name, content type and content of each asset.
 const ASSETS: [(&str, &str, &str); 3] = [
     ("console.css", "text/css; charset=utf-8", include_str!("console.css")),
     ("console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
     ("icon.svg", "image/svg+xml", include_str!("icon.svg")),
 ];
 
-/// Where a page finds one: at an address that changes with it, so that browsers may keep it for ever.
+/// Returns an asset's URL. It includes a checksum of the content, so browsers can cache it
+/// indefinitely.
 pub(super) fn url(name: &str) -> String {
     let content = ASSETS.iter().find(|(known, ..)| *known == name).map_or("", |(.., text)| text);
     format!("/assets/{name}?{:08x}", crc32c::crc32c(content.as_bytes()))

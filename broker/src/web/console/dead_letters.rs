@@ -1,8 +1,9 @@
-//! Events that a service has given up, and their way back.
+//! Shows and requeues dead letters.
 //!
-//! Workers publish them to `GROUP.dead-letter` as they were, with why and from where in their headers. Put back, an event goes to its topic with
-//! those headers, which tell the workers of other groups that it is not meant for them. How far all of them have been put back is kept as the
-//! progress of a group, so that none goes back twice. Owns: reading these headers. Never: writes them.
+//! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
+//! A requeued event is published to its original topic with those headers, which make the workers
+//! of other groups skip it. "Requeue all" commits its progress as a group's offsets, so that a
+//! second click does not repeat it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +23,12 @@ use crate::web::caller::{Caller, Named};
 use crate::web::places;
 use crate::web::refusal::Refusal;
 
-/// Events that one press of the button puts back at the most; a browser waits for it.
+/// The number of events after which "Requeue all" stops, because the browser is waiting.
 const RETURNED_MAX: usize = 2_000;
-/// Of so many at once. Where that breaks off, they go back once more with the next press.
+/// Events requeued between commits. If a batch is interrupted, the next click requeues it again.
 const RETURNED_AT_ONCE: usize = 50;
 
-/// Where an event was before it was given up.
+/// Where a dead letter came from, and why it failed.
 #[derive(Debug, PartialEq)]
 pub(super) struct Origin {
     pub(super) topic: String,
@@ -39,7 +40,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// `None` where the headers do not say it: long events leave no room for all of them.
+    /// Reads the origin from the headers. Returns `None` if they are missing: a large event may
+    /// leave no room for them.
     pub(super) fn of(record: &v1::FetchedRecord) -> Option<Self> {
         let said = |name: &str| {
             let header = record.headers.iter().find(|header| header.key == name)?;
@@ -56,7 +58,7 @@ impl Origin {
     }
 }
 
-/// Puts an event back to where it came from.
+/// Renders the button that requeues one event.
 pub(super) fn button(topic: &str, partition: u32, offset: i64, origin: &Origin) -> Markup {
     html! {
         form method="post" action={ (events::path(topic, partition, offset)) "/return" } {
@@ -79,7 +81,7 @@ pub(super) async fn put_back(
     Ok(go_to(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
 }
 
-/// Puts back whatever has not been put back in this way.
+/// Renders the button that requeues all events that it has not requeued before.
 pub(super) fn button_for_all(topic: &str) -> Markup {
     html! {
         form method="post" action={ "/topics/" (escaped(topic)) "/return" } {
@@ -89,7 +91,7 @@ pub(super) fn button_for_all(topic: &str) -> Markup {
     }
 }
 
-/// What the button has done, for the page that it leads to.
+/// Renders the result of "Requeue all" from the redirect's `returned` parameter.
 pub(super) fn report(done: &str) -> Option<Markup> {
     let numbers: Option<Vec<i64>> = done.split('-').map(|it| it.parse().ok()).collect();
     let [returned, kept, more] = numbers?[..] else { return None };
@@ -104,7 +106,7 @@ pub(super) fn report(done: &str) -> Option<Markup> {
     })
 }
 
-/// Publishes events to the topic that they were in; answers with how many of them it does not take.
+/// Publishes events to their original topic, and returns how many were rejected.
 async fn send_back(
     web: &Web,
     caller: &Caller,
@@ -117,7 +119,7 @@ async fn send_back(
         Err(refusal) if !refusal.is_about_records() => return Err(refusal),
         Err(_) => {}
     }
-    // Only some of them are to blame.
+    // Some records are invalid. Retry one at a time to find them.
     let mut refused = 0;
     for record in records {
         match event::copy(web, caller, topic, record).await {
@@ -137,7 +139,7 @@ pub(super) async fn put_all_back(
 ) -> Result<Response, Refusal> {
     web.may_change()?;
     let group = returns_of(&topic);
-    // Of two who press at the same time, the second finds nothing left.
+    // Of two concurrent requests, the second finds nothing left to requeue.
     let _alone = web.returning.lock(&topic).await;
     let mut cursor = web
         .service
@@ -156,7 +158,7 @@ pub(super) async fn put_all_back(
         let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
         for (_, record) in page.records {
             match Origin::of(&record) {
-                // Back into the topic that is read here, it would come again and again.
+                // Requeueing into the topic that is being read would loop forever.
                 Some(origin) if origin.topic != topic => {
                     by_topic.entry(origin.topic).or_default().push(record);
                 }

@@ -1,6 +1,4 @@
-//! One event: everything in it, and publishing one, a new one or the same again.
-//!
-//! Owns: that page and its forms. Never: shows more of a payload than a browser bears; the rest is a download.
+//! The page of one event, and the forms that publish a new event or a copy.
 
 use std::sync::Arc;
 
@@ -23,17 +21,17 @@ use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
 use crate::web::{Web, places};
 
-/// What is shown of a payload.
+/// How much of a payload is displayed. The full value is available as a download.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
 
-/// What a page says that was led to by a change.
+/// The success messages, by the `done` parameter of the redirect.
 const DONE: [(&str, &str); 3] = [
     ("published", "Published: this is the event."),
     ("again", "Published again: this is the copy."),
     ("returned", "Put back: the group that had given it up gets it once more."),
 ];
 
-/// The record at this place.
+/// Fetches the record at `offset`.
 pub(super) async fn find(
     web: &Web,
     caller: &Caller,
@@ -44,7 +42,7 @@ pub(super) async fn find(
     Ok(find_reserved(web, caller, topic, partition, offset).await?.0)
 }
 
-/// The record at this place, and the reservation to keep until it is sent.
+/// Fetches the record at `offset`, with the reservation to keep until it is sent.
 async fn find_reserved(
     web: &Web,
     caller: &Caller,
@@ -67,7 +65,7 @@ async fn find_reserved(
     })
 }
 
-/// Publishes a record as it is; answers with where it went.
+/// Publishes a copy of a record, and returns its partition and offset.
 pub(super) async fn copy(
     web: &Web,
     caller: &Caller,
@@ -78,7 +76,7 @@ pub(super) async fn copy(
     Ok(placed.first().copied().unwrap_or_default())
 }
 
-/// The same with several, in their order.
+/// Publishes copies of records in order, and returns their partitions and offsets.
 pub(super) async fn copy_all(
     web: &Web,
     caller: &Caller,
@@ -145,7 +143,7 @@ fn payload(bytes: Option<&Bytes>) -> Markup {
     let length = size(bytes.len() as u64);
     let shown = bytes.slice(..bytes.len().min(SHOWN_BYTES_MAX));
     let is_cut = shown.len() < bytes.len();
-    // A cut may go through the middle of a letter.
+    // Truncation may split a UTF-8 character.
     let text = match std::str::from_utf8(&shown) {
         Ok(text) => text,
         Err(error) if is_cut && error.error_len().is_none() => {
@@ -214,14 +212,14 @@ fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -
     }
 }
 
-/// The value as a file. Never shown by a browser: it may be a page itself.
+/// Serves the value as an attachment. Browsers must not render it, because it may be HTML.
 pub(super) async fn download(
     State(web): State<Arc<Web>>,
     Named((topic, partition, offset)): Named<(String, u32, i64)>,
     caller: Caller,
 ) -> Result<Response, Refusal> {
     let (record, memory) = find_reserved(&web, &caller, &topic, partition, offset).await?;
-    // Names of topics have nothing in them that would have to be escaped.
+    // Topic names contain no characters that need escaping.
     let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", escaped(&topic));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -242,7 +240,7 @@ pub(super) async fn publish_again(
     Ok(go_to(&format!("{}?done=again", events::path(&topic, partition, offset))))
 }
 
-/// The form on the topic's page.
+/// Renders the publish form of the topic page.
 pub(super) fn form(topic: &str) -> Markup {
     let name = word(topic);
     html! {
@@ -286,7 +284,7 @@ pub(super) async fn publish(
         let value = Some(value.trim().to_owned().into());
         headers.push(v1::Header { key: name.trim().to_owned(), value });
     }
-    // Browsers send lines with two characters at their end, whatever was typed.
+    // Browsers submit line breaks as CRLF.
     let value = fields.text("value").unwrap_or_default().replace("\r\n", "\n");
     let record = v1::Record {
         key: fields.said("key").map(|key| key.to_owned().into()),

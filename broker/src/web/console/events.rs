@@ -1,6 +1,4 @@
-//! Events in a table: the same rows whether somebody looks back or they come by themselves.
-//!
-//! Owns: a row, and payloads in short. Never: reads any.
+//! Renders the rows of the event table, for both browsing and the live view.
 
 use bytes::Bytes;
 use highwater_proto::v1;
@@ -9,14 +7,14 @@ use maud::{Markup, html};
 use super::dead_letters::{self, Origin};
 use super::text::{excerpt, moment, size};
 
-/// Letters of a key or value in a table.
+/// How many characters of a key or value a row shows.
 const EXCERPT_CHARS: usize = 160;
 
-/// What a row is shown for.
+/// Renders the event table of one topic.
 #[derive(Clone, Copy)]
 pub(super) struct Shown<'a> {
     pub(super) topic: &'a str,
-    /// Whether buttons that change something make sense.
+    /// Whether to show buttons that change state.
     pub(super) may_change: bool,
 }
 
@@ -61,12 +59,12 @@ impl Shown<'_> {
     }
 }
 
-/// The page of an event.
+/// Returns the path of an event's page.
 pub(super) fn path(topic: &str, partition: u32, offset: i64) -> String {
     format!("/topics/{}/{partition}/{offset}", super::text::escaped(topic))
 }
 
-/// A key or value in a few words.
+/// Renders an excerpt of a key or value.
 fn short(bytes: Option<&Bytes>) -> Markup {
     let Some(bytes) = bytes else { return html! { span.none { "none" } } };
     match std::str::from_utf8(bytes) {

@@ -1,6 +1,6 @@
-//! A consumer group: how far behind it is, and why; and moving it elsewhere, after a look at what that means.
+//! The page of a consumer group: its lag and the causes, and offset resets with a preview.
 //!
-//! Owns: that page, and its words for what a partition waits for. Never: moves a group that has members; the coordinator refuses it.
+//! The coordinator rejects a reset while the group has members.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::web::parameters::Parameters;
 use crate::web::places::{self, Place};
 use crate::web::refusal::Refusal;
 
-/// What a partition waits for, for who does not know the word.
+/// Explains a partition's flow state in plain words.
 fn explained(flow: Flow) -> &'static str {
     match flow {
         Flow::Reading => "events flow",
@@ -163,7 +163,7 @@ fn reset_form(report: &GroupReport) -> Markup {
     }
 }
 
-/// What a reset is asked to do, in a query and in a form alike.
+/// The parameters of an offset reset, from a query or a form.
 struct Reset {
     topic: String,
     to: String,

@@ -1,6 +1,4 @@
-//! All consumer groups, with how far each is behind.
-//!
-//! Owns: the list and its pages. Never: looks at groups that are not on the page.
+//! The paginated list of consumer groups. Lag is fetched only for the groups on the current page.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +17,7 @@ use crate::web::parameters::Parameters;
 
 const GROUPS_A_PAGE: usize = 50;
 
-/// The words of `broker-cli group list`.
+/// Returns the state's name as `broker-cli group list` prints it.
 pub(super) fn state(state: v1::GroupState) -> &'static str {
     match state {
         v1::GroupState::Empty => "empty",

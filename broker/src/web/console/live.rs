@@ -1,6 +1,6 @@
-//! Events as they come, for the page of a topic.
+//! The live view of the topic page: streams new events as table rows.
 //!
-//! Owns: how many are shown a second; what comes faster is counted and left out. Never: anybody's progress.
+//! Events above the rate limit are skipped and counted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
 use crate::web::{Web, places};
 
-/// Events that somebody can follow with his eyes.
+/// The rate limit: about as many rows as a user can follow.
 const EVENTS_A_SECOND: usize = 50;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -44,21 +44,21 @@ pub(super) async fn show(
     web.stream(&caller, stream::unfold(live, Live::next).flat_map(stream::iter))
 }
 
-/// Somebody who looks on.
+/// The state of one live stream.
 struct Live {
     service: Arc<Service>,
     principal: Principal,
     tail: Tail,
-    /// The only one that is looked at, if it is one.
+    /// The selected partition, or `None` for all.
     partition: Option<u32>,
-    /// When the current second began, and how many events it has shown.
+    /// When the current second started, and how many events were sent in it.
     began: Duration,
     shown: usize,
     may_change: bool,
 }
 
 impl Live {
-    /// The next rows. `None` when the topic cannot be read any more.
+    /// Returns the next rows, or `None` once the topic can no longer be read.
     async fn next(mut self) -> Option<(Vec<Event>, Self)> {
         let piece = self.tail.next().await.ok()?;
         let now = self.service.clock.monotonic();
@@ -80,7 +80,7 @@ impl Live {
         Some((events, self))
     }
 
-    /// Goes on with what comes from now on; answers how many events that leaves out.
+    /// Seeks to the end of the topic, and returns the number of events skipped.
     async fn skip_to_the_end(&mut self) -> Option<u64> {
         let topic = self.tail.cursor().topic.clone();
         let now = self

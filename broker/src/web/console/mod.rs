@@ -1,7 +1,6 @@
-//! The console: pages for people, made on the server.
+//! The web console: its routes, page layout and shared components.
 //!
-//! Every page works without a script, except that events do not come by themselves then. Owns: routes of pages, what all of them look like, and who
-//! may change things here. Never: an API; programs have the one under `/v1`.
+//! Pages are rendered on the server. Only the live view and the copy buttons need JavaScript.
 
 mod assets;
 mod dead_letters;
@@ -34,7 +33,7 @@ use super::refusal::Refusal;
 use super::route::{get, post};
 pub(super) use rates::Rates;
 
-/// What a handler of a page answers.
+/// The result of a page handler.
 type Shown = Result<Html<String>, Refusal>;
 
 pub(super) fn routes() -> Router<Arc<Web>> {
@@ -59,7 +58,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/assets/{name}", get(assets::serve))
 }
 
-/// The pages that the head of each page leads to.
+/// The links in the navigation bar.
 const SECTIONS: [(&str, &str); 5] = [
     ("/", "Overview"),
     ("/topics", "Topics"),
@@ -69,7 +68,7 @@ const SECTIONS: [(&str, &str); 5] = [
 ];
 
 impl Web {
-    /// A whole page with this in it. `section` is the one that it belongs to.
+    /// Wraps `main` in the page layout, and marks `section` as current in the navigation bar.
     fn page(&self, section: &str, title: &str, main: Markup) -> Html<String> {
         let page = html! {
             (DOCTYPE)
@@ -115,7 +114,7 @@ impl Web {
         Html(page.into_string())
     }
 
-    /// The page for who does not get what was asked for.
+    /// Renders an error page.
     pub(super) fn refused(&self, refusal: &Refusal) -> Response {
         let status = refusal.status();
         let title = match status {
@@ -132,12 +131,13 @@ impl Web {
         (status, self.page("", title, main)).into_response()
     }
 
-    /// Whether the console only shows: anybody could reach it, and nobody has to prove who he is.
+    /// Returns whether the console is read-only: other machines can reach it, and authentication is
+    /// not enforced.
     fn is_read_only(&self) -> bool {
         self.is_exposed && self.service.auth_state() != AuthState::On
     }
 
-    /// Refuses changes where anybody could ask for them.
+    /// Fails if the console is read-only.
     fn may_change(&self) -> Result<(), Refusal> {
         if !self.is_read_only() {
             return Ok(());
@@ -147,12 +147,12 @@ impl Web {
     }
 }
 
-/// Leads on to a page after a change, so that loading it again repeats nothing.
+/// Redirects after a change, so that reloading the page does not repeat it.
 fn go_to(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
 
-/// The command that does the same as what stands above it.
+/// Renders the CLI command that is equivalent to the form above it.
 fn command(text: &str) -> Markup {
     html! {
         div.command {
@@ -163,23 +163,23 @@ fn command(text: &str) -> Markup {
     }
 }
 
-/// A table that can be scrolled sideways where it does not fit, also with the keyboard.
+/// Wraps a table in a region that scrolls horizontally, also by keyboard.
 fn table(label: &str, table: Markup) -> Markup {
     html! { div.scroll role="region" aria-label=(label) tabindex="0" { (table) } }
 }
 
-/// A column of a table, by its heading; numbers stand on its right side.
+/// A table column and its heading. Numbers are right-aligned.
 enum Column {
     Text(&'static str),
     Number(&'static str),
 }
 
-/// The headings of a table.
+/// Renders a table's header row.
 fn head(columns: &[Column]) -> Markup {
     html! {
         thead { tr { @for column in columns {
             @match column {
-                // Over buttons. A heading without a word would be read out.
+                // A column of buttons. Screen readers would announce an empty `th`.
                 Column::Text("") => td {},
                 Column::Text(name) => th scope="col" { (name) },
                 Column::Number(name) => th.number scope="col" { (name) },
@@ -188,12 +188,12 @@ fn head(columns: &[Column]) -> Markup {
     }
 }
 
-/// A field of a form with what to say about it.
+/// Renders a form field with its label and hint.
 fn field(label: &str, input: Markup, hint: &str) -> Markup {
     html! { label { (label) (input) @if !hint.is_empty() { small { (hint) } } } }
 }
 
-/// Where a list goes on.
+/// Renders the pagination links.
 fn pages(page: usize, pages: usize, link: impl Fn(usize) -> String) -> Markup {
     html! {
         @if pages > 1 {

@@ -1,4 +1,4 @@
-//! The nodes of the cluster, and whether one of them may be stopped. Owns: that page. Never: stops one.
+//! The page that lists the cluster's nodes and checks whether one is safe to stop.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     Ok(web.page("/nodes", "Nodes", main))
 }
 
-/// All nodes, each with the address of its console; that is empty if it has none.
+/// Returns all nodes, each with its console address, which is empty if it has no web listener.
 pub(super) fn list(web: &Web, caller: &Caller) -> Result<Vec<v1::Node>, BrokerError> {
     web.service.list_nodes(&caller.principal, &|node| {
         node.listeners.get(WEB_LISTENER).cloned().unwrap_or_default()

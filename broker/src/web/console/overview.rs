@@ -1,6 +1,5 @@
-//! The first page: whether all is well, and what to do if not.
-//!
-//! Owns: that page. Never: judges health; the words are those of `broker-cli cluster health`.
+//! The overview page: cluster health, as `broker-cli cluster health` reports it, with totals and
+//! rates.
 
 use std::sync::Arc;
 
@@ -35,9 +34,10 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
     Ok(web.page("/", "Overview", main))
 }
 
-/// Problems that are read at once. What a dead node does to each of its partitions is behind them.
+/// How many problems are shown expanded. The rest, such as one per partition of a dead node, are
+/// collapsed.
 const FIRST_PROBLEMS: usize = 5;
-/// Problems on the page at the most; the command line has them all.
+/// The limit on collapsed problems. The CLI shows all of them.
 const PROBLEMS_MAX: usize = 200;
 
 fn problems(problems: &[String]) -> Markup {

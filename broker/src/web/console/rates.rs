@@ -1,6 +1,4 @@
-//! What went through this node in the last hour, and its picture.
-//!
-//! Owns: one sample every ten seconds, and the curves. Never: what other nodes do; each shows its own.
+//! Samples this node's publish and read rates every ten seconds, and charts the last hour.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,20 +13,20 @@ use crate::metrics::{Metrics, Totals};
 
 const STEP: Duration = Duration::from_secs(10);
 const STEP_SECONDS: u64 = 10;
-/// Steps of an hour.
+/// Sampling intervals per hour.
 const STEPS: usize = 360;
-/// Steps of a row in the table of figures.
+/// Sampling intervals per table row.
 const ROW: usize = 30;
 const HEIGHT: u64 = 100;
 
-/// Events so far, one sample for each step.
+/// Cumulative event counts, one sample per interval.
 #[derive(Debug, Default)]
 pub(in crate::web) struct Rates {
     samples: Mutex<VecDeque<Totals>>,
 }
 
 impl Rates {
-    /// Takes samples; never ends.
+    /// Takes samples forever.
     pub(in crate::web) async fn keep(&self, metrics: &Metrics) {
         loop {
             self.sample(metrics.totals());
@@ -44,7 +42,7 @@ impl Rates {
         samples.push_back(totals);
     }
 
-    /// Events a second in each step: published, read.
+    /// Returns the events published and read per second, for each interval.
     fn per_second(&self) -> Vec<(u64, u64)> {
         let samples = self.samples.lock();
         let rate = |after: u64, before: u64| after.saturating_sub(before) / STEP_SECONDS;

@@ -1,13 +1,14 @@
-//! What somebody looks for in events: `customer-7 key=o-1 value~refund json.items.0.price>100 header.ce_type=order.placed.v1`.
+//! Parses and evaluates event searches, such as `customer-7 key=o-1 value~refund
+//! json.items.0.price>100 header.ce_type=order.placed.v1`.
 //!
-//! Owns: reading that, and comparing. Never: scripts or patterns; a search is text and nothing more.
+//! Terms are literal text; there are no regular expressions or scripts.
 
 use std::cmp::Ordering;
 
 use highwater_proto::v1;
 use serde_json::Value;
 
-/// All of these must hold.
+/// A parsed search. A record must match all terms.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Search {
     terms: Vec<Term>,
@@ -20,14 +21,15 @@ struct Term {
     text: String,
 }
 
-/// How what is found has to stand to what was written.
+/// How a term's text is compared with the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
-    /// The text is in there, whatever the size of its letters.
+    /// A substring match that ignores ASCII case.
     Has,
-    /// It is the whole of it, in the same letters.
+    /// An exact, case-sensitive match.
     Is,
-    /// A field of JSON that is more: by number where it is one, or by letters, as times are written.
+    /// For JSON fields only. Numbers compare numerically, and other values, such as timestamps,
+    /// lexicographically.
     Above,
     Below,
 }
@@ -41,12 +43,12 @@ enum Place {
     Key,
     Value,
     Header(String),
-    /// A field of a JSON value, by the names that lead there.
+    /// A field of a JSON value, by its path.
     Field(Vec<String>),
 }
 
 impl Search {
-    /// Terms stand apart; quotes keep one together. Every text means something.
+    /// Parses terms separated by whitespace; double quotes group words. Every input is valid.
     pub(super) fn read(text: &str) -> Self {
         Self {
             terms: words(text).into_iter().map(|(word, is_quoted)| term(word, is_quoted)).collect(),
@@ -62,7 +64,7 @@ impl Search {
     }
 }
 
-/// Words, and whether each began with a quote.
+/// Splits `text` into words, each with whether it started with a quote.
 fn words(text: &str) -> Vec<(String, bool)> {
     let (mut words, mut word, mut is_within, mut began_quoted) =
         (Vec::new(), String::new(), false, false);
@@ -97,7 +99,7 @@ fn term(word: String, is_quoted: bool) -> Term {
         other => match (other.strip_prefix("header."), other.strip_prefix("json.")) {
             (Some(name), _) if !is_order => Place::Header(name.to_owned()),
             (_, Some(path)) => Place::Field(path.split('.').map(str::to_owned).collect()),
-            // Part of what is looked for.
+            // Not a known prefix, so the operator is part of the search text.
             _ => return anywhere(word),
         },
     };
@@ -122,13 +124,13 @@ impl Term {
         }
     }
 
-    /// Whether a field is what was asked for.
+    /// Returns whether a JSON field satisfies the term.
     fn fits(&self, found: &Value) -> bool {
         let text = match found {
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
-        // Ids are longer than what a floating-point number can tell apart.
+        // Compare integers exactly: ids can exceed the precision of `f64`.
         let whole = (text.parse::<i128>().ok(), self.text.parse::<i128>().ok());
         let numbers = (found.as_f64(), self.text.parse::<f64>().ok());
         let order = match (whole, numbers) {
@@ -155,7 +157,7 @@ impl Term {
     }
 }
 
-/// What these names lead to; numbers lead into lists.
+/// Looks up `path` in `value`. Numeric segments index into arrays.
 fn field<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
     path.iter().try_fold(value, |value, name| match value {
         Value::Object(fields) => fields.get(name),

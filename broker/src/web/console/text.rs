@@ -1,6 +1,6 @@
-//! Numbers, sizes, times and words as people read them.
+//! Human-readable formatting of numbers, sizes, times and JSON, and escaping for URLs and shells.
 //!
-//! Owns: their form. Never: markup that users wrote; templates escape what they are given.
+//! HTML escaping is left to the templates.
 
 use std::fmt::Display;
 
@@ -8,10 +8,10 @@ use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost_types::Timestamp;
 
-/// What may stand in a part of a path, or in a query, as it is.
+/// The characters to percent-encode: all except the unreserved ones of RFC 3986.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A name as part of a URL.
+/// Percent-encodes a name for a URL.
 pub(super) fn escaped(name: &str) -> String {
     utf8_percent_encode(name, PLAIN).to_string()
 }
@@ -74,7 +74,7 @@ pub(super) fn size(bytes: u64) -> String {
     format!("{value:.1} {unit}")
 }
 
-/// `90061000` as `1d 1h`: the two largest units say enough.
+/// `90061000` as `1d 1h`, with at most two units.
 pub(super) fn duration(ms: i64) -> String {
     if ms < 1_000 {
         return format!("{ms} ms");
@@ -90,7 +90,7 @@ pub(super) fn duration(ms: i64) -> String {
     parts.join(" ")
 }
 
-/// A moment in UTC.
+/// Renders a timestamp in UTC.
 pub(super) fn moment(ms: i64) -> Markup {
     let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
     let moment = Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string();
@@ -98,7 +98,7 @@ pub(super) fn moment(ms: i64) -> Markup {
     html! { time datetime=(moment) { (shown.trim_end_matches('Z')) } }
 }
 
-/// A word for a shell: as it is, or in quotes that keep everything in it from acting.
+/// Quotes `text` for a POSIX shell, if necessary.
 pub(super) fn word(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/=:@,+".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {
@@ -107,7 +107,7 @@ pub(super) fn word(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// The beginning of a text.
+/// Truncates `text` to `chars_max` characters and an ellipsis.
 pub(super) fn excerpt(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -115,7 +115,7 @@ pub(super) fn excerpt(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// JSON with a line for each member; any other text as it is. Numbers and the order of members stay as they were written.
+/// Pretty-prints JSON, preserving number literals and member order. Returns other text unchanged.
 pub(super) fn indented(text: &str) -> String {
     if serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
         return text.to_owned();

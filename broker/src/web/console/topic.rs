@@ -1,6 +1,4 @@
-//! A topic: its events, live or by place, who reads it, its partitions and configuration.
-//!
-//! Owns: that page, and what its forms look for. Never: changes anything itself.
+//! The page of a topic: its events, consumer groups, partitions and configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,15 +25,15 @@ use crate::web::{Web, places};
 
 const EVENTS_A_PAGE: usize = 50;
 
-/// A search that has found little shows that after so many events or so much time, and offers to go on.
+/// A search stops after this many events or `SEARCH_TIME_MAX`, and offers to continue.
 const SEARCH_EVENTS_MAX: u64 = 100_000;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
-/// Events read at once in each partition where nothing is looked for.
+/// Events per fetch and partition when browsing.
 const BROWSE_STEP: u32 = 50;
-/// Events that a search reads at once in each partition.
+/// Events per fetch and partition when searching.
 const SEARCH_STEP: u32 = 1_000;
 
-/// Where to look: the word in the URL, and what the page calls it.
+/// The values of the `view` parameter, and their labels.
 const VIEWS: [(&str, &str); 4] = [
     ("newest", "the newest first"),
     ("oldest", "the oldest first"),
@@ -43,7 +41,7 @@ const VIEWS: [(&str, &str); 4] = [
     ("time", "from a time on (UTC)"),
 ];
 
-/// Parts of the page, by their place in it.
+/// The page's sections: anchor and heading.
 const CONTENTS: [(&str, &str); 4] = [
     ("events", "Events"),
     ("readers", "Who reads it"),
@@ -51,15 +49,15 @@ const CONTENTS: [(&str, &str); 4] = [
     ("configuration", "Configuration"),
 ];
 
-/// What somebody asked to see.
+/// The page's query parameters.
 struct Asked {
     view: String,
     at: String,
     partition: Option<u32>,
     search: String,
-    /// Where an earlier page ended.
+    /// The cursor at which the previous page ended.
     next: Option<String>,
-    /// What putting events back has come to.
+    /// The result of "Requeue all".
     returned: String,
 }
 
@@ -117,7 +115,7 @@ impl Asked {
         Ok(web.service.cursor(&caller.principal, topic, self.partition, position).await?)
     }
 
-    /// The same question, going on where a page has ended.
+    /// Returns the URL that continues this query at `next`.
     fn link(&self, topic: &str, next: &Cursor) -> String {
         let partition = self.partition.map(|it| format!("&partition={it}")).unwrap_or_default();
         let (view, search) = (&self.view, escaped(&self.search));
@@ -278,7 +276,7 @@ fn filter(topic: &str, asked: &Asked, partitions: usize) -> Markup {
     }
 }
 
-/// Which part of the topic a search has looked at.
+/// Renders the number of matches and the range that was searched.
 fn found(from: &Cursor, page: &Page) -> Markup {
     let range = |(partition, start): (&u32, &i64)| {
         let end = page.cursor.next.get(partition).unwrap_or(start);

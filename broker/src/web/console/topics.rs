@@ -1,6 +1,5 @@
-//! All topics, and the form for a new one.
-//!
-//! Owns: searching, sorting and cutting the list into pages, on the server. Never: what may be a topic.
+//! The topic list, with server-side filtering, sorting and pagination, and the form that creates a
+//! topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,11 +20,11 @@ use crate::web::refusal::Refusal;
 
 const TOPICS_A_PAGE: usize = 100;
 
-/// Ways to sort: the name in the URL, and the heading.
+/// The values of the `sort` parameter, and their column headings.
 const SORTS: [(&str, &str); 4] =
     [("name", "Name"), ("partitions", "Partitions"), ("events", "Events"), ("size", "Size")];
 
-/// What the leaders of a topic's partitions say, added up.
+/// The totals of a topic's partitions, as reported by their leaders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sum {
     events: i64,
@@ -72,7 +71,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
     let first = (page - 1) * TOPICS_A_PAGE;
     let sums = match sort {
-        // Only these need to know of all topics what their leaders say.
+        // Only these sort orders need totals for all topics, not just for the current page.
         "events" | "size" => {
             let sums = sums(&web, &caller, &topics).await;
             let of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();

@@ -1,6 +1,6 @@
-//! One user: what he may do, and by what he shows who he is.
+//! The page of one user: permissions, API keys, password and quota.
 //!
-//! Owns: that page and its forms. Never: a password on a page, or a key that was shown before.
+//! It never displays a password, and displays a key only once, when it is created.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::web::caller::{Caller, Named};
 use crate::web::parameters::Parameters;
 use crate::web::refusal::Refusal;
 
-/// What the forms here send.
+/// The fields of this page's forms.
 const FIELDS: [&str; 7] = ["do", "word", "kind", "name", "key", "expires", "password"];
 
 const WORDS: [(&str, v1::RightWord); 4] = [
@@ -40,7 +40,7 @@ pub(super) fn path(name: &str) -> String {
     format!("/users/{}", escaped(name))
 }
 
-/// The three fields that say a right.
+/// Renders the three form fields that specify a permission.
 pub(super) fn right_fields() -> Markup {
     html! {
         label { "May" select name="word" { @for (word, _) in WORDS { option { (word) } } } }
@@ -51,7 +51,7 @@ pub(super) fn right_fields() -> Markup {
     }
 }
 
-/// The right that a form says; `None` where it says nothing.
+/// Parses the permission in a form. Returns `None` if no topic or group name was entered.
 pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, Refusal> {
     let name = fields.said("name").unwrap_or_default().to_owned();
     let said = |field: &str| fields.said(field).unwrap_or_default().to_owned();
@@ -176,7 +176,7 @@ fn keys(user: &v1::User, may_change: bool) -> Markup {
     }
 }
 
-/// Does what one of the page's buttons says.
+/// Performs the action that the form's `do` field selects.
 pub(super) async fn change(
     State(web): State<Arc<Web>>,
     Named(name): Named<String>,
@@ -194,7 +194,7 @@ pub(super) async fn change(
                 right.ok_or_else(|| Refusal::invalid("name", "says which topic or group"))?;
             service.change_right(principal, &name, &right, verb == "take").await?;
             if matches!(service.user(principal, &name), Ok(None)) {
-                // The user consisted of that rule alone.
+                // The user existed only through that permission.
                 return Ok(go_to("/users"));
             }
         }
@@ -225,14 +225,15 @@ pub(super) async fn change(
 }
 
 fn lifetime(text: &str) -> Result<i64, Refusal> {
-    // A bare number would be milliseconds, which nobody means here.
+    // A bare number would mean milliseconds, which is never intended here.
     let has_unit = text.ends_with(|letter: char| letter.is_ascii_alphabetic());
     let ms = Quantity::Duration.read(text).filter(|ms| has_unit && *ms > 0);
     ms.and_then(|ms| i64::try_from(ms).ok())
         .ok_or_else(|| Refusal::invalid("expires", "takes a time with its unit, for example 90d"))
 }
 
-/// A page of its own: whoever loads it again is asked by the browser whether there is to be another key.
+/// Shows a new key in the response to the POST. On a reload, the browser asks before it resubmits
+/// the form and creates another key.
 fn new_key(web: &Web, name: &str, key: &str) -> Response {
     let main = html! {
         p.crumbs { a href=(path(name)) { (name) } }

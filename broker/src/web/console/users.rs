@@ -1,4 +1,4 @@
-//! Users and what they may do. Owns: that page, and making a user. Never: shows a secret.
+//! The list of users and their permissions, and the form that adds a user.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ pub(super) async fn add(
     Ok(go_to(&user::path(&name)))
 }
 
-/// By what somebody can show who he is.
+/// Describes the credentials with which a user can authenticate.
 fn shows(user: &v1::User) -> String {
     match (user.has_password, user.keys.len()) {
         (false, 0) => "a certificate".to_owned(),

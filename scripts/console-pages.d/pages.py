@@ -61,7 +61,7 @@ def follow_events(browser):
     path = f"/topics/{TOPIC}"
     watch(page, path)
     page.goto(SITE + path)
-    page.get_by_role("button", name="Show new events as they come").click()
+    page.get_by_role("button", name="Show new events live").click()
     page.get_by_role("button", name="Pause").wait_for()
     row = page.get_by_text("<b>live</b>")
     # The stream may begin a moment after the button says so.
@@ -74,7 +74,7 @@ def follow_events(browser):
     else:
         problems.append("events do not come by themselves")
     page.get_by_role("button", name="Pause").click()
-    page.get_by_role("button", name="Go on").wait_for()
+    page.get_by_role("button", name="Resume").wait_for()
     page.close()
 
 
@@ -83,8 +83,8 @@ def put_dead_letters_back(browser):
     path = f"/topics/{GROUP}.dead-letter"
     watch(page, path)
     page.goto(SITE + path)
-    page.get_by_role("button", name="Put all back").click()
-    if page.get_by_text("1 event put back").count() != 1:
+    page.get_by_role("button", name="Requeue all").click()
+    if page.get_by_text("1 event requeued").count() != 1:
         problems.append(f"dead letters do not go back: {page.content()}")
     page.close()
 

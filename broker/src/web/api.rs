@@ -107,11 +107,10 @@ async fn commit(
     Parameters::read(query(&head.uri), &[])?;
     let body = web.read(body).await?;
     let done: Done = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Refusal::invalid("body", format!("is no {{\"group\": ..., \"next\": ...}}: {error}"))
+        Refusal::invalid("body", format!("expected {{\"group\": ..., \"next\": ...}}: {error}"))
     })?;
     let cursor = places::cursor(&topic, &done.next);
-    let cursor =
-        cursor.ok_or_else(|| Refusal::invalid("next", "is no place that was given here"))?;
+    let cursor = cursor.ok_or_else(|| Refusal::invalid("next", "is not a valid cursor"))?;
     web.service.commit_cursor(&caller.principal, &done.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -138,7 +137,7 @@ async fn read(
         None => web.cursor(&caller, &topic, &parameters, places::end()).await?,
         Some(last) => {
             let cursor = last.to_str().ok().and_then(|last| places::cursor(&topic, last));
-            cursor.ok_or_else(|| Refusal::invalid(LAST_EVENT_ID, "is no id of an event here"))?
+            cursor.ok_or_else(|| Refusal::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
     web.follow(&caller, cursor).await
@@ -155,7 +154,7 @@ fn wants_page(headers: &HeaderMap) -> Result<bool, Refusal> {
             _ => {}
         }
     }
-    let detail = "events come as text/event-stream, or as a page of application/json";
+    let detail = "the Accept header must allow text/event-stream or application/json";
     Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, "NOT_ACCEPTABLE", detail))
 }
 
@@ -167,7 +166,10 @@ async fn page(
 ) -> Result<Response, Refusal> {
     let records_max = parameters.number("max")?.unwrap_or(PAGE_EVENTS);
     if !(1..=PAGE_EVENTS_MAX).contains(&records_max) {
-        return Err(Refusal::invalid("max", format!("takes a number from 1 to {PAGE_EVENTS_MAX}")));
+        return Err(Refusal::invalid(
+            "max",
+            format!("must be a number from 1 to {PAGE_EVENTS_MAX}"),
+        ));
     }
     let wait = time(parameters, "wait")?.unwrap_or_default();
     let cursor = web.cursor(caller, topic, parameters, places::start()).await?;
@@ -210,7 +212,7 @@ pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duratio
     let time = time.filter(|time| *time <= WAIT_MAX).ok_or_else(|| {
         Refusal::invalid(
             name,
-            format!("takes a time of at most {WAIT_MAX:?}, for example 500ms or 10s"),
+            format!("must be a duration of at most {WAIT_MAX:?}, for example 500ms or 10s"),
         )
     })?;
     Ok(Some(time))
@@ -249,7 +251,7 @@ impl Web {
                 Ok(cursor)
             }
             (Place::Cursor(_), _) => {
-                Err(Refusal::invalid("partition", "is another one than 'from' was given for"))
+                Err(Refusal::invalid("partition", "does not match the cursor in 'from'"))
             }
         }
     }

@@ -26,8 +26,9 @@ impl FromRequestParts<Arc<Web>> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Refusal> {
         let shown = parts.headers.get(AUTHORIZATION).map(|shown| shown.to_str());
-        let shown =
-            shown.transpose().map_err(|_| Refusal::invalid("authorization", "is no text"))?;
+        let shown = shown
+            .transpose()
+            .map_err(|_| Refusal::invalid("authorization", "is not valid text"))?;
         let connection = parts.extensions.get::<Connection>();
         let missing = || BrokerError::Internal("a request without its connection".to_owned());
         let connection = connection.ok_or_else(missing)?;

@@ -52,13 +52,13 @@ pub(super) fn read(
         ONE => Ok(Brought::One(keyed(event(&body)?))),
         BATCH => {
             let events: Vec<&RawValue> = serde_json::from_slice(&body).map_err(|error| {
-                Refusal::invalid("body", format!("is no list of events: {error}"))
+                Refusal::invalid("body", format!("is not a JSON array of events: {error}"))
             })?;
             let records = events.into_iter().map(|it| event(it.get().as_bytes()).map(keyed));
             Ok(Brought::Several(records.collect::<Result<_, _>>()?))
         }
         other if other.starts_with(STRUCTURED) => {
-            let detail = format!("{other} is not understood; {ONE} and {BATCH} are");
+            let detail = format!("{other} is not supported; use {ONE} or {BATCH}");
             Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE", detail))
         }
         _ => binary(headers, &content_type, body).map(keyed).map(Brought::One),
@@ -67,7 +67,7 @@ pub(super) fn read(
 
 fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, Refusal> {
     let text = headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()));
-    let text = text.transpose().map_err(|_| Refusal::invalid(name, "is no text"))?;
+    let text = text.transpose().map_err(|_| Refusal::invalid(name, "is not valid UTF-8"))?;
     Ok(text.map(str::to_owned))
 }
 
@@ -96,13 +96,14 @@ fn unescaped(name: &str, value: &str) -> Result<String, Refusal> {
         |quoted| quoted.replace("\\\"", "\"").replace("\\\\", "\\"),
     );
     let decoded = percent_decode_str(&bare).decode_utf8();
-    decoded.map(Into::into).map_err(|_| Refusal::invalid(name, "is no UTF-8 where it is decoded"))
+    decoded.map(Into::into).map_err(|_| Refusal::invalid(name, "is not valid UTF-8 once decoded"))
 }
 
 /// Converts a structured-mode event, which is one JSON object.
 fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
-    let wrong =
-        |error: serde_json::Error| Refusal::invalid("body", format!("is no event: {error}"));
+    let wrong = |error: serde_json::Error| {
+        Refusal::invalid("body", format!("is not a valid event: {error}"))
+    };
     let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(wrong)?;
     let (mut data, mut encoded, mut attributes) = (None, None, BTreeMap::new());
     for (name, value) in members.into_iter().filter(|(_, value)| value.get() != "null") {
@@ -111,7 +112,7 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
             "data_base64" => encoded = Some(value),
             _ => {
                 let value = attribute(value.get()).ok_or_else(|| {
-                    Refusal::invalid(&name, "an attribute is text, a whole number, true or false")
+                    Refusal::invalid(&name, "must be a string, an integer or a boolean")
                 })?;
                 attributes.insert(name, value);
             }
@@ -121,13 +122,15 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
     let is_json = content_type.as_ref().is_none_or(|it| it.contains("json"));
     let value = match (data, encoded) {
         (Some(_), Some(_)) => {
-            return Err(Refusal::invalid("data", "is there twice, also as data_base64"));
+            return Err(Refusal::invalid("data", "cannot be combined with data_base64"));
         }
         (None, None) => None,
         (None, Some(encoded)) => {
             let text: Option<String> = serde_json::from_str(encoded.get()).ok();
             let bytes = text.and_then(|text| STANDARD.decode(text).ok());
-            Some(bytes.ok_or_else(|| Refusal::invalid("data_base64", "is no base64"))?.into())
+            Some(
+                bytes.ok_or_else(|| Refusal::invalid("data_base64", "is not valid base64"))?.into(),
+            )
         }
         (Some(data), None) => {
             // JSON data is embedded as it is. Data of other content types is wrapped in a JSON
@@ -166,13 +169,13 @@ fn record(
     for name in REQUIRED {
         let value = attributes.remove(name).filter(|value| !value.is_empty());
         let value = value.ok_or_else(|| {
-            Refusal::invalid(name, "is missing: a CloudEvent has specversion, id, source and type")
+            Refusal::invalid(
+                name,
+                "is missing: a CloudEvent needs specversion, id, source and type",
+            )
         })?;
         if name == "specversion" && value != "1.0" {
-            return Err(Refusal::invalid(
-                name,
-                format!("is '{value}', and only 1.0 is understood"),
-            ));
+            return Err(Refusal::invalid(name, format!("is '{value}', but only 1.0 is supported")));
         }
         headers.push(header(&format!("ce_{name}"), value));
     }
@@ -181,7 +184,7 @@ fn record(
     for (name, value) in attributes {
         if name.is_empty() || !name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit())
         {
-            return Err(Refusal::invalid(&name, "names of attributes are made of a-z and 0-9"));
+            return Err(Refusal::invalid(&name, "attribute names may contain only a-z and 0-9"));
         }
         headers.push(header(&format!("ce_{name}"), value));
     }
@@ -274,7 +277,7 @@ mod tests {
         assert_eq!(texts.map(Option::unwrap), ["5", "5", "-5", "true", "5"]);
         assert_eq!(attribute("9223372036854775807").as_deref(), Some("9223372036854775807"));
         let refused = ["5.5", "1e30", "[]", "-9223372036854775809", "9007199254740993.0"];
-        assert_eq!(refused.map(attribute), [const { None }; 5], "none becomes another number");
+        assert_eq!(refused.map(attribute), [const { None }; 5], "no value may be rounded");
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl Hosts {
             return Ok(());
         }
         let detail = format!(
-            "this node is not called '{named}'; if it should be, add the name to web.hosts in its configuration"
+            "unknown host name '{named}'; to allow it, add it to web.hosts in this node's configuration"
         );
         Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", detail))
     }
@@ -91,7 +91,7 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
     {
         return Ok(());
     }
-    let detail = "a page from another site may not change anything here";
+    let detail = "cross-site requests may not make changes";
     Err(Refusal::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail))
 }
 
@@ -201,7 +201,7 @@ mod tests {
         let fine = |pairs: &[(&'static str, &'static str)]| {
             check_site(&Method::POST, &headers(pairs)).is_ok()
         };
-        assert!(fine(&[]), "no browser");
+        assert!(fine(&[]), "not a browser");
         assert!(fine(&[("origin", "http://localhost:7424"), ("sec-fetch-site", "same-origin")]));
         for foreign in [
             ("origin", "http://localhost:8080"),

@@ -20,8 +20,8 @@ impl Parameters {
         for (name, value) in form_urlencoded::parse(text) {
             if !known.contains(&&*name) {
                 let what = match known {
-                    [] => "there are none here".to_owned(),
-                    known => format!("known are {}", known.join(", ")),
+                    [] => "this request accepts none".to_owned(),
+                    known => format!("expected one of {}", known.join(", ")),
                 };
                 return Err(Refusal::invalid(&name, format!("no such parameter; {what}")));
             }
@@ -47,15 +47,18 @@ impl Parameters {
         match self.said(name) {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
-            Some(other) => Err(Refusal::invalid(name, format!("is true or false, not '{other}'"))),
+            Some(other) => {
+                Err(Refusal::invalid(name, format!("must be true or false, not '{other}'")))
+            }
         }
     }
 
     /// Parses an optional number.
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
         let read = |text: &str| {
-            text.parse()
-                .map_err(|_| Refusal::invalid(name, format!("'{text}' is no number that fits")))
+            text.parse().map_err(|_| {
+                Refusal::invalid(name, format!("'{text}' is not a number in the valid range"))
+            })
         };
         self.said(name).map(read).transpose()
     }
@@ -75,7 +78,7 @@ mod tests {
             (Some("customer 7"), Some(3))
         );
         let refused = read("partitoin=3").unwrap_err();
-        assert_eq!(refused.detail, "partitoin: no such parameter; known are key, partition");
+        assert_eq!(refused.detail, "partitoin: no such parameter; expected one of key, partition");
         assert!(read("key=a&key=b").is_err());
         assert!(read("partition=-1").unwrap().number::<u32>("partition").is_err());
     }

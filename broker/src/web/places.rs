@@ -43,7 +43,7 @@ pub(super) fn at_time(time_ms: i64) -> Position {
 pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, Refusal> {
     let wrong = || {
         let why = format!(
-            "'{text}' is none of start, end, OFFSET, @TIME, or what an earlier answer gave"
+            "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
         );
         Refusal::invalid("from", why)
     };
@@ -63,7 +63,7 @@ pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, Refus
 
 /// The accepted time formats, for error messages.
 const TIMES: &str =
-    "write 2026-01-31, 2026-01-31T12:00:00Z, -15m (ago), or seconds or milliseconds since 1970";
+    "use 2026-01-31, 2026-01-31T12:00:00Z, -15m (ago), or seconds or milliseconds since 1970";
 const YEAR_1971_MS: i64 = 31_536_000_000;
 const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
 

@@ -156,7 +156,9 @@ pub(super) async fn unknown_path(uri: Uri) -> Refusal {
 }
 
 pub(super) async fn unknown_method(method: Method, uri: Uri) -> Refusal {
-    let detail =
-        format!("{} does not take {method}; the header 'Allow' says what it does", uri.path());
+    let detail = format!(
+        "{} does not support {method}; the Allow header lists the supported methods",
+        uri.path()
+    );
     Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail)
 }

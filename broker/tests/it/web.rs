@@ -335,7 +335,7 @@ async fn refusals_are_problems_with_the_reasons_of_grpc() {
     let mistyped = site.ask("GET", &format!("{EVENTS}?form=start"), json, "").await.json();
     assert_eq!(
         mistyped["detail"],
-        "form: no such parameter; known are from, partition, group, max, wait"
+        "form: no such parameter; expected one of from, partition, group, max, wait"
     );
     assert_eq!(site.page_of(EVENTS).await["events"], json!([]), "nothing was written");
 }
@@ -447,7 +447,10 @@ async fn the_description_of_the_api_is_true() {
             let refused =
                 site.ask(&method.to_uppercase(), &format!("{path}?x=1"), accept, "{}").await;
             let detail = refused.json()["detail"].as_str().unwrap().to_owned();
-            assert_eq!(detail, format!("x: no such parameter; known are {}", names.join(", ")));
+            assert_eq!(
+                detail,
+                format!("x: no such parameter; expected one of {}", names.join(", "))
+            );
         }
     }
     let schemas = &document["components"]["schemas"];

@@ -1,9 +1,9 @@
-// What a page cannot do without a script: events as they come, and copying a command.
+// The two console features that need JavaScript: the live view and the copy buttons.
 "use strict";
 
-/** Rows that stay in the table while events come. */
+/** The most rows that the live view keeps in the table. */
 const ROWS_MAX = 500;
-/** People who have the page read to them hear of new events this often. */
+/** The minimum interval between status updates, which screen readers announce. */
 const STATUS_MS = 5000;
 
 for (const button of document.querySelectorAll("[data-copy]")) {
@@ -16,17 +16,17 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   });
 }
 
-/** Shows events as they come, until it is paused. */
+/** Sets up the live view, which shows new events until the user pauses it. */
 function follow(bar) {
   const [button, status] = [bar.querySelector("button"), bar.querySelector("[role=status]")];
   const rows = document.querySelector("table.events tbody");
-  let source = null, shown = 0, leftOut = 0, told = 0;
+  let source = null, shown = 0, leftOut = 0, updatedAt = 0;
 
-  const tell = (always) => {
+  const updateStatus = (always) => {
     const now = Date.now();
-    if (!always && now - told < STATUS_MS) return;
-    told = now;
-    const more = leftOut ? `, ${leftOut.toLocaleString("en")} left out because they came too fast` : "";
+    if (!always && now - updatedAt < STATUS_MS) return;
+    updatedAt = now;
+    const more = leftOut ? `, ${leftOut.toLocaleString("en")} skipped because they arrived too fast` : "";
     status.textContent = `${shown.toLocaleString("en")} new${more}${source ? "" : " (paused)"}`;
   };
 
@@ -34,32 +34,32 @@ function follow(bar) {
     const partition = bar.dataset.partition;
     source = new EventSource(bar.dataset.live + (partition ? `?partition=${partition}` : ""));
     source.addEventListener("message", (event) => {
-      // The server has made the row, and escaped what is in it, as for the page itself.
+      // The server rendered this row and escaped its content.
       const row = document.createElement("template");
       row.innerHTML = event.data;
       rows.prepend(row.content);
       while (rows.children.length > ROWS_MAX) rows.lastElementChild.remove();
       shown += 1;
-      tell(false);
+      updateStatus(false);
     });
     source.addEventListener("left-out", (event) => {
       leftOut += Number(event.data);
-      tell(false);
+      updateStatus(false);
     });
     source.addEventListener("error", () => {
-      if (source && source.readyState === EventSource.CLOSED) stop("The connection has ended.");
+      if (source && source.readyState === EventSource.CLOSED) stop("The connection was closed.");
     });
     button.textContent = "Pause";
     button.setAttribute("aria-pressed", "true");
-    tell(true);
+    updateStatus(true);
   };
 
   const stop = (why) => {
     source.close();
     source = null;
-    button.textContent = "Go on";
+    button.textContent = "Resume";
     button.setAttribute("aria-pressed", "false");
-    tell(true);
+    updateStatus(true);
     if (why) status.textContent = why;
   };
 

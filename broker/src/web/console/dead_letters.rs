@@ -52,7 +52,7 @@ impl Origin {
             partition: said("dead-letter-partition")?.parse().ok()?,
             offset: said("dead-letter-offset")?.parse().ok()?,
             group: said("dead-letter-group").unwrap_or_default(),
-            reason: said("dead-letter-reason").unwrap_or_else(|| "not said".to_owned()),
+            reason: said("dead-letter-reason").unwrap_or_else(|| "unknown".to_owned()),
             attempts: said("dead-letter-attempts").unwrap_or_else(|| "?".to_owned()),
         })
     }
@@ -62,7 +62,7 @@ impl Origin {
 pub(super) fn button(topic: &str, partition: u32, offset: i64, origin: &Origin) -> Markup {
     html! {
         form method="post" action={ (events::path(topic, partition, offset)) "/return" } {
-            button aria-label={ "Put back to " (origin.topic) } { "Put back" }
+            button aria-label={ "Requeue to " (origin.topic) } { "Requeue" }
         }
     }
 }
@@ -75,7 +75,7 @@ pub(super) async fn put_back(
 ) -> Result<Response, Refusal> {
     web.may_change()?;
     let record = event::find(&web, &caller, &topic, partition, offset).await?;
-    let unsaid = || Refusal::invalid("event", "does not say which topic it came from");
+    let unsaid = || Refusal::invalid("event", "has no headers that identify its original topic");
     let origin = Origin::of(&record).ok_or_else(unsaid)?;
     let (partition, offset) = event::copy(&web, &caller, &origin.topic, record).await?;
     Ok(go_to(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
@@ -85,8 +85,8 @@ pub(super) async fn put_back(
 pub(super) fn button_for_all(topic: &str) -> Markup {
     html! {
         form method="post" action={ "/topics/" (escaped(topic)) "/return" } {
-            button { "Put all back" }
-            small { " Those that were put back by this button before stay where they are." }
+            button { "Requeue all" }
+            small { " Skips events that this button has already requeued." }
         }
     }
 }
@@ -97,11 +97,11 @@ pub(super) fn report(done: &str) -> Option<Markup> {
     let [returned, kept, more] = numbers?[..] else { return None };
     Some(html! {
         p.notice.good role="status" {
-            (count(returned, "event")) " put back."
+            (count(returned, "event")) " requeued."
             @if kept > 0 {
-                " " (count(kept, "event")) " cannot go back: the topic is gone or does not take them, or they do not say where they were."
+                " " (count(kept, "event")) " could not be requeued: the original topic is unknown, was deleted or rejected them."
             }
-            @if more > 0 { " There are more: press the button again." }
+            @if more > 0 { " More events remain: click the button again." }
         }
     })
 }

@@ -26,9 +26,9 @@ const SHOWN_BYTES_MAX: usize = 64 << 10;
 
 /// The success messages, by the `done` parameter of the redirect.
 const DONE: [(&str, &str); 3] = [
-    ("published", "Published: this is the event."),
+    ("published", "Event published."),
     ("again", "Published again: this is the copy."),
-    ("returned", "Put back: the group that had given it up gets it once more."),
+    ("returned", "Requeued: the group that dead-lettered this event will receive it again."),
 ];
 
 /// Fetches the record at `offset`.
@@ -61,7 +61,10 @@ async fn find_reserved(
     let (fetched, memory) = web.service.fetch(&caller.principal, fetch).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
     found.map(|record| (record, memory)).ok_or_else(|| {
-        Refusal::invalid("offset", format!("there is no event {partition}:{offset} (any more)"))
+        Refusal::invalid(
+            "offset",
+            format!("event {partition}:{offset} does not exist or was deleted"),
+        )
     })
 }
 
@@ -129,9 +132,9 @@ pub(super) async fn show(
 fn given_up(topic: &str, origin: &Origin) -> Markup {
     html! {
         section.notice {
-            h2 { @if dead_letters::is_topic(topic) { "Given up" } @else { "Had been given up" } }
+            h2 { @if dead_letters::is_topic(topic) { "Dead letter" } @else { "Requeued dead letter" } }
             p { "Group " (origin.group) " tried " (origin.attempts) " times: " (origin.reason) }
-            p { "It was " a href=(events::path(&origin.topic, origin.partition, origin.offset)) {
+            p { "Original event: " a href=(events::path(&origin.topic, origin.partition, origin.offset)) {
                 (origin.topic) " " (origin.partition) ":" (origin.offset)
             } "." }
         }
@@ -149,11 +152,11 @@ fn payload(bytes: Option<&Bytes>) -> Markup {
         Err(error) if is_cut && error.error_len().is_none() => {
             std::str::from_utf8(&shown[..error.valid_up_to()]).unwrap_or_default()
         }
-        Err(_) => return html! { p.none { (length) " that are no text" } },
+        Err(_) => return html! { p.none { (length) " of binary data" } },
     };
     html! {
         pre tabindex="0" { code { (indented(text)) } }
-        @if is_cut { p { "This is the beginning: it has " (length) "." } }
+        @if is_cut { p { "Truncated. The full size is " (length) "." } }
     }
 }
 
@@ -192,15 +195,15 @@ fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -
                 h2 { "Publish it again" }
                 @if let Some(origin) = Origin::of(record).filter(|_| dead_letters::is_topic(topic)) {
                     p {
-                        "Back in its topic, group " (origin.group) " handles it once more. "
-                        "Workers of other groups pass over it."
+                        "Requeue it to its original topic, and group " (origin.group) " processes it again. "
+                        "Workers of other groups skip it."
                     }
                     (dead_letters::button(topic, partition, offset, &origin))
                     (command(&copied(&word(&origin.topic))))
                 } @else {
                     p {
                         "A copy with the same key, value and headers goes to the end of " (topic) ". "
-                        "Everybody who reads the topic gets it."
+                        "Every consumer of the topic receives it."
                     }
                     form method="post" action={ (events::path(topic, partition, offset)) "/again" } {
                         button { "Publish again" }
@@ -253,10 +256,10 @@ pub(super) fn form(topic: &str) -> Markup {
             (field("Value", html! { textarea name="value" rows="5" spellcheck="false" {} }, ""))
             (field("Headers", html! {
                 textarea name="headers" rows="2" spellcheck="false" placeholder="name: value" {}
-            }, "One a line."))
+            }, "One per line."))
             (field("Partition", html! {
                 input name="partition" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
-            }, "Empty: by key."))
+            }, "Leave empty to partition by key."))
             button { "Publish" }
         }
         (command(&format!("echo VALUE | broker-cli produce {name} -k KEY -H NAME=VALUE")))
@@ -279,7 +282,7 @@ pub(super) async fn publish(
         fields.text("headers").unwrap_or_default().lines().filter(|line| !line.trim().is_empty())
     {
         let (name, value) = line.split_once(':').ok_or_else(|| {
-            Refusal::invalid("headers", format!("'{line}' is not written NAME: VALUE"))
+            Refusal::invalid("headers", format!("'{line}' must have the form NAME: VALUE"))
         })?;
         let value = Some(value.trim().to_owned().into());
         headers.push(v1::Header { key: name.trim().to_owned(), value });

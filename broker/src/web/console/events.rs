@@ -27,8 +27,8 @@ impl Shown<'_> {
                 th scope="col" { "Key" }
                 th scope="col" { "Value" }
                 @if dead_letters::is_topic(self.topic) {
-                    th scope="col" { "Why it failed" }
-                    th scope="col" { "Came from" }
+                    th scope="col" { "Failure reason" }
+                    th scope="col" { "Origin" }
                 }
             }
         }
@@ -44,7 +44,7 @@ impl Shown<'_> {
                 td.value { (short(record.value.as_ref())) }
                 @if dead_letters::is_topic(self.topic) {
                     @let origin = Origin::of(record);
-                    td { (origin.as_ref().map_or("not said", |it| it.reason.as_str())) }
+                    td { (origin.as_ref().map_or("unknown", |it| it.reason.as_str())) }
                     td {
                         @if let Some(origin) = &origin {
                             a href=(path(&origin.topic, origin.partition, origin.offset)) {
@@ -69,6 +69,6 @@ fn short(bytes: Option<&Bytes>) -> Markup {
     let Some(bytes) = bytes else { return html! { span.none { "none" } } };
     match std::str::from_utf8(bytes) {
         Ok(text) => html! { code { (excerpt(text, EXCERPT_CHARS)) } },
-        Err(_) => html! { span.none { (size(bytes.len() as u64)) " that are no text" } },
+        Err(_) => html! { span.none { (size(bytes.len() as u64)) " of binary data" } },
     }
 }

@@ -24,17 +24,17 @@ use crate::web::refusal::Refusal;
 /// Explains a partition's flow state in plain words.
 fn explained(flow: Flow) -> &'static str {
     match flow {
-        Flow::Reading => "events flow",
-        Flow::CaughtUp => "everything has been handled",
-        Flow::NotAssigned => "waits for a member: no service of this group reads it",
+        Flow::Reading => "events are being delivered",
+        Flow::CaughtUp => "all events have been processed",
+        Flow::NotAssigned => "no member of this group is assigned to it",
         Flow::MemberAway => {
-            "waits for its member, which lost its connection; others take over when its session ends"
+            "its member is disconnected; another takes over when the session expires"
         }
-        Flow::Moving => "waits until the member that had it has let go",
-        Flow::OutOfCredit => "waits for the service: it has events at hand that it has not handled",
-        Flow::Paused => "waits for the service, which has paused it",
-        Flow::LeaderMissing => "waits for a leader: too few of its replicas can be reached",
-        Flow::RetentionPassed => "its next events were deleted before they were handled",
+        Flow::Moving => "waiting for its previous member to release it",
+        Flow::OutOfCredit => "waiting for the consumer to process the events it has received",
+        Flow::Paused => "the consumer has paused it",
+        Flow::LeaderMissing => "waiting for a leader: too few replicas are reachable",
+        Flow::RetentionPassed => "its next events were deleted before they were processed",
     }
 }
 
@@ -50,12 +50,12 @@ pub(super) async fn show(
     let main = html! {
         p.crumbs { a href="/groups" { "Consumer groups" } }
         h1 { (group) }
-        @if is_moved { p.notice.good role="status" { "The group goes on from its new position." } }
+        @if is_moved { p.notice.good role="status" { "The offsets were reset." } }
         (verdict(&report))
         h2 { "Partitions" }
         (table("Partitions", partitions(&report)))
         h2 { "Members" }
-        @if report.members.is_empty() { p.none { "No service reads as a member of this group now." } } @else {
+        @if report.members.is_empty() { p.none { "This group has no members." } } @else {
             (table("Members", members(&report.members)))
         }
         @if !web.is_read_only() { (reset_form(&report)) }
@@ -73,12 +73,12 @@ fn verdict(report: &GroupReport) -> Markup {
     html! {
         section.verdict .good[is_caught_up] .busy[!is_caught_up] {
             @match known {
-                0 if is_caught_up => p { "Everything has been handled." },
+                0 if is_caught_up => p { "All events have been processed." },
                 0 => p { "The lag is unknown." },
                 lag => p {
                     @if unknown_partitions > 0 { "At least " }
                     strong { (count(lag, "event")) } " behind"
-                    @if let Some(age) = report.lag_ms() { "; the first of them was published " strong { (duration(age)) } " ago" }
+                    @if let Some(age) = report.lag_ms() { "; the oldest was published " strong { (duration(age)) } " ago" }
                     "."
                 },
             }
@@ -101,7 +101,7 @@ fn partitions(report: &GroupReport) -> Markup {
     html! {
         table {
             (head(&[
-                Text("Topic"), Number("Partition"), Number("Handled up to"), Number("Next offset"),
+                Text("Topic"), Number("Partition"), Number("Committed offset"), Number("Next offset"),
                 Number("Events behind"), Text("Time behind"), Text("Member"), Text("Status"),
             ]))
             tbody {
@@ -147,8 +147,8 @@ fn reset_form(report: &GroupReport) -> Markup {
     let topics: BTreeSet<&str> = report.partitions.iter().map(|it| it.topic.as_str()).collect();
     html! {
         section {
-            h2 { "Move the group" }
-            p { "The group handles events again, or passes over some. First you see what would change." }
+            h2 { "Reset offsets" }
+            p { "Make the group reprocess or skip events. You will see a preview first." }
             form method="get" action={ "/groups/" (escaped(&report.group)) "/reset" } {
                 label { "Topic" select name="topic" { @for topic in &topics { option { (topic) } } } }
                 (field(
@@ -156,7 +156,7 @@ fn reset_form(report: &GroupReport) -> Markup {
                     html! { input name="to" required value="start" autocomplete="off"; },
                     "start, end, an offset, or a time: @2026-01-31T12:00:00Z, @-15m",
                 ))
-                button { "Show what would change" }
+                button { "Preview the reset" }
             }
             (command(&format!("broker-cli group reset-offsets {} --to start", word(&report.group))))
         }
@@ -175,12 +175,14 @@ impl Reset {
         let fields = Parameters::read(text, &["topic", "to"])?;
         let needed = |name: &str| {
             let said = fields.said(name).map(str::to_owned);
-            said.ok_or_else(|| Refusal::invalid(name, "is needed"))
+            said.ok_or_else(|| Refusal::invalid(name, "is required"))
         };
         let (topic, to) = (needed("topic")?, needed("to")?);
         match places::place(&topic, &to, web.service.clock.wall_ms())? {
             Place::At(position) => Ok(Self { topic, to, position }),
-            Place::Cursor(_) => Err(Refusal::invalid("to", "takes start, end, an offset or @TIME")),
+            Place::Cursor(_) => {
+                Err(Refusal::invalid("to", "must be start, end, an offset or @TIME"))
+            }
         }
     }
 
@@ -214,11 +216,11 @@ pub(super) async fn preview(
     let name = word(&group);
     let main = html! {
         p.crumbs { a href={ "/groups/" (escaped(&group)) } { (group) } }
-        h1 { "Move " (group) " to " (reset.to) "?" }
-        p { "Nothing has changed yet. This is what would:" }
+        h1 { "Reset " (group) " to " (reset.to) "?" }
+        p { "Nothing has changed yet. The reset would have this effect:" }
         (table("Changes", html! {
             table {
-                (head(&[Text("Topic"), Number("Partition"), Number("From"), Number("To"), Text("Then")]))
+                (head(&[Text("Topic"), Number("Partition"), Number("From"), Number("To"), Text("Effect")]))
                 tbody {
                     @for it in &moved {
                         @let from = before(it.partition);
@@ -238,8 +240,8 @@ pub(super) async fn preview(
                 input type="hidden" name="topic" value=(reset.topic);
                 input type="hidden" name="to" value=(reset.to);
                 div.actions {
-                    button { "Move the group" }
-                    a.button href={ "/groups/" (escaped(&group)) } { "Leave it where it is" }
+                    button { "Reset offsets" }
+                    a.button href={ "/groups/" (escaped(&group)) } { "Cancel" }
                 }
             }
             (command(&format!(
@@ -249,15 +251,15 @@ pub(super) async fn preview(
             )))
         }
     };
-    Ok(web.page("/groups", &format!("Move {group}"), main))
+    Ok(web.page("/groups", &format!("Reset {group}"), main))
 }
 
 fn consequence(from: Option<i64>, to: i64) -> String {
     match from.map(|from| to - from) {
         Some(0) => "nothing changes".to_owned(),
-        Some(ahead) if ahead > 0 => format!("{} passed over", count(ahead, "event")),
-        Some(back) => format!("{} handled again", count(-back, "event")),
-        None => "begins there".to_owned(),
+        Some(ahead) if ahead > 0 => format!("{} skipped", count(ahead, "event")),
+        Some(back) => format!("{} reprocessed", count(-back, "event")),
+        None => "starts at this offset".to_owned(),
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
                         }
                     }
                     @if found.is_empty() && silent.is_empty() {
-                        tr { td colspan="5" { "There are none. A service makes one when it first reads as a member." } }
+                        tr { td colspan="5" { "No groups found. A group is created when its first consumer joins." } }
                     }
                 }
             }

@@ -98,9 +98,9 @@ impl Web {
                     main id="main" {
                         @if self.is_read_only() {
                             p.notice {
-                                "Other machines can reach this console, and nobody has to prove who he is. "
-                                "So it shows everything and changes nothing; "
-                                code { "broker-cli" } " does."
+                                "This console is read-only, because other machines can reach it and authentication is not enforced. "
+                                "Use "
+                                code { "broker-cli" } " to make changes."
                             }
                         }
                         (main)
@@ -120,13 +120,13 @@ impl Web {
         let title = match status {
             StatusCode::NOT_FOUND => "Not found",
             StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
-            _ if status.is_server_error() => "This did not work",
-            _ => "This cannot be done",
+            _ if status.is_server_error() => "Request failed",
+            _ => "Request rejected",
         };
         let main = html! {
             h1 { (title) }
             p.notice.bad role="alert" { (refusal.detail) }
-            p { "The reason for programs is " code { (refusal.reason) } ". Your browser's back button leads to where you were." }
+            p { "Reason code: " code { (refusal.reason) } ". Use your browser's back button to return." }
         };
         (status, self.page("", title, main)).into_response()
     }
@@ -142,7 +142,7 @@ impl Web {
         if !self.is_read_only() {
             return Ok(());
         }
-        let detail = "this console only shows, because other machines can reach it and nobody has to prove who he is";
+        let detail = "this console is read-only, because other machines can reach it and authentication is not enforced";
         Err(Refusal::new(StatusCode::FORBIDDEN, "READ_ONLY", detail))
     }
 }
@@ -156,7 +156,7 @@ fn go_to(path: &str) -> Response {
 fn command(text: &str) -> Markup {
     html! {
         div.command {
-            span { "The same on the command line" }
+            span { "Equivalent command" }
             code { (text) }
             button type="button" data-copy=(text) hidden { "Copy" }
         }

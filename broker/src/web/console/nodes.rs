@@ -29,8 +29,8 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         h1 { "Nodes" }
         @if let Some((node, check)) = &check {
             section.verdict .good[check.is_safe] .bad[!check.is_safe] role="status" {
-                @if check.is_safe { p { "Node " (node) " may be stopped." } } @else {
-                    p { "Node " (node) " may not be stopped now:" }
+                @if check.is_safe { p { "Node " (node) " is safe to stop." } } @else {
+                    p { "Node " (node) " is not safe to stop now:" }
                     ul { @for problem in &check.problems { li { (problem.text) } } }
                 }
             }
@@ -77,7 +77,7 @@ pub(super) fn node_table(web: &Web, nodes: &[v1::Node]) -> Markup {
                                 a href={ (scheme) "://" (node.address) "/" } { (node.address) }
                             }
                         }
-                        td { a href={ "/nodes?without=" (node.id) } { "May it be stopped?" } }
+                        td { a href={ "/nodes?without=" (node.id) } { "Safe to stop?" } }
                     }
                 }
             }

@@ -26,7 +26,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
             div { dt { "Topics" } dd { a href="/topics" { (number(topics.len())) } } }
             div { dt { "Partitions" } dd { (number(topics.iter().map(|it| it.partitions.len()).sum::<usize>())) } }
         }
-        h2 { "Through this node in the last hour" }
+        h2 { "This node's throughput in the last hour" }
         (web.rates.show())
         h2 { "Nodes" }
         (nodes::node_table(&web, &nodes))
@@ -62,7 +62,7 @@ fn verdict(health: &v1::GetHealthResponse) -> Markup {
                 (problems(&health.problems))
             }
             @if !health.in_progress.is_empty() {
-                p { "On its way:" }
+                p { "In progress:" }
                 ul { @for line in &health.in_progress { li { (line) } } }
             }
         }

@@ -75,9 +75,9 @@ impl Rates {
                     polyline.published points=(line(|it| it.0)) {}
                     polyline.read points=(line(|it| it.1)) {}
                 }
-                p.scale { span { "an hour ago" } span { "most: " (number(most)) " events/s" } span { "now" } }
+                p.scale { span { "an hour ago" } span { "peak: " (number(most)) " events/s" } span { "now" } }
                 details {
-                    summary { "The same as a table" }
+                    summary { "Show as a table" }
                     table {
                         (head(&[Text("Minutes ago"), Number("Published/s"), Number("Read/s")]))
                         tbody {

@@ -198,7 +198,7 @@ mod tests {
         assert!(!Search::read("json.id=1234567890123456789").matches(&long));
         let other =
             v1::FetchedRecord { value: Some("json.total>100".into()), ..Default::default() };
-        assert!(!Search::read("json.total>100").matches(&other), "no JSON");
+        assert!(!Search::read("json.total>100").matches(&other), "the value is not JSON");
     }
 
     #[test]

@@ -35,16 +35,16 @@ const SEARCH_STEP: u32 = 1_000;
 
 /// The values of the `view` parameter, and their labels.
 const VIEWS: [(&str, &str); 4] = [
-    ("newest", "the newest first"),
-    ("oldest", "the oldest first"),
-    ("offset", "from an offset on"),
-    ("time", "from a time on (UTC)"),
+    ("newest", "newest first"),
+    ("oldest", "oldest first"),
+    ("offset", "from an offset"),
+    ("time", "from a time (UTC)"),
 ];
 
 /// The page's sections: anchor and heading.
 const CONTENTS: [(&str, &str); 4] = [
     ("events", "Events"),
-    ("readers", "Who reads it"),
+    ("readers", "Consumer groups"),
     ("partitions", "Partitions"),
     ("configuration", "Configuration"),
 ];
@@ -68,7 +68,7 @@ impl Asked {
         let text = |name: &str| given.said(name).unwrap_or_default().to_owned();
         let view = given.said("view").unwrap_or("newest").to_owned();
         if !VIEWS.iter().any(|(known, _)| *known == view) {
-            return Err(Refusal::invalid("view", "takes newest, oldest, offset or time"));
+            return Err(Refusal::invalid("view", "must be newest, oldest, offset or time"));
         }
         let next = given.said("next").map(str::to_owned);
         Ok(Self {
@@ -94,17 +94,16 @@ impl Asked {
     async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, Refusal> {
         if let Some(next) = &self.next {
             let cursor = places::cursor(topic, next);
-            return cursor.ok_or_else(|| Refusal::invalid("next", "is no place in this topic"));
+            return cursor.ok_or_else(|| Refusal::invalid("next", "is not a valid cursor"));
         }
         let position = match self.view.as_str() {
             "newest" => places::end(),
             "oldest" => places::start(),
             "offset" => {
                 let offset = self.at.parse().ok().filter(|offset| *offset >= 0);
-                places::offset(
-                    offset
-                        .ok_or_else(|| Refusal::invalid("at", "takes an offset, a whole number"))?,
-                )
+                places::offset(offset.ok_or_else(|| {
+                    Refusal::invalid("at", "must be an offset (a non-negative integer)")
+                })?)
             }
             _ => {
                 let text = self.at.trim_start_matches('@');
@@ -158,7 +157,7 @@ pub(super) async fn show(
         (facts(&described))
         @if dead_letters::is_topic(&topic) {
             @if let Some(report) = dead_letters::report(&asked.returned) { (report) }
-            p { "Here are events that a service has given up. " strong { "Put back" } " lets its group handle one once more." }
+            p { "This topic holds events that a service failed to process. " strong { "Requeue" } " delivers an event to its group again." }
             @if !web.is_read_only() { (dead_letters::button_for_all(&topic)) }
         }
         nav.contents aria-label="On this page" {
@@ -166,9 +165,9 @@ pub(super) async fn show(
         }
         section id="events" { h2 { "Events" } (events?) }
         @if !web.is_read_only() && !is_internal(&topic) {
-            section { h2 { "Publish" } details { summary { "An event of your own" } (event::form(&topic)) } }
+            section { h2 { "Publish" } details { summary { "New event" } (event::form(&topic)) } }
         }
-        section id="readers" { h2 { "Who reads it" } (readers?) }
+        section id="readers" { h2 { "Consumer groups" } (readers?) }
         section id="partitions" { h2 { "Partitions" } (table("Partitions", partitions(&described.partitions))) }
         section id="configuration" {
             h2 { "Configuration" }
@@ -219,10 +218,10 @@ async fn events(
     Ok(html! {
         (filter(topic, asked, partitions))
         div.live hidden data-live={ "/topics/" (escaped(topic)) "/live" } data-partition=[asked.partition] {
-            button type="button" { "Show new events as they come" }
+            button type="button" { "Show new events live" }
             span role="status" {}
         }
-        noscript { p { "Without scripts, load the page again to see new events." } }
+        noscript { p { "JavaScript is disabled. Reload the page to see new events." } }
         @if !search.is_empty() { (found(&cursor, &page)) }
         (table("Events", html! {
             table.events {
@@ -240,7 +239,7 @@ async fn events(
                         (Way::Back, true) => "Older events",
                         (Way::Onwards, true) => "Newer events",
                         (Way::Back, false) => "Search further back",
-                        (Way::Onwards, false) => "Search on",
+                        (Way::Onwards, false) => "Continue searching",
                     }
                 }
             }
@@ -286,13 +285,13 @@ fn found(from: &Cursor, page: &Page) -> Markup {
     html! {
         p role="status" {
             strong { (count(page.records.len() as i64, "event")) " found" }
-            " in " (count(i64::try_from(page.looked_at).unwrap_or(i64::MAX), "event")) " looked at"
+            " in " (count(i64::try_from(page.looked_at).unwrap_or(i64::MAX), "event")) " searched"
             @if let [(partition, start, end)] = ranges[..] {
                 ": offsets " (number(start)) " to " (number(end)) " of partition " (partition)
             } @else if !ranges.is_empty() {
                 ", in " (ranges.len()) " partitions"
             }
-            @if page.is_over { ". That was all." } @else { ". There is more to look at." }
+            @if page.is_over { ". The search is complete." } @else { ". More events remain to be searched." }
         }
     }
 }
@@ -334,8 +333,8 @@ fn partitions(partitions: &[v1::Partition]) -> Markup {
         v1::PartitionState::Healthy => "healthy",
         v1::PartitionState::UnderReplicated => "under-replicated",
         v1::PartitionState::Leaderless => "no leader",
-        v1::PartitionState::Quarantined => "a replica is damaged",
-        v1::PartitionState::Unspecified => "its leader does not answer",
+        v1::PartitionState::Quarantined => "a replica is quarantined",
+        v1::PartitionState::Unspecified => "leader not responding",
     };
     html! {
         table {

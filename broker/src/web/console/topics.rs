@@ -98,7 +98,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         h1 { "Topics" }
         form.filter method="get" role="search" {
             label { "Name contains" input type="search" name="q" value=(wanted); }
-            label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "with internal topics" }
+            label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "Include internal topics" }
             button { "Search" }
         }
         p { (super::text::count(i64::try_from(count).unwrap_or(i64::MAX), "topic")) }
@@ -148,7 +148,7 @@ fn rows(
                         td.number { (replication_factor(topic)) }
                     }
                 }
-                @if topics.is_empty() { tr { td colspan="5" { "There are none yet. The form below makes one." } } }
+                @if topics.is_empty() { tr { td colspan="5" { "No topics found." } } }
             }
         }
     }
@@ -164,15 +164,15 @@ fn new_topic() -> Markup {
                 }, "Letters, digits, '.', '_' and '-'."))
                 (field("Partitions", html! {
                     input name="partitions" inputmode="numeric" pattern="[0-9]*" placeholder="1" autocomplete="off";
-                }, "As many workers of a group can share the topic."))
+                }, "The maximum number of consumers in a group that can share the topic."))
                 label { "Old events"
                     select name="policy" {
                         option value="delete" { "are deleted after a time" }
-                        option value="compact" { "stay while they are the last of their key" }
+                        option value="compact" { "are compacted to the latest per key" }
                     }
                 }
                 (field(
-                    "Kept for",
+                    "Retention",
                     html! { input name="retention" placeholder="7d" autocomplete="off"; },
                     "With a unit, such as 12h or 30d; -1 for no limit.",
                 ))

@@ -43,11 +43,11 @@ pub(super) fn path(name: &str) -> String {
 /// Renders the three form fields that specify a permission.
 pub(super) fn right_fields() -> Markup {
     html! {
-        label { "May" select name="word" { @for (word, _) in WORDS { option { (word) } } } }
-        label { "What" select name="kind" { @for (kind, _) in KINDS { option { (kind) } } } }
+        label { "Action" select name="word" { @for (word, _) in WORDS { option { (word) } } } }
+        label { "Resource" select name="kind" { @for (kind, _) in KINDS { option { (kind) } } } }
         (field("Name", html! {
             input name="name" autocomplete="off" placeholder="orders, orders.* or *";
-        }, "Empty for the cluster."))
+        }, "Leave empty for the cluster."))
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, Refusal
     let (Some(word), Some(kind)) = (word, kind) else {
         return Err(Refusal::invalid(
             "right",
-            "takes publish, consume, see or admin, and topic, group or cluster",
+            "needs an action (publish, consume, see, admin) and a resource (topic, group, cluster)",
         ));
     };
     let is_said = !name.is_empty() || kind == v1::ResourceKind::Cluster;
@@ -80,14 +80,14 @@ pub(super) async fn show(
     let main = html! {
         p.crumbs { a href="/users" { "Users" } }
         h1 { (name) }
-        h2 { "May" }
-        @if user.rights.is_empty() && user.other_rights.is_empty() { p.none { "nothing yet" } } @else {
-            (table("Rights", given(&user, may_change)))
+        h2 { "Permissions" }
+        @if user.rights.is_empty() && user.other_rights.is_empty() { p.none { "none" } } @else {
+            (table("Permissions", given(&user, may_change)))
         }
         @if may_change {
             form.filter method="post" {
                 (right_fields())
-                button name="do" value="give" { "Give this right" }
+                button name="do" value="give" { "Grant permission" }
             }
             (command(&format!("broker-cli user may {} publish topic orders", word(&name))))
         }
@@ -95,20 +95,20 @@ pub(super) async fn show(
         @if user.keys.is_empty() { p.none { "none" } } @else { (table("Keys", keys(&user, may_change))) }
         @if may_change {
             form.filter method="post" {
-                (field("Ends after", html! {
+                (field("Expires after", html! {
                     input name="expires" autocomplete="off" placeholder="90d";
-                }, "Empty: it lasts until it is revoked."))
-                button name="do" value="new-key" { "Make a key" }
+                }, "Leave empty for a key that is valid until revoked."))
+                button name="do" value="new-key" { "Create key" }
             }
         }
         h2 { "Password" }
-        p { @if user.has_password { "There is one." } @else { "none" } }
+        p { @if user.has_password { "A password is set." } @else { "none" } }
         @if may_change {
             form.filter method="post" {
                 (field("New password", html! {
                     input type="password" name="password" minlength="8" autocomplete="new-password" required;
-                }, "8 letters at least."))
-                button name="do" value="password" { "Set it" }
+                }, "At least 8 characters."))
+                button name="do" value="password" { "Set password" }
             }
         }
         h2 { "Quota" }
@@ -116,7 +116,7 @@ pub(super) async fn show(
         @if may_change {
             details {
                 summary { "Remove this user" }
-                p { "Passwords, keys and rights go at once, and open connections end." }
+                p { "The password, keys and permissions are deleted immediately, and open connections are closed." }
                 form method="post" { button name="do" value="remove" { "Remove " (name) } }
             }
         }
@@ -127,7 +127,7 @@ pub(super) async fn show(
 fn given(user: &v1::User, may_change: bool) -> Markup {
     html! {
         table {
-            (head(&[Text("Right"), Text("")]))
+            (head(&[Text("Permission"), Text("")]))
             tbody {
                 @for right in &user.rights {
                     @let spoken = rights::spoken(right);
@@ -138,12 +138,12 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
                                 input type="hidden" name="word" value=(said(&WORDS, right.word()));
                                 input type="hidden" name="kind" value=(said(&KINDS, right.kind()));
                                 input type="hidden" name="name" value=(right.name);
-                                button name="do" value="take" aria-label={ "Take away " (spoken) } { "Take away" }
+                                button name="do" value="take" aria-label={ "Revoke " (spoken) } { "Revoke" }
                             }
                         } }
                     }
                 }
-                @for right in &user.other_rights { tr { th scope="row" { (right) } td { "by Kafka's tools" } } }
+                @for right in &user.other_rights { tr { th scope="row" { (right) } td { "set with Kafka's tools" } } }
             }
         }
     }
@@ -156,13 +156,13 @@ fn said<T: PartialEq>(words: &[(&'static str, T)], wanted: T) -> &'static str {
 fn keys(user: &v1::User, may_change: bool) -> Markup {
     html! {
         table {
-            (head(&[Text("Key"), Text("Made (UTC)"), Text("Ends (UTC)"), Text("")]))
+            (head(&[Text("Key"), Text("Created (UTC)"), Text("Expires (UTC)"), Text("")]))
             tbody {
                 @for key in &user.keys {
                     tr {
                         th scope="row" { code { (key.id) } }
                         td { (moment(key.created_at_ms)) }
-                        td { @if key.expires_at_ms == 0 { "when it is revoked" } @else { (moment(key.expires_at_ms)) } }
+                        td { @if key.expires_at_ms == 0 { "never" } @else { (moment(key.expires_at_ms)) } }
                         td { @if may_change {
                             form method="post" {
                                 input type="hidden" name="key" value=(key.id);
@@ -191,7 +191,7 @@ pub(super) async fn change(
         verb @ ("give" | "take") => {
             let right = right_of(&fields)?;
             let right =
-                right.ok_or_else(|| Refusal::invalid("name", "says which topic or group"))?;
+                right.ok_or_else(|| Refusal::invalid("name", "must specify a topic or group"))?;
             service.change_right(principal, &name, &right, verb == "take").await?;
             if matches!(service.user(principal, &name), Ok(None)) {
                 // The user existed only through that permission.
@@ -219,7 +219,7 @@ pub(super) async fn change(
             service.remove_user(principal, &name).await?;
             return Ok(go_to("/users"));
         }
-        _ => return Err(Refusal::invalid("do", "is none of this page's buttons")),
+        _ => return Err(Refusal::invalid("do", "is not a known action")),
     }
     Ok(go_to(&path(&name)))
 }
@@ -228,8 +228,9 @@ fn lifetime(text: &str) -> Result<i64, Refusal> {
     // A bare number would mean milliseconds, which is never intended here.
     let has_unit = text.ends_with(|letter: char| letter.is_ascii_alphabetic());
     let ms = Quantity::Duration.read(text).filter(|ms| has_unit && *ms > 0);
-    ms.and_then(|ms| i64::try_from(ms).ok())
-        .ok_or_else(|| Refusal::invalid("expires", "takes a time with its unit, for example 90d"))
+    ms.and_then(|ms| i64::try_from(ms).ok()).ok_or_else(|| {
+        Refusal::invalid("expires", "must be a duration with a unit, for example 90d")
+    })
 }
 
 /// Shows a new key in the response to the POST. On a reload, the browser asks before it resubmits
@@ -238,12 +239,12 @@ fn new_key(web: &Web, name: &str, key: &str) -> Response {
     let main = html! {
         p.crumbs { a href=(path(name)) { (name) } }
         h1 { "A key for " (name) }
-        p.notice.good role="status" { "This is the only time that it is shown." }
+        p.notice.good role="status" { "Copy this key now. It will not be shown again." }
         div.command {
             code { (key) }
             button type="button" data-copy=(key) hidden { "Copy" }
         }
-        p { "Programs give it as " code { "HIGHWATER_API_KEY" } ", or as " code { "Authorization: Bearer KEY" } " over HTTP." }
+        p { "Clients pass it as " code { "HIGHWATER_API_KEY" } ", or as " code { "Authorization: Bearer KEY" } " over HTTP." }
         p { a.button href=(path(name)) { "Done" } }
     };
     web.page("/users", name, main).into_response()

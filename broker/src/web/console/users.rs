@@ -19,7 +19,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
     let users = web.service.users(&caller.principal)?;
     let rows = html! {
         table {
-            (head(&[Text("User"), Text("Shows"), Text("May")]))
+            (head(&[Text("User"), Text("Credentials"), Text("Permissions")]))
             tbody {
                 @for user in &users {
                     tr {
@@ -37,11 +37,11 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
     let main = html! {
         h1 { "Users" }
         @match web.service.auth_state() {
-            AuthState::On => p { "What is not allowed is refused." },
+            AuthState::On => p { "Access control is on: requests without a matching permission are denied." },
             AuthState::Observe => p.notice {
-                "Everything is allowed. The brokers' logs say what would be refused."
+                "Everything is allowed. The brokers log the requests that would be denied."
             },
-            _ => p.notice { "Everybody who reaches a port may do everything." },
+            _ => p.notice { "Access control is off: any client that can connect has full access." },
         }
         @if users.is_empty() { p { "There are no users yet." } } @else { (table("Users", rows)) }
         @if !web.is_read_only() { (new_user()) }
@@ -56,10 +56,10 @@ fn new_user() -> Markup {
             form method="post" action="/users" {
                 (field("User", html! {
                     input name="user" required maxlength="128" autocomplete="off";
-                }, "The name that a service logs in with, or that its certificate says."))
+                }, "The name that a service logs in with, or the name in its certificate."))
                 (field("Password", html! {
                     input type="password" name="password" minlength="8" autocomplete="new-password";
-                }, "Empty: none. An API key can be made afterwards."))
+                }, "Optional. You can create an API key afterwards."))
                 (user::right_fields())
                 button { "Add" }
             }

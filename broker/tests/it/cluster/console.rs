@@ -80,7 +80,7 @@ async fn the_console_does_not_show_unavailable_partitions_and_coordinators_as_em
     }
     for (path, shown, hidden) in [
         ("/topics/orders", "<dt>Events</dt><dd>unknown</dd>", "No consumer group reads"),
-        ("/groups", "no coordinator responded", "There are none"),
+        ("/groups", "no coordinator responded", "No groups found"),
     ] {
         until(path, || async {
             let page = ask(&three, 0, "GET", path, "").await;

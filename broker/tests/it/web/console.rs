@@ -115,7 +115,7 @@ async fn events_are_found_by_place_and_by_what_is_in_them() {
     let found = site.page("/topics/orders?search=value~ORDER-1%3B").await;
     let found = text(&found);
     assert!(
-        found.contains("1 event found in 120 events looked at: offsets 0 to 120 of partition 0"),
+        found.contains("1 event found in 120 events searched: offsets 0 to 120 of partition 0"),
         "{found}"
     );
     for refused in ["view=offset&at=-1", "view=time&at=soon", "view=all", "nonsense=1"] {
@@ -166,7 +166,7 @@ async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
     let assigned = member.assigned(1, 0).await;
     assert!(member.commit(&assigned[0], 1).await.error.is_none());
     let group = text(&site.page("/groups/billing").await);
-    assert!(group.contains("2 events behind; the first of them was published"), "{group}");
+    assert!(group.contains("2 events behind; the oldest was published"), "{group}");
     assert!(text(&site.page("/topics/orders").await).contains("billing 1 2"), "who reads it");
     // The same words as on the command line.
     let known = site.rust_client().await.admin().describe_group("billing").await.unwrap();
@@ -176,9 +176,9 @@ async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
     member.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     until("an empty group", || async { site.page("/groups").await.contains("empty") }).await;
     let waits = text(&site.page("/groups/billing").await);
-    assert!(waits.contains("not assigned : waits for a member"), "{waits}");
+    assert!(waits.contains("not assigned : no member of this group"), "{waits}");
     let preview = text(&site.page("/groups/billing/reset?topic=orders&to=start").await);
-    assert!(preview.contains("orders 0 1 0 1 event handled again"), "{preview}");
+    assert!(preview.contains("orders 0 1 0 1 event reprocessed"), "{preview}");
     assert!(
         text(&site.page("/groups/billing").await).contains("2 events behind"),
         "nothing changed"
@@ -257,7 +257,7 @@ async fn all_that_was_given_up_goes_back_once() {
     publish(&client, "billing.dead-letter", Record::new("says nothing").with_key("o-1")).await;
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
     let page = text(&site.page(&done).await);
-    assert!(page.contains("120 events put back. 2 events cannot go back"), "{done}: {page}");
+    assert!(page.contains("120 events requeued. 2 events could not be requeued"), "{done}: {page}");
     let back = site.page_of("/v1/topics/orders/events?max=1000").await;
     let values = back["events"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap());
     let expected: Vec<String> = (0..120).map(|number| format!("event {number}")).collect();
@@ -388,9 +388,6 @@ async fn a_console_that_strangers_can_reach_only_shows() {
     let port = broker.broker.web_addr().unwrap().port();
     let site = Site { broker, address: ([127, 0, 0, 1], port).into() };
     let page = site.page("/topics").await;
-    assert!(
-        text(&page).contains("shows everything and changes nothing")
-            && !page.contains("method=\"post\"")
-    );
+    assert!(text(&page).contains("This console is read-only") && !page.contains("method=\"post\""));
     assert_eq!(site.ask("POST", "/topics", "", "name=orders").await.code, 403);
 }

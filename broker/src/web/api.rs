@@ -17,14 +17,14 @@ use serde::Deserialize;
 use super::Web;
 use super::ask::{ASK, ask};
 use super::body::declared_bytes;
-use super::caller::{Caller, Named};
-use super::cloud_events::{self, Brought};
+use super::caller::{Caller, PathParams};
+use super::cloud_events::{self, Records};
 use super::json;
 use super::parameters::Parameters;
 use super::places::{self, Place};
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use super::route::{get, post};
-use super::shapes::{LostShape, PageShape, PlacedShape, RecordShape};
+use super::shapes::{PageShape, PublishedShape, RecordShape, ResetShape};
 use crate::quantity::Quantity;
 use crate::service::{Cursor, PageBounds, Way};
 
@@ -62,24 +62,24 @@ async fn describe() -> Response {
 /// Publishes the events in the body, and responds once they are durable.
 async fn publish(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let bytes = declared_bytes(request.body());
     let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PUBLISH_PARAMETERS)?;
     let partition = parameters.number("partition")?;
     let body = web.read(body).await?;
-    let brought = cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))?;
-    let (records, is_one) = match brought {
-        Brought::One(record) => (vec![record], true),
-        Brought::Several(records) => (records, false),
+    let parsed = cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))?;
+    let (records, is_one) = match parsed {
+        Records::One(record) => (vec![record], true),
+        Records::Several(records) => (records, false),
     };
     let placed = permit.publish(&caller.in_flight, partition, records).await?;
     let mut placed =
-        placed.into_iter().map(|(partition, offset)| PlacedShape { partition, offset });
+        placed.into_iter().map(|(partition, offset)| PublishedShape { partition, offset });
     let answer = match is_one {
         true => axum::Json(placed.next()).into_response(),
         false => axum::Json(placed.collect::<Vec<_>>()).into_response(),
@@ -90,7 +90,7 @@ async fn publish(
 /// The body of a commit request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Done {
+struct CommitRequest {
     group: String,
     /// A page's `next`, or the id of the last event.
     next: String,
@@ -99,18 +99,18 @@ struct Done {
 /// Commits a group's offsets, so that its next reader resumes there.
 async fn commit(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<StatusCode, Refusal> {
+) -> Result<StatusCode, HttpError> {
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
     let body = web.read(body).await?;
-    let done: Done = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Refusal::invalid("body", format!("expected {{\"group\": ..., \"next\": ...}}: {error}"))
+    let done: CommitRequest = serde_json::from_slice(&body.bytes).map_err(|error| {
+        HttpError::invalid("body", format!("expected {{\"group\": ..., \"next\": ...}}: {error}"))
     })?;
     let cursor = places::cursor(&topic, &done.next);
-    let cursor = cursor.ok_or_else(|| Refusal::invalid("next", "is not a valid cursor"))?;
+    let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
     web.service.commit_cursor(&caller.principal, &done.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -122,10 +122,10 @@ pub(super) fn query(uri: &axum::http::Uri) -> &[u8] {
 /// Reads events as an SSE stream, or as one page if the client accepts JSON.
 async fn read(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let (head, _) = request.into_parts();
     if wants_page(&head.headers)? {
         let parameters = Parameters::read(query(&head.uri), &PAGE_PARAMETERS)?;
@@ -137,14 +137,14 @@ async fn read(
         None => web.cursor(&caller, &topic, &parameters, places::end()).await?,
         Some(last) => {
             let cursor = last.to_str().ok().and_then(|last| places::cursor(&topic, last));
-            cursor.ok_or_else(|| Refusal::invalid(LAST_EVENT_ID, "is not a valid event id"))?
+            cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
     web.follow(&caller, cursor).await
 }
 
 /// Returns whether the `Accept` header selects a JSON page instead of a stream.
-fn wants_page(headers: &HeaderMap) -> Result<bool, Refusal> {
+fn wants_page(headers: &HeaderMap) -> Result<bool, HttpError> {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let Some(accept) = accept else { return Ok(false) };
     for kind in accept.split(',').map(|kind| kind.split(';').next().unwrap_or_default().trim()) {
@@ -155,7 +155,7 @@ fn wants_page(headers: &HeaderMap) -> Result<bool, Refusal> {
         }
     }
     let detail = "the Accept header must allow text/event-stream or application/json";
-    Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, "NOT_ACCEPTABLE", detail))
+    Err(HttpError::new(StatusCode::NOT_ACCEPTABLE, "NOT_ACCEPTABLE", detail))
 }
 
 async fn page(
@@ -163,10 +163,10 @@ async fn page(
     caller: &Caller,
     topic: &str,
     parameters: &Parameters,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let records_max = parameters.number("max")?.unwrap_or(PAGE_EVENTS);
     if !(1..=PAGE_EVENTS_MAX).contains(&records_max) {
-        return Err(Refusal::invalid(
+        return Err(HttpError::invalid(
             "max",
             format!("must be a number from 1 to {PAGE_EVENTS_MAX}"),
         ));
@@ -189,7 +189,7 @@ async fn page(
         page = service.page(principal, &page.cursor, Way::Onwards, bounds, &|_| true).await?;
     }
     let events = page.records.iter().map(|(at, record)| RecordShape::new(topic, *at, record));
-    let lost = page.lost.iter().map(|&(partition, from, to)| LostShape { partition, from, to });
+    let lost = page.lost.iter().map(|&(partition, from, to)| ResetShape { partition, from, to });
     let shape = PageShape {
         events: events.collect(),
         next: places::show(&page.cursor),
@@ -205,12 +205,12 @@ async fn page(
 }
 
 /// Parses an optional duration parameter, which must have a unit and be at most `WAIT_MAX`.
-pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duration>, Refusal> {
+pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duration>, HttpError> {
     let Some(text) = parameters.text(name) else { return Ok(None) };
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
     let time = Quantity::Duration.read(text).filter(|_| has_unit).map(Duration::from_millis);
     let time = time.filter(|time| *time <= WAIT_MAX).ok_or_else(|| {
-        Refusal::invalid(
+        HttpError::invalid(
             name,
             format!("must be a duration of at most {WAIT_MAX:?}, for example 500ms or 10s"),
         )
@@ -227,7 +227,7 @@ impl Web {
         topic: &str,
         parameters: &Parameters,
         default: v1::Position,
-    ) -> Result<Cursor, Refusal> {
+    ) -> Result<Cursor, HttpError> {
         let partition = parameters.number("partition")?;
         let now_ms = self.service.clock.wall_ms();
         let group = parameters.text("group");
@@ -251,7 +251,7 @@ impl Web {
                 Ok(cursor)
             }
             (Place::Cursor(_), _) => {
-                Err(Refusal::invalid("partition", "does not match the cursor in 'from'"))
+                Err(HttpError::invalid("partition", "does not match the cursor in 'from'"))
             }
         }
     }
@@ -263,7 +263,7 @@ mod tests {
 
     /// The integration tests check the documented parameters against a running broker.
     #[test]
-    fn the_description_has_these_paths_and_no_others() {
+    fn openapi_lists_exactly_the_routes() {
         let document: serde_json::Value =
             serde_json::from_str(include_str!("openapi.json")).unwrap();
         let paths: Vec<&String> = document["paths"].as_object().unwrap().keys().collect();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_for_who_asks_for_json() {
+    fn accept_header_selects_page_or_stream() {
         let wants = |accept: &'static str| {
             wants_page(&HeaderMap::from_iter([(header::ACCEPT, accept.parse().unwrap())]))
         };

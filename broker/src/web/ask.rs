@@ -10,15 +10,15 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use highwater_proto::v1;
 use v1::answer::Outcome;
-use v1::ask_all_response::Message as Heard;
+use v1::ask_all_response::Message as AskAllMessage;
 
 use super::Web;
 use super::api::{query, time};
 use super::body::declared_bytes;
-use super::caller::{Caller, Named};
+use super::caller::{Caller, PathParams};
 use super::parameters::Parameters;
-use super::refusal::Refusal;
-use super::shapes::{SaidShape, SilentShape};
+use super::refusal::HttpError;
+use super::shapes::{ReplyShape, SilentShape};
 use super::streams::written;
 
 pub(super) const ASK: &str = "/v1/services/{service}/ask";
@@ -32,10 +32,10 @@ const INSTANCE: HeaderName = HeaderName::from_static("highwater-instance");
 /// Sends the body to one instance of a service, or to all, and responds with the replies.
 pub(super) async fn ask(
     State(web): State<Arc<Web>>,
-    Named(service): Named<String>,
+    PathParams(service): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let bytes = declared_bytes(request.body());
     let permit = web.service.begin_ask(&caller.principal, &service, bytes).await?;
     let (head, body) = request.into_parts();
@@ -48,9 +48,9 @@ pub(super) async fn ask(
         headers: passed_on(&head.headers),
         timeout_ms: timeout
             .map_or(0, |it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX).max(1)),
-        idempotent: parameters.truth("idempotent")?,
+        idempotent: parameters.boolean("idempotent")?,
     };
-    if parameters.truth("all")? {
+    if parameters.boolean("all")? {
         let answers = permit.ask_all(question, 0).await?;
         return web.stream(&caller, answers.map(|heard| event(&heard)));
     }
@@ -65,7 +65,7 @@ fn passed_on(headers: &HeaderMap) -> Vec<v1::Header> {
     PASSED_ON.into_iter().filter_map(header).collect()
 }
 
-fn answer(said: v1::AskResponse) -> Result<Response, Refusal> {
+fn answer(said: v1::AskResponse) -> Result<Response, HttpError> {
     let reply = match said.answer.and_then(|answer| answer.outcome) {
         Some(Outcome::Reply(reply)) => reply,
         error => {
@@ -73,8 +73,8 @@ fn answer(said: v1::AskResponse) -> Result<Response, Refusal> {
                 Some(Outcome::Error(error)) => error,
                 _ => v1::ServiceError::default(),
             };
-            let refusal = Refusal::new(StatusCode::BAD_GATEWAY, "SERVICE_ERROR", message);
-            return Err(refusal.with_fact("service_reason", reason));
+            let refusal = HttpError::new(StatusCode::BAD_GATEWAY, "SERVICE_ERROR", message);
+            return Err(refusal.with_field("service_reason", reason));
         }
     };
     let content_type = reply.headers.iter().find(|it| it.key.eq_ignore_ascii_case("content-type"));
@@ -92,10 +92,10 @@ fn answer(said: v1::AskResponse) -> Result<Response, Refusal> {
 }
 
 /// Converts one instance's reply, or the end of the replies, to a server-sent event.
-fn event(heard: &Heard) -> Event {
+fn event(heard: &AskAllMessage) -> Event {
     match heard {
-        Heard::Answer(said) => written(Event::default(), &SaidShape::new(said)),
-        Heard::End(v1::AskAllEnd { silent_ids }) => {
+        AskAllMessage::ResponseFuture(said) => written(Event::default(), &ReplyShape::new(said)),
+        AskAllMessage::End(v1::AskAllEnd { silent_ids }) => {
             written(Event::default().event("end"), &SilentShape { silent: silent_ids })
         }
     }

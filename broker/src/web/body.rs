@@ -10,7 +10,7 @@ use futures::StreamExt;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Web;
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use crate::error::BrokerError;
 
 /// The body size limit: the largest batch, plus room for its encoding.
@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 /// Bodies up to this size need no permit.
 const SMALL_BYTES: usize = 64 << 10;
 /// How long a body may take to arrive.
-const BODY_MAX: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request body, which holds its share of the memory budget until it is dropped.
 pub(super) struct Read {
@@ -47,19 +47,19 @@ pub(super) fn declared_bytes(body: &Body) -> Option<u64> {
 
 impl Web {
     /// Reads the whole body. Fails as soon as it exceeds the size limit, or on timeout.
-    pub(super) async fn read(&self, body: Body) -> Result<Read, Refusal> {
+    pub(super) async fn read(&self, body: Body) -> Result<Read, HttpError> {
         let late = |_| {
-            let detail = format!("the body did not arrive within {BODY_MAX:?}");
-            Refusal::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)
+            let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}");
+            HttpError::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)
         };
-        tokio::time::timeout(BODY_MAX, self.read_all(body)).await.map_err(late)?
+        tokio::time::timeout(BODY_TIMEOUT, self.read_all(body)).await.map_err(late)?
     }
 
-    async fn read_all(&self, body: Body) -> Result<Read, Refusal> {
+    async fn read_all(&self, body: Body) -> Result<Read, HttpError> {
         let (mut bytes, mut permit) = (BytesMut::new(), None);
         let mut parts = body.into_data_stream();
         while let Some(part) = parts.next().await {
-            let part = part.map_err(|error| Refusal::invalid("body", error.to_string()))?;
+            let part = part.map_err(|error| HttpError::invalid("body", error.to_string()))?;
             let length = bytes.len() + part.len();
             if length > BODY_BYTES_MAX {
                 return Err(BrokerError::TooLarge {

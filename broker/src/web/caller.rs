@@ -9,7 +9,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 
 use super::Web;
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
@@ -22,13 +22,13 @@ pub(super) struct Caller {
 }
 
 impl FromRequestParts<Arc<Web>> for Caller {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, HttpError> {
         let shown = parts.headers.get(AUTHORIZATION).map(|shown| shown.to_str());
         let shown = shown
             .transpose()
-            .map_err(|_| Refusal::invalid("authorization", "is not valid text"))?;
+            .map_err(|_| HttpError::invalid("authorization", "is not valid text"))?;
         let connection = parts.extensions.get::<Connection>();
         let missing = || BrokerError::Internal("a request without its connection".to_owned());
         let connection = connection.ok_or_else(missing)?;
@@ -43,18 +43,18 @@ impl FromRequestParts<Arc<Web>> for Caller {
 }
 
 /// Like axum's `Path`, but rejects with an [`HttpError`].
-pub(super) struct Named<T>(pub(super) T);
+pub(super) struct PathParams<T>(pub(super) T);
 
-impl<T, S> FromRequestParts<S> for Named<T>
+impl<T, S> FromRequestParts<S> for PathParams<T>
 where
     T: serde::de::DeserializeOwned + Send,
     S: Send + Sync,
 {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let named = Path::<T>::from_request_parts(parts, state).await;
-        let Path(named) = named.map_err(|error| Refusal::invalid("path", error.body_text()))?;
+        let Path(named) = named.map_err(|error| HttpError::invalid("path", error.body_text()))?;
         Ok(Self(named))
     }
 }

@@ -14,7 +14,7 @@ use highwater_proto::v1;
 use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 
 /// The prefix of all media types of the structured and batched modes.
 const STRUCTURED: &str = "application/cloudevents";
@@ -26,7 +26,7 @@ const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
 
 /// The records in a request body.
 #[derive(Debug, PartialEq)]
-pub(super) enum Brought {
+pub(super) enum Records {
     One(v1::Record),
     Several(Vec<v1::Record>),
 }
@@ -36,7 +36,7 @@ pub(super) fn read(
     headers: &HeaderMap,
     body: Bytes,
     key: Option<&str>,
-) -> Result<Brought, Refusal> {
+) -> Result<Records, HttpError> {
     let content_type = text(headers, header::CONTENT_TYPE.as_str())?.unwrap_or_default();
     let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let mut trace_context = Vec::new();
@@ -49,30 +49,34 @@ pub(super) fn read(
         record
     };
     match kind.as_str() {
-        ONE => Ok(Brought::One(keyed(event(&body)?))),
+        ONE => Ok(Records::One(keyed(event(&body)?))),
         BATCH => {
             let events: Vec<&RawValue> = serde_json::from_slice(&body).map_err(|error| {
-                Refusal::invalid("body", format!("is not a JSON array of events: {error}"))
+                HttpError::invalid("body", format!("is not a JSON array of events: {error}"))
             })?;
             let records = events.into_iter().map(|it| event(it.get().as_bytes()).map(keyed));
-            Ok(Brought::Several(records.collect::<Result<_, _>>()?))
+            Ok(Records::Several(records.collect::<Result<_, _>>()?))
         }
         other if other.starts_with(STRUCTURED) => {
             let detail = format!("{other} is not supported; use {ONE} or {BATCH}");
-            Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE", detail))
+            Err(HttpError::new(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "UNSUPPORTED_MEDIA_TYPE",
+                detail,
+            ))
         }
-        _ => binary(headers, &content_type, body).map(keyed).map(Brought::One),
+        _ => binary(headers, &content_type, body).map(keyed).map(Records::One),
     }
 }
 
-fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, Refusal> {
+fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, HttpError> {
     let text = headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()));
-    let text = text.transpose().map_err(|_| Refusal::invalid(name, "is not valid UTF-8"))?;
+    let text = text.transpose().map_err(|_| HttpError::invalid(name, "is not valid UTF-8"))?;
     Ok(text.map(str::to_owned))
 }
 
 /// Converts a binary-mode event (attributes in `ce-` headers), or a body that is not a CloudEvent.
-fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Record, Refusal> {
+fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Record, HttpError> {
     let mut attributes = BTreeMap::new();
     for name in headers.keys() {
         let Some(attribute) = name.as_str().strip_prefix("ce-") else { continue };
@@ -89,20 +93,20 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
 }
 
 /// Decodes an attribute from a header value: removes quoting and percent-encoding.
-fn unescaped(name: &str, value: &str) -> Result<String, Refusal> {
+fn unescaped(name: &str, value: &str) -> Result<String, HttpError> {
     let bare = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let bare = bare.map_or_else(
         || value.to_owned(),
         |quoted| quoted.replace("\\\"", "\"").replace("\\\\", "\\"),
     );
     let decoded = percent_decode_str(&bare).decode_utf8();
-    decoded.map(Into::into).map_err(|_| Refusal::invalid(name, "is not valid UTF-8 once decoded"))
+    decoded.map(Into::into).map_err(|_| HttpError::invalid(name, "is not valid UTF-8 once decoded"))
 }
 
 /// Converts a structured-mode event, which is one JSON object.
-fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
+fn event(object: &[u8]) -> Result<v1::Record, HttpError> {
     let wrong = |error: serde_json::Error| {
-        Refusal::invalid("body", format!("is not a valid event: {error}"))
+        HttpError::invalid("body", format!("is not a valid event: {error}"))
     };
     let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(wrong)?;
     let (mut data, mut encoded, mut attributes) = (None, None, BTreeMap::new());
@@ -112,7 +116,7 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
             "data_base64" => encoded = Some(value),
             _ => {
                 let value = attribute(value.get()).ok_or_else(|| {
-                    Refusal::invalid(&name, "must be a string, an integer or a boolean")
+                    HttpError::invalid(&name, "must be a string, an integer or a boolean")
                 })?;
                 attributes.insert(name, value);
             }
@@ -122,14 +126,16 @@ fn event(object: &[u8]) -> Result<v1::Record, Refusal> {
     let is_json = content_type.as_ref().is_none_or(|it| it.contains("json"));
     let value = match (data, encoded) {
         (Some(_), Some(_)) => {
-            return Err(Refusal::invalid("data", "cannot be combined with data_base64"));
+            return Err(HttpError::invalid("data", "cannot be combined with data_base64"));
         }
         (None, None) => None,
         (None, Some(encoded)) => {
             let text: Option<String> = serde_json::from_str(encoded.get()).ok();
             let bytes = text.and_then(|text| STANDARD.decode(text).ok());
             Some(
-                bytes.ok_or_else(|| Refusal::invalid("data_base64", "is not valid base64"))?.into(),
+                bytes
+                    .ok_or_else(|| HttpError::invalid("data_base64", "is not valid base64"))?
+                    .into(),
             )
         }
         (Some(data), None) => {
@@ -164,18 +170,21 @@ fn whole(json: &str) -> Option<i64> {
 fn record(
     mut attributes: BTreeMap<String, String>,
     content_type: Option<String>,
-) -> Result<v1::Record, Refusal> {
+) -> Result<v1::Record, HttpError> {
     let mut headers = Vec::new();
     for name in REQUIRED {
         let value = attributes.remove(name).filter(|value| !value.is_empty());
         let value = value.ok_or_else(|| {
-            Refusal::invalid(
+            HttpError::invalid(
                 name,
                 "is missing: a CloudEvent needs specversion, id, source and type",
             )
         })?;
         if name == "specversion" && value != "1.0" {
-            return Err(Refusal::invalid(name, format!("is '{value}', but only 1.0 is supported")));
+            return Err(HttpError::invalid(
+                name,
+                format!("is '{value}', but only 1.0 is supported"),
+            ));
         }
         headers.push(header(&format!("ce_{name}"), value));
     }
@@ -184,7 +193,7 @@ fn record(
     for (name, value) in attributes {
         if name.is_empty() || !name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit())
         {
-            return Err(Refusal::invalid(&name, "attribute names may contain only a-z and 0-9"));
+            return Err(HttpError::invalid(&name, "attribute names may contain only a-z and 0-9"));
         }
         headers.push(header(&format!("ce_{name}"), value));
     }
@@ -205,7 +214,7 @@ mod tests {
 
     use super::*;
 
-    fn brought(headers: &[(&'static str, &str)], body: &'static str) -> Result<Brought, Refusal> {
+    fn parsed(headers: &[(&'static str, &str)], body: &'static str) -> Result<Records, HttpError> {
         let pair = |&(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).unwrap())
         };
@@ -213,8 +222,8 @@ mod tests {
     }
 
     fn one(headers: &[(&'static str, &str)], body: &'static str) -> v1::Record {
-        match brought(headers, body) {
-            Ok(Brought::One(record)) => record,
+        match parsed(headers, body) {
+            Ok(Records::One(record)) => record,
             other => panic!("{other:?}"),
         }
     }
@@ -232,8 +241,8 @@ mod tests {
     #[test]
     fn structured_event_keeps_the_trace_context_of_its_request() {
         let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t"}"#;
-        let Ok(Brought::One(record)) =
-            brought(&[("content-type", ONE), ("traceparent", "00-a-b-01")], event)
+        let Ok(Records::One(record)) =
+            parsed(&[("content-type", ONE), ("traceparent", "00-a-b-01")], event)
         else {
             panic!("the event is valid");
         };
@@ -281,14 +290,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cloud_event_stays_as_it_is_and_half_of_one_is_refused() {
+    fn plain_body_is_kept_and_incomplete_event_is_rejected() {
         let record = one(&[("content-type", "text/plain")], "hello");
         assert_eq!((record.value.as_deref(), record.headers.len()), (Some(&b"hello"[..]), 1));
         assert_eq!(one(&[], "").value.as_deref(), Some(&b""[..]));
-        let refused = brought(&BINARY[..3], "{}").unwrap_err();
+        let refused = parsed(&BINARY[..3], "{}").unwrap_err();
         assert!(refused.detail.starts_with("source: is missing"), "{}", refused.detail);
-        let avro = brought(&[("content-type", "application/cloudevents+avro")], "").unwrap_err();
+        let avro = parsed(&[("content-type", "application/cloudevents+avro")], "").unwrap_err();
         assert_eq!(avro.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE);
-        assert!(brought(&[("content-type", BATCH)], "{}").is_err());
+        assert!(parsed(&[("content-type", BATCH)], "{}").is_err());
     }
 }

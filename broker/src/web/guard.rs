@@ -16,7 +16,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use super::Web;
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 
 /// The security headers on every response. Pages load resources and scripts only from this origin.
 const HEADERS: [(HeaderName, &str); 7] = [
@@ -56,7 +56,7 @@ impl Hosts {
     }
 
     /// Rejects a request for an unknown host name.
-    fn check(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), Refusal> {
+    fn check(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), HttpError> {
         let named = text(headers, &header::HOST).unwrap_or_default();
         // The request line may contain a host too, so check both.
         let is_ours = |name: &str| self.admit(name);
@@ -66,7 +66,7 @@ impl Hosts {
         let detail = format!(
             "unknown host name '{named}'; to allow it, add it to web.hosts in this node's configuration"
         );
-        Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", detail))
+        Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", detail))
     }
 }
 
@@ -77,7 +77,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 
 /// Rejects cross-site requests that change state. Clients other than browsers send neither `Origin`
 /// nor `Sec-Fetch-Site`, and pass.
-fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), HttpError> {
     if method.is_safe() {
         return Ok(());
     }
@@ -92,7 +92,7 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
         return Ok(());
     }
     let detail = "cross-site requests may not make changes";
-    Err(Refusal::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail))
+    Err(HttpError::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail))
 }
 
 /// Checks a request, runs its handler, renders any error and adds the security headers.
@@ -108,7 +108,7 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
         (Ok(()), Some(call)) => call.around(next.run(request)).await,
         (Err(refusal), _) => axum::response::IntoResponse::into_response(refusal),
     };
-    if let Some(refusal) = response.extensions_mut().remove::<Refusal>() {
+    if let Some(refusal) = response.extensions_mut().remove::<HttpError>() {
         let told = if is_api { refusal.as_problem() } else { web.refused(&refusal) };
         let (head, _) = response.into_parts();
         response = told;
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_answers_to_its_own_names_only() {
+    fn only_known_hosts_are_accepted() {
         let hosts = Hosts::new(vec!["console.example.org".to_owned(), "fd00::1".to_owned()]);
         for ours in [
             "localhost",
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_from_elsewhere_changes_nothing() {
+    fn cross_site_changes_are_rejected() {
         let headers = |pairs: &[(&'static str, &'static str)]| -> HeaderMap {
             let host = [("host", "localhost:7424")];
             let all = host.iter().chain(pairs);

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 
 /// The parameters of a request, by name.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(super) struct Parameters {
 
 impl Parameters {
     /// Parses a URL query or a form body. Rejects duplicates, and names that are not in `known`.
-    pub(super) fn read(text: &[u8], known: &[&str]) -> Result<Self, Refusal> {
+    pub(super) fn read(text: &[u8], known: &[&str]) -> Result<Self, HttpError> {
         let mut given = BTreeMap::new();
         for (name, value) in form_urlencoded::parse(text) {
             if !known.contains(&&*name) {
@@ -23,10 +23,10 @@ impl Parameters {
                     [] => "this request accepts none".to_owned(),
                     known => format!("expected one of {}", known.join(", ")),
                 };
-                return Err(Refusal::invalid(&name, format!("no such parameter; {what}")));
+                return Err(HttpError::invalid(&name, format!("no such parameter; {what}")));
             }
             if given.insert(name.to_string(), value.into_owned()).is_some() {
-                return Err(Refusal::invalid(&name, "is given twice"));
+                return Err(HttpError::invalid(&name, "is given twice"));
             }
         }
         Ok(Self { given })
@@ -38,29 +38,29 @@ impl Parameters {
     }
 
     /// Returns the trimmed value. An empty one counts as absent, because forms submit every field.
-    pub(super) fn said(&self, name: &str) -> Option<&str> {
+    pub(super) fn non_empty(&self, name: &str) -> Option<&str> {
         self.text(name).map(str::trim).filter(|text| !text.is_empty())
     }
 
     /// Parses a boolean, which defaults to `false`.
-    pub(super) fn truth(&self, name: &str) -> Result<bool, Refusal> {
-        match self.said(name) {
+    pub(super) fn boolean(&self, name: &str) -> Result<bool, HttpError> {
+        match self.non_empty(name) {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
             Some(other) => {
-                Err(Refusal::invalid(name, format!("must be true or false, not '{other}'")))
+                Err(HttpError::invalid(name, format!("must be true or false, not '{other}'")))
             }
         }
     }
 
     /// Parses an optional number.
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, HttpError> {
         let read = |text: &str| {
             text.parse().map_err(|_| {
-                Refusal::invalid(name, format!("'{text}' is not a number in the valid range"))
+                HttpError::invalid(name, format!("'{text}' is not a number in the valid range"))
             })
         };
-        self.said(name).map(read).transpose()
+        self.non_empty(name).map(read).transpose()
     }
 }
 

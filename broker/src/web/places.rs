@@ -6,7 +6,7 @@ use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
 use prost_types::Timestamp;
 
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use crate::quantity::Quantity;
 use crate::service::{Cursor, LogPosition};
 
@@ -40,18 +40,19 @@ pub(super) fn at_time(time_ms: i64) -> Position {
 }
 
 /// Parses a start position in `topic`.
-pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, Refusal> {
+pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, HttpError> {
     let wrong = || {
         let why = format!(
             "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
         );
-        Refusal::invalid("from", why)
+        HttpError::invalid("from", why)
     };
     match text {
         "start" => Ok(Place::At(start())),
         "end" => Ok(Place::At(end())),
         _ if text.starts_with('@') => {
-            let time_ms = time(&text[1..], now_ms).map_err(|why| Refusal::invalid("from", why))?;
+            let time_ms =
+                time(&text[1..], now_ms).map_err(|why| HttpError::invalid("from", why))?;
             Ok(Place::At(at_time(time_ms)))
         }
         _ => match text.parse::<i64>() {
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_dates_moments_and_distances() {
+    fn parses_absolute_and_relative_times() {
         for (text, expected) in [
             ("2013-01-01T10:00:00Z", 1_357_034_400_000),
             ("2013-01-01T10:00", 1_357_034_400_000),

@@ -12,7 +12,7 @@ use crate::service::{CallError, facts, may_pass};
 
 /// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Refusal {
+pub(super) struct HttpError {
     title: &'static str,
     status: u16,
     pub(super) detail: String,
@@ -54,7 +54,7 @@ fn status(reason: &str) -> StatusCode {
     }
 }
 
-impl Refusal {
+impl HttpError {
     /// Creates an error that is specific to HTTP and has no [`BrokerError`] variant.
     pub(super) fn new(status: StatusCode, reason: &str, detail: impl Into<String>) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Refusal {
     }
 
     /// Adds a field to the problem details.
-    pub(super) fn with_fact(mut self, name: &str, fact: String) -> Self {
+    pub(super) fn with_field(mut self, name: &str, fact: String) -> Self {
         self.facts.insert(name.to_owned(), fact);
         self
     }
@@ -81,7 +81,7 @@ impl Refusal {
 
     /// Returns whether the records themselves were rejected: nothing was written, and a retry
     /// cannot succeed.
-    pub(super) fn is_about_records(&self) -> bool {
+    pub(super) fn is_invalid_record(&self) -> bool {
         ["INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"].contains(&&*self.reason)
     }
 
@@ -99,7 +99,7 @@ impl Refusal {
     }
 }
 
-impl From<BrokerError> for Refusal {
+impl From<BrokerError> for HttpError {
     fn from(error: BrokerError) -> Self {
         // HTTP clients need no leader addresses, because every node forwards requests.
         let facts = facts(&error, &|_| None);
@@ -117,7 +117,7 @@ impl From<BrokerError> for Refusal {
     }
 }
 
-impl From<CallError> for Refusal {
+impl From<CallError> for HttpError {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Local(error) => error.into(),
@@ -132,7 +132,7 @@ impl From<CallError> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for HttpError {
     /// Returns an empty response with the error in its extensions. The `guard` middleware renders
     /// it as JSON or HTML.
     fn into_response(self) -> Response {
@@ -150,15 +150,15 @@ impl IntoResponse for Refusal {
     }
 }
 
-pub(super) async fn unknown_path(uri: Uri) -> Refusal {
+pub(super) async fn unknown_path(uri: Uri) -> HttpError {
     let detail = format!("there is nothing at {}", uri.path());
-    Refusal::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail)
+    HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail)
 }
 
-pub(super) async fn unknown_method(method: Method, uri: Uri) -> Refusal {
+pub(super) async fn unknown_method(method: Method, uri: Uri) -> HttpError {
     let detail = format!(
         "{} does not support {method}; the Allow header lists the supported methods",
         uri.path()
     );
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail)
+    HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail)
 }

@@ -12,16 +12,16 @@ use axum::routing::{self, MethodRouter};
 use futures::future::BoxFuture;
 
 /// The future type of axum's handlers.
-type Answer = BoxFuture<'static, Response>;
+type ResponseFuture = BoxFuture<'static, Response>;
 
 /// A type-erased handler.
 #[derive(Clone)]
-pub(super) struct Boxed<S>(Arc<dyn Fn(Request, S) -> Answer + Send + Sync>);
+pub(super) struct Boxed<S>(Arc<dyn Fn(Request, S) -> ResponseFuture + Send + Sync>);
 
 impl<S: Clone + 'static> Handler<(), S> for Boxed<S> {
-    type Future = Answer;
+    type Future = ResponseFuture;
 
-    fn call(self, request: Request, state: S) -> Answer {
+    fn call(self, request: Request, state: S) -> ResponseFuture {
         (self.0)(request, state)
     }
 }
@@ -29,7 +29,7 @@ impl<S: Clone + 'static> Handler<(), S> for Boxed<S> {
 /// Erases the type of `handler`.
 pub(super) fn boxed<H, T, S>(handler: H) -> Boxed<S>
 where
-    H: Handler<T, S, Future = Answer>,
+    H: Handler<T, S, Future = ResponseFuture>,
 {
     Boxed(Arc::new(move |request, state| handler.clone().call(request, state)))
 }
@@ -37,7 +37,7 @@ where
 /// Routes GET and HEAD requests to `handler`.
 pub(crate) fn get<H, T, S>(handler: H) -> MethodRouter<S>
 where
-    H: Handler<T, S, Future = Answer>,
+    H: Handler<T, S, Future = ResponseFuture>,
     S: Clone + Send + Sync + 'static,
 {
     routing::get(boxed(handler))
@@ -46,7 +46,7 @@ where
 /// Routes POST requests to `handler`.
 pub(super) fn post<H, T, S>(handler: H) -> MethodRouter<S>
 where
-    H: Handler<T, S, Future = Answer>,
+    H: Handler<T, S, Future = ResponseFuture>,
     S: Clone + Send + Sync + 'static,
 {
     routing::post(boxed(handler))

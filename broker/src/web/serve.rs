@@ -35,7 +35,7 @@ pub(crate) const HEAD_MAX: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a client may read nothing before it is disconnected. An unsent response keeps log data
 /// in memory.
-const UNREAD_MAX: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one connection. Once `closing` is set, it finishes the current request and closes. Each
 /// request gets `connection` as an extension.
@@ -53,18 +53,18 @@ pub(crate) fn serve_http1(
     };
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_MAX).max_buf_size(HEAD_BYTES_MAX);
-    let socket = TokioIo::new(Impatient::new(socket));
+    let socket = TokioIo::new(WriteTimeoutSocket::new(socket));
     run_http(http.serve_connection(socket, service_fn(answer)), closing)
 }
 
 /// A socket whose writes fail once the peer has read nothing for too long.
-struct Impatient {
+struct WriteTimeoutSocket {
     socket: Socket,
     /// Runs while a write is blocked.
     stuck: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
-impl Impatient {
+impl WriteTimeoutSocket {
     fn new(socket: Socket) -> Self {
         Self { socket, stuck: None }
     }
@@ -78,13 +78,13 @@ impl Impatient {
             self.stuck = None;
             return Poll::Ready(written);
         }
-        let stuck = self.stuck.get_or_insert_with(|| Box::pin(tokio::time::sleep(UNREAD_MAX)));
+        let stuck = self.stuck.get_or_insert_with(|| Box::pin(tokio::time::sleep(WRITE_TIMEOUT)));
         ready!(stuck.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl AsyncRead for Impatient {
+impl AsyncRead for WriteTimeoutSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -94,7 +94,7 @@ impl AsyncRead for Impatient {
     }
 }
 
-impl AsyncWrite for Impatient {
+impl AsyncWrite for WriteTimeoutSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

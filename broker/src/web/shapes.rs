@@ -62,14 +62,14 @@ impl<'a> RecordShape<'a> {
 
 /// The partition and offset of a published record.
 #[derive(Debug, Serialize)]
-pub(super) struct PlacedShape {
+pub(super) struct PublishedShape {
     pub(super) partition: u32,
     pub(super) offset: i64,
 }
 
 /// A jump in a reader's position: forward after retention, or back after a recovery.
 #[derive(Debug, Serialize)]
-pub(super) struct LostShape {
+pub(super) struct ResetShape {
     pub(super) partition: u32,
     /// The offset that the reader had reached.
     pub(super) from: i64,
@@ -79,7 +79,7 @@ pub(super) struct LostShape {
 
 /// The reply or error from one instance of a service.
 #[derive(Debug, Serialize)]
-pub(super) struct SaidShape<'a> {
+pub(super) struct ReplyShape<'a> {
     instance: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Text<'a>>,
@@ -93,7 +93,7 @@ struct ErrorShape<'a> {
     message: &'a str,
 }
 
-impl<'a> SaidShape<'a> {
+impl<'a> ReplyShape<'a> {
     pub(super) fn new(said: &'a v1::AskResponse) -> Self {
         let outcome = said.answer.as_ref().and_then(|answer| answer.outcome.as_ref());
         let (value, error) = match outcome {
@@ -120,5 +120,5 @@ pub(super) struct PageShape<'a> {
     /// The value of `from` for the next page.
     pub(super) next: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) reset: Vec<LostShape>,
+    pub(super) reset: Vec<ResetShape>,
 }

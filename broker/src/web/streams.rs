@@ -15,8 +15,8 @@ use super::Web;
 use super::caller::Caller;
 use super::json;
 use super::places::show;
-use super::refusal::Refusal;
-use super::shapes::{LostShape, RecordShape};
+use super::refusal::HttpError;
+use super::shapes::{RecordShape, ResetShape};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::turned_on;
@@ -33,7 +33,7 @@ impl Web {
         &self,
         caller: &Caller,
         cursor: Cursor,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, HttpError> {
         let first = Event::default().id(show(&cursor));
         let follower = Box::new(Follower {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
@@ -59,7 +59,7 @@ impl Web {
         &self,
         caller: &Caller,
         events: impl stream::Stream<Item = Event> + Send + 'static,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, HttpError> {
         let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
             let limit = format!("{}", super::STREAMS_MAX);
             BrokerError::Overloaded { what: "number of event streams", limit }
@@ -115,7 +115,7 @@ impl Follower {
                 self.tail.next().await?;
             self.sent.clone_from(self.tail.cursor());
             if is_lost {
-                let lost = LostShape { partition, from, to: next.offset };
+                let lost = ResetShape { partition, from, to: next.offset };
                 return Ok(written(Event::default().event("reset").id(show(&self.sent)), &lost));
             }
             let records = records.into_iter();
@@ -151,5 +151,5 @@ pub(super) fn written(event: Event, data: &impl serde::Serialize) -> Event {
 /// Returns the final event, which reports why the stream ends. A browser that reconnects gets the
 /// same error as an HTTP status, and then stops retrying.
 fn problem(error: CallError) -> Event {
-    written(Event::default().event("problem"), &Refusal::from(error))
+    written(Event::default().event("problem"), &HttpError::from(error))
 }

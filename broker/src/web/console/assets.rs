@@ -3,8 +3,8 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::web::caller::Named;
-use crate::web::refusal::Refusal;
+use crate::web::caller::PathParams;
+use crate::web::refusal::HttpError;
 
 /// The name, content type and content of each asset.
 const ASSETS: [(&str, &str, &str); 3] = [
@@ -20,11 +20,11 @@ pub(super) fn url(name: &str) -> String {
     format!("/assets/{name}?{:08x}", crc32c::crc32c(content.as_bytes()))
 }
 
-pub(super) async fn serve(Named(name): Named<String>) -> Result<Response, Refusal> {
+pub(super) async fn serve(PathParams(name): PathParams<String>) -> Result<Response, HttpError> {
     let asset = ASSETS.iter().find(|(known, ..)| *known == name);
     let Some((_, kind, content)) = asset else {
         let detail = format!("there is no file '{name}'");
-        return Err(Refusal::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail));
+        return Err(HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail));
     };
     let kept = HeaderValue::from_static("public, max-age=31536000, immutable");
     let headers =

@@ -15,13 +15,13 @@ use litemap::LiteMap;
 use maud::{Markup, html};
 
 use super::text::{count, escaped};
-use super::{event, events, go_to};
+use super::{event, events, redirect};
 pub(super) use crate::service::holds_dead_letters as is_topic;
 use crate::service::{PageBounds, Way, returns_of};
 use crate::web::Web;
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::places;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 /// The number of events after which "Requeue all" stops, because the browser is waiting.
 const RETURNED_MAX: usize = 2_000;
@@ -67,18 +67,18 @@ pub(super) fn button(topic: &str, partition: u32, offset: i64, origin: &Origin) 
     }
 }
 
-pub(super) async fn put_back(
+pub(super) async fn requeue(
     State(web): State<Arc<Web>>,
-    Named((topic, partition, offset)): Named<(String, u32, i64)>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
     _: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let record = event::find(&web, &caller, &topic, partition, offset).await?;
-    let unsaid = || Refusal::invalid("event", "has no headers that identify its original topic");
+    let unsaid = || HttpError::invalid("event", "has no headers that identify its original topic");
     let origin = Origin::of(&record).ok_or_else(unsaid)?;
     let (partition, offset) = event::copy(&web, &caller, &origin.topic, record).await?;
-    Ok(go_to(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
+    Ok(redirect(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
 }
 
 /// Renders the button that requeues all events that it has not requeued before.
@@ -112,11 +112,11 @@ async fn send_back(
     caller: &Caller,
     topic: &str,
     records: Vec<v1::FetchedRecord>,
-) -> Result<usize, Refusal> {
+) -> Result<usize, HttpError> {
     match event::copy_all(web, caller, topic, records.clone()).await {
         Ok(_) => return Ok(0),
         Err(refusal) if refusal.reason == "UNKNOWN_TOPIC" => return Ok(records.len()),
-        Err(refusal) if !refusal.is_about_records() => return Err(refusal),
+        Err(refusal) if !refusal.is_invalid_record() => return Err(refusal),
         Err(_) => {}
     }
     // Some records are invalid. Retry one at a time to find them.
@@ -124,19 +124,19 @@ async fn send_back(
     for record in records {
         match event::copy(web, caller, topic, record).await {
             Ok(_) => {}
-            Err(refusal) if refusal.is_about_records() => refused += 1,
+            Err(refusal) if refusal.is_invalid_record() => refused += 1,
             Err(refusal) => return Err(refusal),
         }
     }
     Ok(refused)
 }
 
-pub(super) async fn put_all_back(
+pub(super) async fn requeue_all(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     _: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let group = returns_of(&topic);
     // Of two concurrent requests, the second finds nothing left to requeue.
@@ -179,5 +179,5 @@ pub(super) async fn put_all_back(
         }
     };
     let more = u8::from(!is_over);
-    Ok(go_to(&format!("/topics/{}?returned={returned}-{kept}-{more}", escaped(&topic))))
+    Ok(redirect(&format!("/topics/{}?returned={returned}-{kept}-{more}", escaped(&topic))))
 }

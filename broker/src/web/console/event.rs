@@ -13,12 +13,12 @@ use prost::Message;
 use super::Column::Text;
 use super::dead_letters::{self, Origin};
 use super::text::{escaped, excerpt, indented, moment, size, word};
-use super::{Shown, command, events, field, go_to, head, table};
+use super::{Shown, command, events, field, head, redirect, table};
 use crate::budget::Reservation;
 use crate::web::body::declared_bytes;
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 use crate::web::{Web, places};
 
 /// How much of a payload is displayed. The full value is available as a download.
@@ -38,7 +38,7 @@ pub(super) async fn find(
     topic: &str,
     partition: u32,
     offset: i64,
-) -> Result<v1::FetchedRecord, Refusal> {
+) -> Result<v1::FetchedRecord, HttpError> {
     Ok(find_reserved(web, caller, topic, partition, offset).await?.0)
 }
 
@@ -49,7 +49,7 @@ async fn find_reserved(
     topic: &str,
     partition: u32,
     offset: i64,
-) -> Result<(v1::FetchedRecord, Reservation), Refusal> {
+) -> Result<(v1::FetchedRecord, Reservation), HttpError> {
     let fetch = v1::FetchRequest {
         topic: topic.to_owned(),
         partition,
@@ -61,7 +61,7 @@ async fn find_reserved(
     let (fetched, memory) = web.service.fetch(&caller.principal, fetch).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
     found.map(|record| (record, memory)).ok_or_else(|| {
-        Refusal::invalid(
+        HttpError::invalid(
             "offset",
             format!("event {partition}:{offset} does not exist or was deleted"),
         )
@@ -74,7 +74,7 @@ pub(super) async fn copy(
     caller: &Caller,
     topic: &str,
     record: v1::FetchedRecord,
-) -> Result<(u32, i64), Refusal> {
+) -> Result<(u32, i64), HttpError> {
     let placed = copy_all(web, caller, topic, vec![record]).await?;
     Ok(placed.first().copied().unwrap_or_default())
 }
@@ -85,7 +85,7 @@ pub(super) async fn copy_all(
     caller: &Caller,
     topic: &str,
     records: Vec<v1::FetchedRecord>,
-) -> Result<Vec<(u32, i64)>, Refusal> {
+) -> Result<Vec<(u32, i64)>, HttpError> {
     let bytes = records.iter().map(|record| record.encoded_len() as u64).sum();
     let records = records.into_iter().map(|record| {
         let v1::FetchedRecord { timestamp_ms, key, value, headers, .. } = record;
@@ -97,14 +97,14 @@ pub(super) async fn copy_all(
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
-    Named((topic, partition, offset)): Named<(String, u32, i64)>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
     request: Request,
 ) -> Shown {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["done"])?;
     let done =
-        parameters.said("done").and_then(|done| DONE.iter().find(|(known, _)| *known == done));
+        parameters.non_empty("done").and_then(|done| DONE.iter().find(|(known, _)| *known == done));
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let path = events::path(&topic, partition, offset);
     let main = html! {
@@ -116,7 +116,7 @@ pub(super) async fn show(
             div { dt { "Offset" } dd { (offset) } }
             div { dt { "Time (UTC)" } dd { (moment(record.timestamp_ms)) } }
         }
-        @if let Some(origin) = Origin::of(&record) { (given_up(&topic, &origin)) }
+        @if let Some(origin) = Origin::of(&record) { (dead_letter_notice(&topic, &origin)) }
         h2 { "Key" }
         (payload(record.key.as_ref()))
         h2 { "Value" }
@@ -129,7 +129,7 @@ pub(super) async fn show(
     Ok(web.page("/topics", &format!("{topic} {partition}:{offset}"), main))
 }
 
-fn given_up(topic: &str, origin: &Origin) -> Markup {
+fn dead_letter_notice(topic: &str, origin: &Origin) -> Markup {
     html! {
         section.notice {
             h2 { @if dead_letters::is_topic(topic) { "Dead letter" } @else { "Requeued dead letter" } }
@@ -218,9 +218,9 @@ fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -
 /// Serves the value as an attachment. Browsers must not render it, because it may be HTML.
 pub(super) async fn download(
     State(web): State<Arc<Web>>,
-    Named((topic, partition, offset)): Named<(String, u32, i64)>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let (record, memory) = find_reserved(&web, &caller, &topic, partition, offset).await?;
     // Topic names contain no characters that need escaping.
     let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", escaped(&topic));
@@ -233,14 +233,14 @@ pub(super) async fn download(
 
 pub(super) async fn publish_again(
     State(web): State<Arc<Web>>,
-    Named((topic, partition, offset)): Named<(String, u32, i64)>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
     _: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let (partition, offset) = copy(&web, &caller, &topic, record).await?;
-    Ok(go_to(&format!("{}?done=again", events::path(&topic, partition, offset))))
+    Ok(redirect(&format!("{}?done=again", events::path(&topic, partition, offset))))
 }
 
 /// Renders the publish form of the topic page.
@@ -268,10 +268,10 @@ pub(super) fn form(topic: &str) -> Markup {
 
 pub(super) async fn publish(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let bytes = declared_bytes(request.body());
     let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
@@ -282,7 +282,7 @@ pub(super) async fn publish(
         fields.text("headers").unwrap_or_default().lines().filter(|line| !line.trim().is_empty())
     {
         let (name, value) = line.split_once(':').ok_or_else(|| {
-            Refusal::invalid("headers", format!("'{line}' must have the form NAME: VALUE"))
+            HttpError::invalid("headers", format!("'{line}' must have the form NAME: VALUE"))
         })?;
         let value = Some(value.trim().to_owned().into());
         headers.push(v1::Header { key: name.trim().to_owned(), value });
@@ -290,7 +290,7 @@ pub(super) async fn publish(
     // Browsers submit line breaks as CRLF.
     let value = fields.text("value").unwrap_or_default().replace("\r\n", "\n");
     let record = v1::Record {
-        key: fields.said("key").map(|key| key.to_owned().into()),
+        key: fields.non_empty("key").map(|key| key.to_owned().into()),
         value: Some(value.into()),
         headers,
         timestamp_ms: None,
@@ -298,5 +298,5 @@ pub(super) async fn publish(
     let partition = fields.number("partition")?;
     let placed = permit.publish(&caller.in_flight, partition, vec![record]).await?;
     let (partition, offset) = placed.first().copied().unwrap_or_default();
-    Ok(go_to(&format!("{}?done=published", events::path(&topic, partition, offset))))
+    Ok(redirect(&format!("{}?done=published", events::path(&topic, partition, offset))))
 }

@@ -13,13 +13,13 @@ use maud::{Markup, html};
 
 use super::Column::{Number, Text};
 use super::text::{count, duration, escaped, number, number_if_known, word};
-use super::{Shown, command, field, go_to, groups, head, table};
+use super::{Shown, command, field, groups, head, redirect, table};
 use crate::service::{Flow, GroupReport, Lag, PartitionReport};
 use crate::web::Web;
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
 use crate::web::places::{self, Place};
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 /// Explains a partition's flow state in plain words.
 fn explained(flow: Flow) -> &'static str {
@@ -40,12 +40,12 @@ fn explained(flow: Flow) -> &'static str {
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
-    Named(group): Named<String>,
+    PathParams(group): PathParams<String>,
     caller: Caller,
     request: Request,
 ) -> Shown {
     let query = request.uri().query().unwrap_or_default();
-    let is_moved = Parameters::read(query.as_bytes(), &["done"])?.said("done").is_some();
+    let is_moved = Parameters::read(query.as_bytes(), &["done"])?.non_empty("done").is_some();
     let report = web.service.group_report(&caller.principal, &group).await?;
     let main = html! {
         p.crumbs { a href="/groups" { "Consumer groups" } }
@@ -171,17 +171,17 @@ struct Reset {
 }
 
 impl Reset {
-    fn read(web: &Web, text: &[u8]) -> Result<Self, Refusal> {
+    fn read(web: &Web, text: &[u8]) -> Result<Self, HttpError> {
         let fields = Parameters::read(text, &["topic", "to"])?;
         let needed = |name: &str| {
-            let said = fields.said(name).map(str::to_owned);
-            said.ok_or_else(|| Refusal::invalid(name, "is required"))
+            let said = fields.non_empty(name).map(str::to_owned);
+            said.ok_or_else(|| HttpError::invalid(name, "is required"))
         };
         let (topic, to) = (needed("topic")?, needed("to")?);
         match places::place(&topic, &to, web.service.clock.wall_ms())? {
             Place::At(position) => Ok(Self { topic, to, position }),
             Place::Cursor(_) => {
-                Err(Refusal::invalid("to", "must be start, end, an offset or @TIME"))
+                Err(HttpError::invalid("to", "must be start, end, an offset or @TIME"))
             }
         }
     }
@@ -200,7 +200,7 @@ impl Reset {
 
 pub(super) async fn preview(
     State(web): State<Arc<Web>>,
-    Named(group): Named<String>,
+    PathParams(group): PathParams<String>,
     caller: Caller,
     request: Request,
 ) -> Shown {
@@ -265,13 +265,13 @@ fn consequence(from: Option<i64>, to: i64) -> String {
 
 pub(super) async fn reset(
     State(web): State<Arc<Web>>,
-    Named(group): Named<String>,
+    PathParams(group): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let body = web.read(request.into_body()).await?;
     let reset = Reset::read(&web, &body.bytes)?;
     web.service.reset_offsets_anywhere(&caller.principal, reset.request(&group, false)).await?;
-    Ok(go_to(&format!("/groups/{}?done=moved", escaped(&group))))
+    Ok(redirect(&format!("/groups/{}?done=moved", escaped(&group))))
 }

@@ -35,7 +35,7 @@ pub(super) fn lag(lag: Lag) -> String {
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
-    let wanted = parameters.said("q").unwrap_or_default().to_lowercase();
+    let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let Gathered { mut found, silent } = web.service.list_groups(&caller.principal).await?;
     found.retain(|it| it.group.to_lowercase().contains(&wanted));
     let all = found.len();

@@ -13,9 +13,9 @@ use futures::stream::{self, StreamExt};
 use super::events::Shown;
 use crate::access::Principal;
 use crate::service::{Service, Tail};
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 use crate::web::{Web, places};
 
 /// The rate limit: about as many rows as a user can follow.
@@ -24,10 +24,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
     let partition = Parameters::read(query.as_bytes(), &["partition"])?.number("partition")?;
     let cursor = web.service.cursor(&caller.principal, &topic, partition, places::end()).await?;

@@ -29,12 +29,12 @@ use highwater_proto::v1::AuthState;
 use maud::{DOCTYPE, Markup, html};
 
 use super::Web;
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use super::route::{get, post};
 pub(super) use rates::Rates;
 
 /// The result of a page handler.
-type Shown = Result<Html<String>, Refusal>;
+type Shown = Result<Html<String>, HttpError>;
 
 pub(super) fn routes() -> Router<Arc<Web>> {
     Router::new()
@@ -44,11 +44,11 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/topics/{topic}/live", get(live::show))
         .route("/topics/{topic}/publish", post(event::publish))
         .route("/topics/{topic}/retention", get(retention::preview).merge(post(retention::change)))
-        .route("/topics/{topic}/return", post(dead_letters::put_all_back))
+        .route("/topics/{topic}/return", post(dead_letters::requeue_all))
         .route("/topics/{topic}/{partition}/{offset}", get(event::show))
         .route("/topics/{topic}/{partition}/{offset}/value", get(event::download))
         .route("/topics/{topic}/{partition}/{offset}/again", post(event::publish_again))
-        .route("/topics/{topic}/{partition}/{offset}/return", post(dead_letters::put_back))
+        .route("/topics/{topic}/{partition}/{offset}/return", post(dead_letters::requeue))
         .route("/groups", get(groups::show))
         .route("/groups/{group}", get(group::show))
         .route("/groups/{group}/reset", get(group::preview).merge(post(group::reset)))
@@ -115,7 +115,7 @@ impl Web {
     }
 
     /// Renders an error page.
-    pub(super) fn refused(&self, refusal: &Refusal) -> Response {
+    pub(super) fn refused(&self, refusal: &HttpError) -> Response {
         let status = refusal.status();
         let title = match status {
             StatusCode::NOT_FOUND => "Not found",
@@ -138,17 +138,17 @@ impl Web {
     }
 
     /// Fails if the console is read-only.
-    fn may_change(&self) -> Result<(), Refusal> {
+    fn may_change(&self) -> Result<(), HttpError> {
         if !self.is_read_only() {
             return Ok(());
         }
         let detail = "this console is read-only, because other machines can reach it and authentication is not enforced";
-        Err(Refusal::new(StatusCode::FORBIDDEN, "READ_ONLY", detail))
+        Err(HttpError::new(StatusCode::FORBIDDEN, "READ_ONLY", detail))
     }
 }
 
 /// Redirects after a change, so that reloading the page does not repeat it.
-fn go_to(path: &str) -> Response {
+fn redirect(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
 

@@ -11,13 +11,13 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::text::{escaped, word};
-use super::{Shown, command, field, go_to, head, table};
+use super::{Shown, command, field, head, redirect, table};
 use crate::service::topic_config::{self, TopicConfig};
 use crate::service::{TopicUpdate, UpdatePlan};
 use crate::web::Web;
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 /// The form's fields, with the configuration keys that they set.
 const FIELDS: [(&str, &str); 3] =
@@ -28,15 +28,16 @@ const CONFIRMED: &str = "confirmed";
 /// Reads the retention fields of a form as configuration. Empty fields are left out.
 ///
 /// Limits need a unit: a user who types `30` means days, not milliseconds.
-pub(super) fn settings(fields: &Parameters) -> Result<BTreeMap<String, String>, Refusal> {
+pub(super) fn settings(fields: &Parameters) -> Result<BTreeMap<String, String>, HttpError> {
     for (name, example) in [("retention", "12h or 30d"), ("size", "500MiB or 10GiB")] {
         let has_unit = |value: &str| value.ends_with(char::is_alphabetic);
-        if fields.said(name).is_some_and(|value| value != "-1" && !has_unit(value)) {
+        if fields.non_empty(name).is_some_and(|value| value != "-1" && !has_unit(value)) {
             let why = format!("needs a unit, as in {example}; -1 means no limit");
-            return Err(Refusal::invalid(name, why));
+            return Err(HttpError::invalid(name, why));
         }
     }
-    let setting = |(name, key): (&str, &str)| Some((key.to_owned(), fields.said(name)?.to_owned()));
+    let setting =
+        |(name, key): (&str, &str)| Some((key.to_owned(), fields.non_empty(name)?.to_owned()));
     Ok(FIELDS.into_iter().filter_map(setting).collect())
 }
 
@@ -86,14 +87,14 @@ impl<'a> Plan<'a> {
         caller: &'a Caller,
         topic: &'a str,
         fields: &Parameters,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, HttpError> {
         let set = settings(fields)?;
         let name = topic.to_owned();
         let request =
             v1::TopicServiceUpdateRequest { name, set: set.clone(), ..Default::default() };
         let update = web.service.begin_topic_update(&caller.principal, request).await?;
         if set.is_empty() {
-            return Err(Refusal::invalid("retention", "enter a time or a size"));
+            return Err(HttpError::invalid("retention", "enter a time or a size"));
         }
         let UpdatePlan { current, planned, deletion } = update.plan().await?;
         let current = current.map(|it| topic_config::complete(&it.config)).unwrap_or_default();
@@ -156,7 +157,7 @@ impl<'a> Plan<'a> {
 
 pub(super) async fn preview(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
 ) -> Shown {
@@ -167,18 +168,18 @@ pub(super) async fn preview(
 
 pub(super) async fn change(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["retention", "size", "policy", CONFIRMED])?;
     let plan = Plan::new(&web, &caller, &topic, &fields).await?;
     // The preview may have been skipped, or have been harmless when it was shown.
-    if plan.deletion.is_destructive() && fields.said(CONFIRMED) != Some(plan.effect()) {
+    if plan.deletion.is_destructive() && fields.non_empty(CONFIRMED) != Some(plan.effect()) {
         return Ok(plan.page(&web).into_response());
     }
     plan.update.apply().await?;
-    Ok(go_to(&format!("/topics/{}#configuration", escaped(&topic))))
+    Ok(redirect(&format!("/topics/{}#configuration", escaped(&topic))))
 }

@@ -134,8 +134,8 @@ impl Term {
         let whole = (text.parse::<i128>().ok(), self.text.parse::<i128>().ok());
         let numbers = (found.as_f64(), self.text.parse::<f64>().ok());
         let order = match (whole, numbers) {
-            ((Some(found), Some(asked)), (Some(_), _)) => Some(found.cmp(&asked)),
-            (_, (Some(found), Some(asked))) => found.partial_cmp(&asked),
+            ((Some(found), Some(wanted)), (Some(_), _)) => Some(found.cmp(&wanted)),
+            (_, (Some(found), Some(wanted))) => found.partial_cmp(&wanted),
             _ => Some(text.as_str().cmp(&self.text)),
         };
         match self.relation {
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_json_are_compared_as_what_they_are() {
+    fn json_fields_are_compared_by_type() {
         let value = r#"{"total": 120.5, "at": "2026-12-24T10:00", "paid": true, "items": [{"name": "Green tea"}]}"#;
         let record = v1::FetchedRecord { value: Some(value.into()), ..Default::default() };
         let finds = |text: &str| Search::read(text).matches(&record);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn all_terms_must_hold_wherever_they_look() {
+    fn record_must_match_all_terms() {
         let header = v1::Header { key: "ce_type".into(), value: Some("order.placed".into()) };
         let record = v1::FetchedRecord {
             key: Some(Bytes::from_static(b"customer-7")),

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_can_neither_leave_its_url_nor_act_in_a_shell() {
+    fn names_are_escaped_for_urls_and_shells() {
         assert_eq!(escaped("a/b?c=1&<d>#é"), "a%2Fb%3Fc%3D1%26%3Cd%3E%23%C3%A9");
         assert_eq!(
             [word("orders"), word(""), word("$(id) it's")],

@@ -18,9 +18,9 @@ use super::{Shown, dead_letters, event, field, groups, head, retention, table};
 use crate::service::{
     Cursor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of, topic_config,
 };
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 use crate::web::{Web, places};
 
 const EVENTS_A_PAGE: usize = 50;
@@ -50,7 +50,7 @@ const CONTENTS: [(&str, &str); 4] = [
 ];
 
 /// The page's query parameters.
-struct Asked {
+struct TopicQuery {
     view: String,
     at: String,
     partition: Option<u32>,
@@ -61,16 +61,16 @@ struct Asked {
     returned: String,
 }
 
-impl Asked {
-    fn read(query: &str) -> Result<Self, Refusal> {
+impl TopicQuery {
+    fn read(query: &str) -> Result<Self, HttpError> {
         let known = ["view", "at", "partition", "search", "next", "returned"];
         let given = Parameters::read(query.as_bytes(), &known)?;
-        let text = |name: &str| given.said(name).unwrap_or_default().to_owned();
-        let view = given.said("view").unwrap_or("newest").to_owned();
+        let text = |name: &str| given.non_empty(name).unwrap_or_default().to_owned();
+        let view = given.non_empty("view").unwrap_or("newest").to_owned();
         if !VIEWS.iter().any(|(known, _)| *known == view) {
-            return Err(Refusal::invalid("view", "must be newest, oldest, offset or time"));
+            return Err(HttpError::invalid("view", "must be newest, oldest, offset or time"));
         }
-        let next = given.said("next").map(str::to_owned);
+        let next = given.non_empty("next").map(str::to_owned);
         Ok(Self {
             view,
             at: text("at"),
@@ -91,10 +91,10 @@ impl Asked {
         if self.view == "newest" { Way::Back } else { Way::Onwards }
     }
 
-    async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, Refusal> {
+    async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, HttpError> {
         if let Some(next) = &self.next {
             let cursor = places::cursor(topic, next);
-            return cursor.ok_or_else(|| Refusal::invalid("next", "is not a valid cursor"));
+            return cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"));
         }
         let position = match self.view.as_str() {
             "newest" => places::end(),
@@ -102,13 +102,13 @@ impl Asked {
             "offset" => {
                 let offset = self.at.parse().ok().filter(|offset| *offset >= 0);
                 places::offset(offset.ok_or_else(|| {
-                    Refusal::invalid("at", "must be an offset (a non-negative integer)")
+                    HttpError::invalid("at", "must be an offset (a non-negative integer)")
                 })?)
             }
             _ => {
                 let text = self.at.trim_start_matches('@');
                 let time_ms = places::time(text, web.service.clock.wall_ms());
-                places::at_time(time_ms.map_err(|why| Refusal::invalid("at", why))?)
+                places::at_time(time_ms.map_err(|why| HttpError::invalid("at", why))?)
             }
         };
         Ok(web.service.cursor(&caller.principal, topic, self.partition, position).await?)
@@ -128,22 +128,22 @@ impl Asked {
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
-    Named(topic): Named<String>,
+    PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
 ) -> Shown {
     let view = web.service.topic_for(&caller.principal, &topic)?;
-    let asked = Asked::read(request.uri().query().unwrap_or_default())?;
+    let wanted = TopicQuery::read(request.uri().query().unwrap_or_default())?;
     let described = web.service.get_topic(&caller.principal, &topic).await?;
     let (readers, events) = futures::join!(readers(&web, &caller, &topic), async {
-        if asked.needs_unavailable(&described.partitions) {
+        if wanted.needs_unavailable(&described.partitions) {
             // Reading would fail the whole page, which is where the user finds out why.
             return Ok(html! {
-                (filter(&topic, &asked, described.partitions.len()))
+                (filter(&topic, &wanted, described.partitions.len()))
                 p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }
             });
         }
-        match events(&web, &caller, &topic, &asked, described.partitions.len()).await {
+        match events(&web, &caller, &topic, &wanted, described.partitions.len()).await {
             // Permission to see a topic does not include its events.
             Err(denial) if denial.status() == StatusCode::FORBIDDEN => {
                 Ok(html! { p.notice { (denial.detail) } })
@@ -156,7 +156,7 @@ pub(super) async fn show(
         h1 { (topic) }
         (facts(&described))
         @if dead_letters::is_topic(&topic) {
-            @if let Some(report) = dead_letters::report(&asked.returned) { (report) }
+            @if let Some(report) = dead_letters::report(&wanted.returned) { (report) }
             p { "This topic holds events that a service failed to process. " strong { "Requeue" } " delivers an event to its group again." }
             @if !web.is_read_only() { (dead_letters::button_for_all(&topic)) }
         }
@@ -199,11 +199,11 @@ async fn events(
     web: &Web,
     caller: &Caller,
     topic: &str,
-    asked: &Asked,
+    wanted: &TopicQuery,
     partitions: usize,
-) -> Result<Markup, Refusal> {
-    let cursor = asked.cursor(web, caller, topic).await?;
-    let search = Search::read(&asked.search);
+) -> Result<Markup, HttpError> {
+    let cursor = wanted.cursor(web, caller, topic).await?;
+    let search = Search::read(&wanted.search);
     let bounds = PageBounds {
         records_max: EVENTS_A_PAGE,
         step: if search.is_empty() { BROWSE_STEP } else { SEARCH_STEP },
@@ -212,12 +212,12 @@ async fn events(
     };
     let page = web
         .service
-        .page(&caller.principal, &cursor, asked.way(), bounds, &|record| search.matches(record))
+        .page(&caller.principal, &cursor, wanted.way(), bounds, &|record| search.matches(record))
         .await?;
     let rows = Rows { topic, may_change: !web.is_read_only() };
     Ok(html! {
-        (filter(topic, asked, partitions))
-        div.live hidden data-live={ "/topics/" (escaped(topic)) "/live" } data-partition=[asked.partition] {
+        (filter(topic, wanted, partitions))
+        div.live hidden data-live={ "/topics/" (escaped(topic)) "/live" } data-partition=[wanted.partition] {
             button type="button" { "Show new events live" }
             span role="status" {}
         }
@@ -234,8 +234,8 @@ async fn events(
         @if page.records.is_empty() && search.is_empty() { p.none { "There are no events here." } }
         @if !page.is_over {
             nav.pages aria-label="More events" {
-                a rel="next" href=(asked.link(topic, &page.cursor)) {
-                    @match (asked.way(), search.is_empty()) {
+                a rel="next" href=(wanted.link(topic, &page.cursor)) {
+                    @match (wanted.way(), search.is_empty()) {
                         (Way::Back, true) => "Older events",
                         (Way::Onwards, true) => "Newer events",
                         (Way::Back, false) => "Search further back",
@@ -247,27 +247,27 @@ async fn events(
     })
 }
 
-fn filter(topic: &str, asked: &Asked, partitions: usize) -> Markup {
+fn filter(topic: &str, wanted: &TopicQuery, partitions: usize) -> Markup {
     html! {
         form.filter method="get" action={ "/topics/" (escaped(topic)) "#events" } role="search" {
             label { "Show" select name="view" {
-                @for (name, words) in VIEWS { option value=(name) selected[name == asked.view] { (words) } }
+                @for (name, words) in VIEWS { option value=(name) selected[name == wanted.view] { (words) } }
             } }
             (field("Offset or time", html! {
-                input name="at" value=(asked.at) placeholder="2026-01-31 12:00, or -15m" autocomplete="off";
+                input name="at" value=(wanted.at) placeholder="2026-01-31 12:00, or -15m" autocomplete="off";
             }, ""))
             @if partitions > 1 {
                 label { "Partition" select name="partition" {
                     option value="" { "all" }
                     @for partition in 0..partitions.min(1_000) {
-                        @let is_asked = asked.partition.is_some_and(|it| it as usize == partition);
+                        @let is_asked = wanted.partition.is_some_and(|it| it as usize == partition);
                         option value=(partition) selected[is_asked] { (partition) }
                     }
                 } }
             }
             label.wide {
                 "Search"
-                input type="search" name="search" value=(asked.search) spellcheck="false"
+                input type="search" name="search" value=(wanted.search) spellcheck="false"
                     placeholder="refund key=customer-7 json.total>100 header.ce_type=order.placed.v1";
             }
             button { "Show" }
@@ -296,7 +296,7 @@ fn found(from: &Cursor, page: &Page) -> Markup {
     }
 }
 
-async fn readers(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, Refusal> {
+async fn readers(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, HttpError> {
     let Gathered { found: groups, silent } =
         web.service.group_reports_of_topic(&caller.principal, topic).await?;
     Ok(html! {

@@ -10,13 +10,13 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::text::{escaped, number, partial_sum, size};
-use super::{Shown, command, field, go_to, pages, retention, table};
+use super::{Shown, command, field, pages, redirect, retention, table};
 use crate::service::{NewTopic, TopicView, is_internal, offsets_of, replication_factor};
 use crate::sorting::sort_by_key;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 const TOPICS_A_PAGE: usize = 100;
 
@@ -30,7 +30,7 @@ pub(super) struct Sum {
     events: i64,
     bytes: u64,
     /// Partitions whose leaders did not respond.
-    unheard: usize,
+    unavailable: usize,
 }
 
 impl Sum {
@@ -40,25 +40,25 @@ impl Sum {
                 self.events += offsets.end - offsets.start;
                 self.bytes += partition.size_bytes;
             }
-            None => self.unheard += 1,
+            None => self.unavailable += 1,
         }
     }
 
     pub(super) fn events(self) -> String {
-        partial_sum(self.events, self.unheard, number)
+        partial_sum(self.events, self.unavailable, number)
     }
 
     pub(super) fn size(self) -> String {
-        partial_sum(self.bytes, self.unheard, size)
+        partial_sum(self.bytes, self.unavailable, size)
     }
 }
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "internal"])?;
-    let wanted = parameters.said("q").unwrap_or_default().to_lowercase();
-    let with_internal = parameters.said("internal").is_some();
-    let sort = parameters.said("sort").unwrap_or("name");
+    let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();
+    let with_internal = parameters.non_empty("internal").is_some();
+    let sort = parameters.non_empty("sort").unwrap_or("name");
     let cluster = web.service.current_cluster(&caller.principal)?;
     let mut topics: Vec<Arc<TopicView>> = cluster
         .topics()
@@ -142,7 +142,7 @@ fn rows(
                         td.number { (number(topic.partitions.len())) }
                         td.number {
                             (sum.events())
-                            @if sum.unheard > 0 { " " span.bad { "(" (sum.unheard) " without leader)" } }
+                            @if sum.unavailable > 0 { " " span.bad { "(" (sum.unavailable) " without leader)" } }
                         }
                         td.number { (sum.size()) }
                         td.number { (replication_factor(topic)) }
@@ -187,16 +187,16 @@ pub(super) async fn create(
     State(web): State<Arc<Web>>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["name", "partitions", "policy", "retention"])?;
-    let name = fields.said("name").unwrap_or_default().to_owned();
+    let name = fields.non_empty("name").unwrap_or_default().to_owned();
     let creation = web.service.begin_topic_creation(&caller.principal, &name).await?;
     let mut config = retention::settings(&fields)?;
     // The form always sends a policy; the default is not stored.
     config.retain(|_, value| value != "delete");
     let partitions = fields.number("partitions")?.unwrap_or(0);
     creation.create(NewTopic { partitions, config, ..NewTopic::default() }).await?;
-    Ok(go_to(&format!("/topics/{}", escaped(&name))))
+    Ok(redirect(&format!("/topics/{}", escaped(&name))))
 }

@@ -12,14 +12,14 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::text::{escaped, moment, word};
-use super::{Shown, command, field, go_to, head, table};
+use super::{Shown, command, field, head, redirect, table};
 use crate::access::rights;
 use crate::quantity::Quantity;
 use crate::service::quota_in_words;
 use crate::web::Web;
-use crate::web::caller::{Caller, Named};
+use crate::web::caller::{Caller, PathParams};
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 /// The fields of this page's forms.
 const FIELDS: [&str; 7] = ["do", "word", "kind", "name", "key", "expires", "password"];
@@ -52,13 +52,13 @@ pub(super) fn right_fields() -> Markup {
 }
 
 /// Parses the permission in a form. Returns `None` if no topic or group name was entered.
-pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, Refusal> {
-    let name = fields.said("name").unwrap_or_default().to_owned();
-    let said = |field: &str| fields.said(field).unwrap_or_default().to_owned();
+pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, HttpError> {
+    let name = fields.non_empty("name").unwrap_or_default().to_owned();
+    let said = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
     let kind = KINDS.iter().find(|(kind, _)| *kind == said("kind")).map(|(_, kind)| *kind);
     let word = WORDS.iter().find(|(word, _)| *word == said("word")).map(|(_, word)| *word);
     let (Some(word), Some(kind)) = (word, kind) else {
-        return Err(Refusal::invalid(
+        return Err(HttpError::invalid(
             "right",
             "needs an action (publish, consume, see, admin) and a resource (topic, group, cluster)",
         ));
@@ -69,12 +69,12 @@ pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, Refusal
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
-    Named(name): Named<String>,
+    PathParams(name): PathParams<String>,
     caller: Caller,
 ) -> Shown {
     let (user, quota) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
         let detail = format!("there is no user '{name}'");
-        Refusal::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
+        HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
     })?;
     let may_change = !web.is_read_only();
     let main = html! {
@@ -179,57 +179,57 @@ fn keys(user: &v1::User, may_change: bool) -> Markup {
 /// Performs the action that the form's `do` field selects.
 pub(super) async fn change(
     State(web): State<Arc<Web>>,
-    Named(name): Named<String>,
+    PathParams(name): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &FIELDS)?;
     let (service, principal) = (&web.service, &caller.principal);
-    match fields.said("do").unwrap_or_default() {
+    match fields.non_empty("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
             let right = right_of(&fields)?;
             let right =
-                right.ok_or_else(|| Refusal::invalid("name", "must specify a topic or group"))?;
+                right.ok_or_else(|| HttpError::invalid("name", "must specify a topic or group"))?;
             service.change_right(principal, &name, &right, verb == "take").await?;
             if matches!(service.user(principal, &name), Ok(None)) {
                 // The user existed only through that permission.
-                return Ok(go_to("/users"));
+                return Ok(redirect("/users"));
             }
         }
         "new-key" => {
-            let lifetime = fields.said("expires").map(lifetime).transpose()?;
+            let lifetime = fields.non_empty("expires").map(lifetime).transpose()?;
             let made = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
             return Ok(new_key(&web, &name, &made.key));
         }
         "revoke" => {
-            let id = fields.said("key").unwrap_or_default();
+            let id = fields.non_empty("key").unwrap_or_default();
             service.revoke_key(principal, &name, id).await?;
         }
         "password" => {
             let password = fields.text("password").unwrap_or_default().to_owned();
             if password.is_empty() {
-                return Err(Refusal::invalid("password", "is missing"));
+                return Err(HttpError::invalid("password", "is missing"));
             }
             let user = v1::PutUserRequest { name: name.clone(), password, ..Default::default() };
             service.put_user(principal, user).await?;
         }
         "remove" => {
             service.remove_user(principal, &name).await?;
-            return Ok(go_to("/users"));
+            return Ok(redirect("/users"));
         }
-        _ => return Err(Refusal::invalid("do", "is not a known action")),
+        _ => return Err(HttpError::invalid("do", "is not a known action")),
     }
-    Ok(go_to(&path(&name)))
+    Ok(redirect(&path(&name)))
 }
 
-fn lifetime(text: &str) -> Result<i64, Refusal> {
+fn lifetime(text: &str) -> Result<i64, HttpError> {
     // A bare number would mean milliseconds, which is never intended here.
     let has_unit = text.ends_with(|letter: char| letter.is_ascii_alphabetic());
     let ms = Quantity::Duration.read(text).filter(|ms| has_unit && *ms > 0);
     ms.and_then(|ms| i64::try_from(ms).ok()).ok_or_else(|| {
-        Refusal::invalid("expires", "must be a duration with a unit, for example 90d")
+        HttpError::invalid("expires", "must be a duration with a unit, for example 90d")
     })
 }
 

@@ -8,12 +8,12 @@ use highwater_proto::v1::{self, AuthState};
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::{Shown, command, field, go_to, head, table, user};
+use super::{Shown, command, field, head, redirect, table, user};
 use crate::access::rights;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::Refusal;
+use crate::web::refusal::HttpError;
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
     let users = web.service.users(&caller.principal)?;
@@ -72,11 +72,11 @@ pub(super) async fn add(
     State(web): State<Arc<Web>>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     web.may_change()?;
     let body = web.read(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["user", "password", "word", "kind", "name"])?;
-    let name = fields.said("user").unwrap_or_default().to_owned();
+    let name = fields.non_empty("user").unwrap_or_default().to_owned();
     let right = user::right_of(&fields)?;
     let password = fields.text("password").unwrap_or_default().to_owned();
     let request = v1::PutUserRequest {
@@ -86,7 +86,7 @@ pub(super) async fn add(
         is_new: true,
     };
     web.service.put_user(&caller.principal, request).await?;
-    Ok(go_to(&user::path(&name)))
+    Ok(redirect(&user::path(&name)))
 }
 
 /// Describes the credentials with which a user can authenticate.

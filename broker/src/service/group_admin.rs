@@ -37,7 +37,7 @@ impl Service {
     }
 
     /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster shows them
-    /// all. The other lists do not, because their callers go on to read each group.
+    /// all. The other lists do not, because their callers then read each group.
     pub(crate) async fn list_kafka_groups(
         &self,
         principal: &Principal,

@@ -155,7 +155,7 @@ impl Service {
     }
 }
 
-/// The principal of a user who has proven the password that is stored in `access`.
+/// Returns the principal of a user whose password matched the one stored in `access`.
 fn password_principal(access: &Access, user: &str) -> Principal {
     principal_of(user, access.users.get(user).and_then(|it| it.scram.last()))
 }

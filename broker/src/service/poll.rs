@@ -98,8 +98,8 @@ struct Poll {
 
 impl Service {
     /// Reads the partitions in order, and waits for more data if there is too little. An error in
-    /// any partition ends the wait, and so does a preferred replica. `can_reach` tells whether the
-    /// client has an address of a node. The response is cut to the principal's quota.
+    /// any partition ends the wait, and so does a preferred replica. `can_reach` returns whether
+    /// the client has an address of a node. The response is cut to the principal's quota.
     pub(crate) async fn poll(
         &self,
         principal: &Principal,
@@ -164,7 +164,7 @@ impl Service {
         let mut poll = self.read_all(poll).await;
         let left = deadline.saturating_sub(self.clock.monotonic());
         if !poll.has_enough(bytes_min) && !left.is_zero() {
-            // A timeout is no error: the response holds what has arrived.
+            // A timeout is not an error: the response holds what has arrived.
             _ = tokio::time::timeout(left, poll.wait_for(bytes_min)).await;
             poll = self.read_all(poll).await;
         }

@@ -106,10 +106,10 @@ impl Deed {
         principal: &Principal,
         operation: Operation,
         resource: Resource<'_>,
-        refusal: Option<&BrokerError>,
+        denial: Option<&BrokerError>,
     ) -> Self {
         Self {
-            category: match (refusal, principal.proof()) {
+            category: match (denial, principal.proof()) {
                 (None, _) => Category::Administration,
                 (Some(_), Proof::Nothing) => Category::Unauthenticated,
                 (Some(_), _) => Category::Denial,
@@ -127,9 +127,9 @@ impl Deed {
             call: principal.call(),
             operation: operation.name(),
             on: cut(resource.to_string()),
-            allowed: refusal.is_none(),
+            allowed: denial.is_none(),
             filtered: false,
-            why: cut(refusal.map(ToString::to_string).unwrap_or_default()),
+            why: cut(denial.map(ToString::to_string).unwrap_or_default()),
             change: String::new(),
         }
     }

@@ -173,7 +173,7 @@ impl Service {
         if assignor.is_some_and(|assignor| !ASSIGNORS.contains(&assignor.as_str())) {
             return Err(HeartbeatError::UnsupportedAssignor);
         }
-        let told = self.groups.poll(member, self.topic_filter(principal)).await;
-        told.map_err(HeartbeatError::Member)
+        let response = self.groups.poll(member, self.topic_filter(principal)).await;
+        response.map_err(HeartbeatError::Member)
     }
 }

@@ -32,7 +32,7 @@ impl Orders {
         Self { events: client.producer("orders").source("/shop/orders").build() }
     }
 
-    /// Takes an order: when this returns, the event outlives any one broker.
+    /// Places an order. When this returns, the event is durable.
     async fn place(&self, order_id: &str, amount_cents: u64) -> Result<(), SendError> {
         let placed = OrderPlaced { order_id: order_id.to_owned(), amount_cents };
         self.events.publish(&placed).await?.await?;
@@ -56,9 +56,9 @@ async fn start_payments(client: &Client) -> Result<Worker, WorkerError> {
 
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<Outcome, SendError> {
     if order.amount_cents == 0 {
-        return Ok(Outcome::DeadLetter("an order that costs nothing".into()));
+        return Ok(Outcome::DeadLetter("the amount is zero".into()));
     }
-    // Here the card is charged.
+    // Charge the card here.
     let event = PaymentSucceeded { order_id: order.order_id };
     context.state.events.publish(&event).await?.await?;
     Ok(Outcome::Done)
@@ -82,34 +82,34 @@ async fn create_topics(client: &Client) -> Result<(), AdminError> {
     Ok(())
 }
 
-/// Completes when the process is asked to end: by Ctrl-C, or as Docker, Kubernetes and systemd do it.
+/// Completes on Ctrl-C, or on the SIGTERM that Docker, Kubernetes and systemd send.
 async fn stopped() {
-    let mut terminate = signal(SignalKind::terminate()).expect("signals can be heard");
+    let mut terminate = signal(SignalKind::terminate()).expect("the SIGTERM handler installs");
     tokio::select! {
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }
 }
 
-/// `shop payments` charges for orders until it is stopped; `shop order ID CENTS` takes one.
+/// `shop payments` charges for orders until it is stopped; `shop order ID CENTS` places one.
 async fn run(client: &Client, arguments: &[String]) -> Result<(), Box<dyn Error>> {
     create_topics(client).await?;
     match arguments {
-        [what] if what == "payments" => {
+        [command] if command == "payments" => {
             let worker = start_payments(client).await?;
             worker.run_until(stopped(), Duration::from_secs(20)).await?;
         }
-        [what, order_id, amount_cents] if what == "order" => {
+        [command, order_id, amount_cents] if command == "order" => {
             Orders::new(client).place(order_id, amount_cents.parse()?).await?;
         }
-        _ => return Err("say 'payments', or 'order ID CENTS'".into()),
+        _ => return Err("usage: shop payments | shop order ID CENTS".into()),
     }
     Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // Brokers are where HIGHWATER_SERVERS says, for example h1:7420,h2:7420, or on this machine.
+    // Connects to HIGHWATER_SERVERS, such as h1:7420,h2:7420, or by default to this machine.
     let client = Client::from_env().await?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     run(&client, &arguments).await
@@ -166,7 +166,7 @@ mod tests {
     type Test = Result<(), Box<dyn Error>>;
 
     #[tokio::test]
-    async fn an_order_is_told_to_the_others() -> Test {
+    async fn placing_an_order_publishes_an_event() -> Test {
         let broker = Broker::start().await;
         let client = broker.client().await;
         create_topics(&client).await?;
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_is_paid_once_although_it_is_told_twice() -> Test {
+    async fn duplicate_order_is_paid_once() -> Test {
         let broker = Broker::start().await;
         let client = broker.client().await;
         create_topics(&client).await?;
@@ -191,13 +191,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_makes_no_sense_is_set_aside() -> Test {
+    async fn invalid_order_is_dead_lettered() -> Test {
         let broker = Broker::start().await;
         let client = broker.client().await;
         create_topics(&client).await?;
         let worker = start_payments(&client).await?;
         Orders::new(&client).place("o-1", 0).await?;
-        until("it is set aside", async || worker.stats().dead_lettered == 1).await;
+        until("it is dead-lettered", async || worker.stats().dead_lettered == 1).await;
         worker.shutdown(Duration::from_secs(5)).await?;
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod ask;
 mod derive;
+mod guide;
 mod readme;
 mod testing;
 mod traces;

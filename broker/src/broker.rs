@@ -1,6 +1,5 @@
-//! The broker as one value: sockets, node, servers, and the order in which they start and stop.
-//!
-//! Owns: what belongs to one broker and to nobody else. Never: globals; the runtime is the caller's.
+//! [`Broker`] owns a node, its sockets and its servers, and starts and stops them in order. It runs
+//! on the caller's runtime and uses no globals.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,12 +26,12 @@ use crate::service::{FaultHook, Provider, Service};
 use crate::traces::Traces;
 use crate::{http, kafka, web};
 
-/// How often the node is asked whether it serves: often at first, for it may be about to, then rarely, for it costs something where
-/// there are many partitions.
+/// The first readiness polling interval. It backs off, because a check is costly with many
+/// partitions.
 const READY_CHECK_FIRST: Duration = Duration::from_millis(2);
 const READY_CHECK_MAX: Duration = Duration::from_millis(100);
 
-/// How long connections may take to end once everything on them has.
+/// How long shutdown waits for connections and tasks to finish.
 const CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// What a broker runs on; tests replace parts of it.
@@ -44,9 +43,10 @@ pub struct BrokerOptions {
     pub clock: Arc<dyn Clock>,
     /// Seeds every random choice.
     pub seed: u64,
-    /// The highest feature level that the node says it understands; another than [`FEATURE_LEVEL`] makes it pass for another version.
+    /// The highest feature level that the node advertises. Tests change it to imitate another
+    /// version.
     pub feature_level: u32,
-    /// Refuses clients' calls; `None`: none is refused.
+    /// A hook that injects failures into client calls.
     pub screen: Option<FaultHook>,
 }
 
@@ -62,8 +62,8 @@ impl Default for BrokerOptions {
     }
 }
 
-/// A running broker: one node of a cluster. Ends with [`Broker::stop`]; one that is dropped instead stops serving, but hands
-/// nothing over.
+/// A running broker: one node of a cluster. Shut it down with [`Broker::stop`]. Dropping it stops
+/// serving without transferring leaderships.
 pub struct Broker {
     node: Node,
     service: Arc<Service>,
@@ -83,7 +83,8 @@ impl std::fmt::Debug for Broker {
     }
 }
 
-/// Sockets, bound before anything else: a port in use is found out before any file is touched.
+/// The listening sockets. They are bound first, so a port conflict is found before any file is
+/// touched.
 struct Sockets {
     clients: Vec<(String, TcpListener)>,
     kafka: Vec<(String, TcpListener)>,
@@ -91,7 +92,7 @@ struct Sockets {
     internal: TcpListener,
 }
 
-/// Opens the administrators' socket. The directory's lock is held, so that a file which is there is a stale one.
+/// Binds the admin socket. The data directory is locked, so an existing socket file is stale.
 fn bind_admin_socket(config: &Config) -> io::Result<UnixListener> {
     let path = config.admin_socket();
     match std::fs::remove_file(&path) {
@@ -99,7 +100,7 @@ fn bind_admin_socket(config: &Config) -> io::Result<UnixListener> {
         _ => {}
     }
     let path = SocketPath::new(&path)?;
-    // Nobody may come in between its making and its mode.
+    // Use the umask, because a later `chmod` would leave a window in which others could connect.
     let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o177));
     let socket = UnixListener::bind(path.as_path());
     rustix::process::umask(before);
@@ -107,18 +108,19 @@ fn bind_admin_socket(config: &Config) -> io::Result<UnixListener> {
 }
 
 impl Broker {
-    /// Starts a node on the caller's runtime. It serves at once; what needs the cluster answers NOT_READY until there is one.
+    /// Starts a node on the caller's runtime. It accepts requests immediately; those that need the
+    /// cluster fail with `NOT_READY` until it has formed.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         Self::start_with(config, BrokerOptions::default()).await
     }
 
-    /// The same with parts replaced.
+    /// Starts a node with custom [`BrokerOptions`].
     pub async fn start_with(config: Config, options: BrokerOptions) -> Result<Self, StartError> {
         Self::open(config, options).await
     }
 
-    /// An `async fn` is compiled where somebody waits for it: without this every program with a broker in it would compile all of the broker's
-    /// once more.
+    /// Boxes the future. An `async fn` is compiled in the crate that awaits it, so every embedding
+    /// program would otherwise recompile the broker.
     #[inline(never)]
     fn open(
         config: Config,
@@ -207,14 +209,14 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Reads the files that the configuration names, as a start would, and says what is wrong with them.
+    /// Loads and validates the files that the configuration refers to, as startup would.
     pub fn check_files(config: &Config) -> Result<(), StartError> {
         certificates(&mut config.clone())?;
         Provider::open(config).map(|_| ())
     }
 
-    /// Starts what goes on beside the doors. Here and in [`Broker::serve`] no task is written as a block: the compiler would prove for each
-    /// anew that all of the broker may move between threads.
+    /// Spawns the background tasks. Here and in [`Broker::serve`], tasks are not `async` blocks,
+    /// because the compiler would prove `Send` for the whole broker once per block.
     fn keep(
         &self,
         service: &Arc<Service>,
@@ -280,12 +282,12 @@ impl Broker {
         self.addresses.clients.get(name).copied()
     }
 
-    /// Where clients of Kafka connect; `None` if that door is shut.
+    /// The Kafka listener's address, or `None` if it is disabled.
     pub fn kafka_addr(&self) -> Option<SocketAddr> {
         self.listener_addr(&format!("{KAFKA_PREFIX}{DEFAULT_LISTENER}"))
     }
 
-    /// Where the console and the HTTP API are served; `None` if that door is shut.
+    /// The address of the console and the HTTP API, or `None` if they are disabled.
     pub fn web_addr(&self) -> Option<SocketAddr> {
         self.listener_addr(WEB_LISTENER)
     }
@@ -314,23 +316,25 @@ impl Broker {
         }
     }
 
-    /// Completes with the reason when the node met a fault it must not survive; the process should exit with 1.
+    /// Completes with the reason when the node met a fault it must not survive; the process should
+    /// exit with 1.
     pub async fn wait_fatal(&self) -> String {
         self.node.fatal_fault().await
     }
 
-    /// Ends without a word to anybody, for tests that kill a broker in their own process: end the runtime that it was started on first,
-    /// then nothing is answered any more. Blocks until its threads have ended and its directory is free.
+    /// Simulates a crash, for in-process tests. Shut down the broker's runtime first, so that it
+    /// sends no more responses. Blocks until its threads have exited and its directory is unlocked.
     pub fn abandon(&self) {
         self.node.abandon();
     }
 
-    /// Stops gracefully: not serving, leaderships handed over, appends drained, everything synced, connections closed.
+    /// Stops gracefully: not serving, leaderships handed over, appends drained, everything synced,
+    /// connections closed.
     pub async fn stop(&self) {
         self.close().await;
     }
 
-    /// Compiled here, as [`Broker::open`] is.
+    /// Boxes the future, for the same reason as [`Broker::open`].
     #[inline(never)]
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.close_here())
@@ -344,7 +348,7 @@ impl Broker {
         let serving = std::mem::take(&mut *self.serving.lock());
         for mut server in serving {
             if tokio::time::timeout(CLOSE_MAX, &mut server).await.is_err() {
-                // A client that keeps its connection busy does not keep us.
+                // A busy client must not delay shutdown.
                 server.abort();
             }
         }
@@ -367,7 +371,7 @@ async fn serve_administrators(servers: Servers, socket: UnixListener) {
     }
 }
 
-/// Goes on with something until the broker closes.
+/// Runs a future until the broker closes.
 async fn until(mut closing: watch::Receiver<bool>, what: impl Future<Output = ()>) {
     tokio::select! {
         () = what => {}
@@ -375,7 +379,7 @@ async fn until(mut closing: watch::Receiver<bool>, what: impl Future<Output = ()
     }
 }
 
-/// The certificates that the configuration names; they may say which node this is.
+/// Loads the configured certificates, and takes the node id from the internal one, if any.
 fn certificates(config: &mut Config) -> Result<Certificates, StartError> {
     let tls = Certificates::load(config)?;
     if let Some(nodes) = &tls.nodes {
@@ -384,7 +388,7 @@ fn certificates(config: &mut Config) -> Result<Certificates, StartError> {
     Ok(tls)
 }
 
-/// The id of this node as its certificate says it, which is the only one that other nodes will believe.
+/// Returns the node id in the certificate, which is the only id that peers accept.
 fn certified_id(config: &Config, tls: &NodeTls) -> Result<NodeId, StartError> {
     match config.node.id {
         Some(id) if id != tls.node() => Err(StartError::Config {
@@ -398,7 +402,7 @@ fn certified_id(config: &Config, tls: &NodeTls) -> Result<NodeId, StartError> {
     }
 }
 
-/// Passes on whether the node serves: to health checks, and to whoever waits.
+/// Publishes the node's readiness to health checks and to [`Broker::wait_ready`].
 async fn watch_ready(
     node: Node,
     servers: Servers,
@@ -419,7 +423,7 @@ async fn watch_ready(
     }
 }
 
-/// A door that may stay shut.
+/// A listener that is skipped if its default port is in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Door {
     Kafka,
@@ -427,7 +431,8 @@ enum Door {
 }
 
 impl Sockets {
-    /// The one for health and metrics comes by itself: it serves before the others.
+    /// Binds all sockets. The health and metrics socket is returned separately, because it serves
+    /// first.
     async fn bind(config: &Config) -> Result<(Self, TcpListener), StartError> {
         let mut clients = Vec::new();
         for (name, address, ..) in config.client_listeners() {
@@ -442,7 +447,7 @@ impl Sockets {
         let http = bind("listen.http", "--http-listen", &config.listen.http).await?;
         let doors = config.kafka_listeners().into_iter().map(|it| (Door::Kafka, it));
         let doors = doors.chain(config.web_listener().map(|it| (Door::Web, it)));
-        // What was asked for is bound first: the default port of the other one may be among it.
+        // Bind explicitly configured addresses first: one may be another listener's default.
         let (last, first): (Vec<_>, Vec<_>) =
             doors.partition(|(_, (.., key))| config.may_stay_shut(key));
         let (mut kafka, mut web) = (Vec::new(), None);
@@ -456,7 +461,7 @@ impl Sockets {
             match bind(bound_by, flag, &address).await {
                 Ok(socket) if door == Door::Web => web = Some(socket),
                 Ok(socket) => kafka.push((name, socket)),
-                // A second node on a laptop, or Kafka itself.
+                // A second local node, or Kafka itself, may hold the default port.
                 Err(why) if config.may_stay_shut(&key) => tracing::warn!(%why, "{missing}"),
                 Err(error) => return Err(error),
             }
@@ -477,7 +482,7 @@ impl Sockets {
     }
 }
 
-/// Binds an address; what goes wrong names the key, the address and the flag that mends it.
+/// Binds an address. The error includes the key, the address and the flag that changes it.
 async fn bind(key: &'static str, flag: &str, address: &str) -> Result<TcpListener, StartError> {
     TcpListener::bind(address).await.map_err(|error| {
         let why = match error.kind() {

@@ -1,7 +1,7 @@
-//! The broker's configuration: one typed value, put together from defaults, a file, the environment and flags.
+//! The broker's configuration, merged from defaults, a file, the environment and flags.
 //!
-//! Owns: every key, its default and bounds, where each value came from, and the checks between keys. Never: sockets or
-//! directories; a configuration that passes may still meet a port in use.
+//! It validates values and records their origins. It binds no sockets, so a valid configuration can
+//! still fail on a port in use.
 
 mod addresses;
 mod keys;
@@ -36,15 +36,15 @@ pub use web::WebSection;
 /// Name of the client listener that always exists.
 pub const DEFAULT_LISTENER: &str = "default";
 
-/// What stands before the names of listeners on which Kafka's protocol is spoken, wherever listeners of all kinds are told apart by name.
+/// The prefix that distinguishes the names of Kafka listeners from those of gRPC listeners.
 pub(crate) const KAFKA_PREFIX: &str = "kafka:";
-/// Where Kafka's clients look for a broker.
+/// The default address of the Kafka listener.
 const KAFKA_ADDRESS: &str = "127.0.0.1:9092";
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody set it.
+    /// The built-in default.
     Default,
     /// The configuration file.
     File(PathBuf),
@@ -65,7 +65,8 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A configuration that cannot be used. Every message names the key, the place and the mend; the process exits with 2.
+/// An invalid configuration. Messages give the key, its origin and the fix. The process exits with
+/// 2.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -79,7 +80,7 @@ pub enum ConfigError {
         /// The known key that looks most like it.
         nearest: String,
     },
-    /// A value is not what its key takes.
+    /// A value is invalid for its key.
     #[error("{key} = '{}' ({place}): {why}", excerpt(.value))]
     InvalidValue {
         /// The key.
@@ -88,7 +89,7 @@ pub enum ConfigError {
         value: String,
         /// Where it was written.
         place: Origin,
-        /// What would be right.
+        /// What the key accepts.
         why: String,
     },
     /// A file cannot be read.
@@ -96,9 +97,9 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Who asked for it.
+        /// The setting that refers to the file.
         place: Origin,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The file is not TOML.
@@ -106,25 +107,26 @@ pub enum ConfigError {
     NotToml {
         /// The file.
         path: PathBuf,
-        /// What is wrong, with line and column, and without the line itself, which may hold a secret.
+        /// What is wrong, with line and column, and without the line itself, which may hold a
+        /// secret.
         source: Box<toml::de::Error>,
     },
-    /// A variable whose name has an underscore too few or another case, and would otherwise be a key.
+    /// An environment variable that differs from a key only in underscores or case.
     #[error(
         "the variable {variable} counts for nothing; write {meant}, with two underscores between its parts"
     )]
     MistypedVariable {
         /// Its name.
         variable: String,
-        /// The name that is read.
+        /// The correct name.
         meant: String,
     },
-    /// Values that are fine by themselves do not go together.
+    /// Values that are valid individually conflict.
     #[error("{key}: {why}")]
     Conflict {
         /// The key to change.
         key: String,
-        /// What is wrong and how to mend it.
+        /// What is wrong and how to fix it.
         why: String,
     },
 }
@@ -134,11 +136,12 @@ pub enum ConfigError {
 pub struct NodeSection {
     /// The node's id; `None`: what the data directory holds, else what the cluster assigns.
     pub id: Option<NodeId>,
-    /// The rack it stands in: replicas of a partition go to different racks where they can; empty: nobody says.
+    /// The node's rack, or empty. A partition's replicas are spread across racks where possible.
     pub rack: String,
     /// Where everything is kept.
     pub data_dir: PathBuf,
-    /// Internal addresses of the founding nodes, the same list on every node; empty: a cluster of one.
+    /// Internal addresses of the founding nodes, the same list on every node; empty: a cluster of
+    /// one.
     pub seeds: Vec<String>,
     /// Longest graceful stop, in milliseconds.
     pub shutdown_ms_max: u64,
@@ -149,11 +152,11 @@ pub struct NodeSection {
 pub struct ListenSection {
     /// Where the default client listener binds.
     pub client: String,
-    /// What it tells clients; `None`: the bound address.
+    /// The address advertised to clients; `None`: the bound address.
     pub advertise: Option<String>,
     /// Where other nodes connect.
     pub internal: String,
-    /// What other nodes are told; `None`: the bound address.
+    /// The address advertised to other nodes; `None`: the bound address.
     pub internal_advertise: Option<String>,
     /// Where health and metrics are served.
     pub http: String,
@@ -164,18 +167,19 @@ pub struct ListenSection {
 pub struct NamedListener {
     /// Where it binds.
     pub bind: String,
-    /// What it tells clients; `None`: the bound address.
+    /// The address advertised to clients; `None`: the bound address.
     pub advertise: Option<String>,
-    /// In plain text, whatever `tls.*` says.
+    /// Whether it serves plaintext regardless of `tls.*`.
     pub is_plain: bool,
 }
 
-/// `kafka.*`: the door for clients of Kafka.
+/// `kafka.*`: the Kafka listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSection {
-    /// Where it binds; `None`: it stays shut. Where the default port is taken it stays shut too, and the broker runs.
+    /// The bind address; `None` disables the listener. If the default port is in use, the broker
+    /// runs without it.
     pub listen: Option<String>,
-    /// What it tells clients; `None`: the bound address.
+    /// The address advertised to clients; `None`: the bound address.
     pub advertise: Option<String>,
     /// Further listeners, by name.
     pub listeners: BTreeMap<String, NamedListener>,
@@ -185,31 +189,32 @@ pub struct KafkaSection {
     pub first_rebalance_ms: u64,
 }
 
-/// `auth.*`: users and rights.
+/// `auth.*`: authentication and authorization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthSection {
-    /// Whether rights count from the first second of a cluster that this node founds; later that is the cluster's own state.
+    /// Whether a cluster that this node bootstraps starts with access control on. Afterwards the
+    /// cluster's metadata decides.
     pub is_initially_on: bool,
     /// Where the administrators' socket is; `None`: `admin.sock` in the data directory.
     pub socket: Option<PathBuf>,
-    /// Whether passwords and keys are taken from other machines over connections that are not encrypted.
+    /// Whether passwords and keys are accepted from other machines over plaintext connections.
     pub takes_plain_secrets: bool,
-    /// Whose tokens show who somebody is.
+    /// The identity provider whose tokens are accepted.
     pub oidc: OidcSection,
 }
 
 /// `auth.oidc.*`: an identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcSection {
-    /// Its address, as its tokens have it in `iss`; `None`: no tokens are taken.
+    /// The required `iss` claim; `None` disables tokens.
     pub issuer: Option<String>,
-    /// Whom its tokens must be for, in `aud`.
+    /// The required audience.
     pub audience: Option<String>,
     /// The claim that holds a user's name.
     pub name_claim: String,
-    /// Its public keys in a file, instead of where it publishes them.
+    /// A file with the provider's public keys, used instead of fetching them.
     pub jwks_file: Option<PathBuf>,
-    /// Authorities that its certificate must come from; `None`: the system's.
+    /// The CAs that verify the provider's certificate; `None`: the system's.
     pub ca_file: Option<PathBuf>,
 }
 
@@ -223,27 +228,29 @@ pub struct OidcOptions {
     pub token_file: Option<PathBuf>,
 }
 
-/// `tls.*`: the client listeners. Certificate and key go together; without them clients are served in plain text.
+/// `tls.*`: the client listeners. Certificate and key go together; without them clients are served
+/// in plain text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSection {
-    /// The certificate that clients are shown, with its intermediates behind it (PEM).
+    /// The server certificate, followed by its intermediates (PEM).
     pub cert_file: Option<PathBuf>,
     /// Its private key (PEM).
     pub key_file: Option<PathBuf>,
-    /// Authorities whose certificates clients must show one of (PEM); `None`: clients need none.
+    /// The CAs that verify client certificates (PEM); `None`: clients need no certificate.
     pub client_ca_file: Option<PathBuf>,
-    /// Pause between two looks at the files, those of `internal_tls` too, in milliseconds.
+    /// How often these files and those of `internal_tls` are checked for changes, in milliseconds.
     pub reload_ms: u64,
 }
 
-/// `internal_tls.*`: the internal listener and the connections to those of other nodes. All three or none.
+/// `internal_tls.*`: the internal listener and the connections to those of other nodes. All three
+/// or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InternalTlsSection {
-    /// The certificate that names this node, with its intermediates behind it (PEM).
+    /// The node's certificate, followed by its intermediates (PEM).
     pub cert_file: Option<PathBuf>,
     /// Its private key (PEM).
     pub key_file: Option<PathBuf>,
-    /// Authorities whose certificates other nodes must show one of (PEM).
+    /// The CAs that verify other nodes' certificates (PEM).
     pub ca_file: Option<PathBuf>,
 }
 
@@ -263,18 +270,19 @@ pub struct RaftSection {
 pub struct ClusterSection {
     /// Partitions whose replicas this node moves at the same time.
     pub moves_max: u32,
-    /// Pause between two looks for leaders that are not the preferred ones, in milliseconds; 0 means never.
+    /// The interval of preferred-leader balancing, in milliseconds; 0 disables it.
     pub leader_balance_ms: u64,
-    /// Whether a replica that cannot be repaired is replaced without an operator, once the others are well.
+    /// Whether a replica that cannot be repaired is replaced without an operator, once the others
+    /// are well.
     pub replace_damaged: bool,
 }
 
 /// `topics.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicsSection {
-    /// Replicas of a partition when a topic does not say; bounded by the number of nodes.
+    /// The default replication factor, capped at the number of nodes.
     pub default_replication_factor: u32,
-    /// Partitions of a topic that does not say.
+    /// The default number of partitions.
     pub default_partitions: u32,
     /// Whether writing to a topic that does not exist creates it.
     pub auto_create: bool,
@@ -291,9 +299,9 @@ pub struct GroupsSection {
     pub offsets_replication_factor: u32,
     /// How long progress is kept after the last member has gone, in milliseconds.
     pub offsets_retention_ms: u64,
-    /// How long a member that does not say otherwise counts as alive without a heartbeat, in milliseconds.
+    /// The default time that a member stays in its group without a heartbeat, in milliseconds.
     pub session_timeout_ms: u32,
-    /// How long a member that does not say otherwise may hold partitions without progress, in milliseconds.
+    /// The default time that a member may hold partitions without progress, in milliseconds.
     pub progress_timeout_ms: u32,
     /// Groups in one partition of the internal topic.
     pub groups: u32,
@@ -304,11 +312,11 @@ pub struct GroupsSection {
 /// `storage.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageSection {
-    /// Disk space kept back for what must still be written when the disk is full, in bytes; 0 means none.
+    /// Disk space reserved for essential writes on a full disk, in bytes; 0 means none.
     pub reserve_bytes: u64,
-    /// Bytes a second at which sealed segments are read again in search of rot; 0 means never.
+    /// The rate at which sealed segments are checked for corruption; 0 disables scrubbing.
     pub scrub_bytes_per_s: u64,
-    /// Disk space for files of dropped segments that wait to hold the next ones.
+    /// Disk space for deleted segment files that are kept for reuse.
     pub spare_bytes: u64,
     /// Memory for the keys of one compaction, in bytes.
     pub compaction_map_bytes: u64,
@@ -352,22 +360,23 @@ pub struct TracesSection {
 pub enum LogFormat {
     /// Pretty on a terminal, JSON otherwise.
     Auto,
-    /// For people.
+    /// Human-readable.
     Pretty,
     /// One JSON object a line.
     Json,
 }
 
-/// `log.*`: what the process says, not where events are kept.
+/// `log.*`: the process's diagnostic log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSection {
     /// How lines look.
     pub format: LogFormat,
-    /// Least level, or directives as `RUST_LOG` takes them (which wins).
+    /// The minimum level, or `RUST_LOG` directives. `RUST_LOG` itself takes precedence.
     pub level: String,
 }
 
-/// Everything that can be configured. [`Config::default`] is a node on the default ports with its data in `./data`.
+/// Everything that can be configured. [`Config::default`] is a node on the default ports with its
+/// data in `./data`.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The node and its cluster.
@@ -376,11 +385,11 @@ pub struct Config {
     pub listen: ListenSection,
     /// Further client listeners, by name.
     pub listeners: BTreeMap<String, NamedListener>,
-    /// The door for clients of Kafka.
+    /// The Kafka listeners.
     pub kafka: KafkaSection,
     /// The console and the HTTP API.
     pub web: WebSection,
-    /// Users and rights.
+    /// Authentication and authorization.
     pub auth: AuthSection,
     /// Further settings of the identity provider.
     pub oidc: OidcOptions,
@@ -390,7 +399,7 @@ pub struct Config {
     pub internal_tls: InternalTlsSection,
     /// Raft's clock.
     pub raft: RaftSection,
-    /// What goes on among the nodes.
+    /// Replica moves, leader balancing and replica replacement.
     pub cluster: ClusterSection,
     /// Topics.
     pub topics: TopicsSection,
@@ -422,7 +431,7 @@ pub struct ConfigLine {
     pub value: String,
     /// Where the value came from.
     pub origin: Origin,
-    /// What the key takes, for people.
+    /// A description of the accepted values.
     pub values: &'static str,
 }
 
@@ -442,7 +451,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Every value from where it was set last: default, then file, then environment, then flags; checked as a whole.
+    /// Loads and validates the configuration. Flags override the environment, which overrides the
+    /// file.
     pub fn load(
         flags: &Flags,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -450,7 +460,8 @@ impl Config {
         Self::load_from(flags, environment.into_iter().collect())
     }
 
-    /// [`Self::load`] without a generic argument, which would be compiled again with whatever calls it.
+    /// [`Self::load`] without a generic argument, which would be compiled again with whatever calls
+    /// it.
     fn load_from(flags: &Flags, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
         let mut config = Self::default();
         for assignment in sources::collect(flags, environment)? {
@@ -460,7 +471,8 @@ impl Config {
         Ok(config)
     }
 
-    /// For a broker inside a test or another process: every port chosen by the system, on the loopback interface.
+    /// For a broker inside a test or another process: every port chosen by the system, on the
+    /// loopback interface.
     pub fn in_process(data_dir: impl Into<PathBuf>) -> Self {
         let mut config = Self::default();
         let any_port = "127.0.0.1:0";
@@ -475,7 +487,7 @@ impl Config {
 
     fn assign(&mut self, assignment: sources::Assignment) -> Result<(), ConfigError> {
         let sources::Assignment { key, value, origin } = assignment;
-        // What is set and empty counts as not set, unless nothing is a value of the key.
+        // An empty variable counts as unset, unless the key accepts an empty value.
         let is_unset = value.is_empty() && matches!(origin, Origin::Environment(_));
         let outcome = match keys::find(&key) {
             Some(known) => (known.set)(self, &value),
@@ -494,7 +506,7 @@ impl Config {
                 Ok(())
             }
             Err(_) if is_unset => Ok(()),
-            // Whoever names the wrong file must not find its content in the log.
+            // The path may point to the wrong file, so keep its content out of the log.
             Err(_) if is_from_secret_file(&key, &origin) => {
                 let values = keys::find(&key).map_or("another value", |known| known.values);
                 let value = HELD_BY_FILE.to_owned();
@@ -508,7 +520,7 @@ impl Config {
         }
     }
 
-    /// A key's value as messages repeat it.
+    /// Formats a value for messages, hiding it if it came from a secret file.
     fn shown(&self, key: &str, value: &str) -> String {
         match self.origins.get(key).is_some_and(|origin| is_from_secret_file(key, origin)) {
             true => HELD_BY_FILE.to_owned(),
@@ -541,7 +553,8 @@ impl Config {
         lines
     }
 
-    /// The same for listeners on which Kafka's protocol is spoken; their names begin with [`KAFKA_PREFIX`].
+    /// Returns the Kafka listeners in the form of [`Config::client_listeners`], named with
+    /// [`KAFKA_PREFIX`].
     pub(crate) fn kafka_listeners(&self) -> Vec<(String, String, Option<String>, String)> {
         let default = self.kafka.listen.iter().map(|bind| {
             let name = format!("{KAFKA_PREFIX}{DEFAULT_LISTENER}");
@@ -552,11 +565,12 @@ impl Config {
             let name = format!("{KAFKA_PREFIX}{name}");
             (name, listener.bind.clone(), listener.advertise.clone(), key)
         });
-        // What was asked for is bound first: the default port may be one of those.
+        // Named listeners are bound first, because one of them may use the default port.
         named.chain(default).collect()
     }
 
-    /// Whether a door may stay shut where its port is taken: nobody has asked for that port.
+    /// Returns whether a listener may be skipped if its port is in use, because its address is only
+    /// the default.
     pub(crate) fn may_stay_shut(&self, key: &str) -> bool {
         let is_default = match key {
             "kafka.listen" => self.kafka.listen.as_deref() == Some(KAFKA_ADDRESS),
@@ -566,8 +580,8 @@ impl Config {
         is_default && !self.origins.contains_key(key)
     }
 
-    /// The client listeners in the order they are opened: name, bind address, advertised address, and the key of the
-    /// bind address.
+    /// The client listeners in the order they are opened: name, bind address, advertised address,
+    /// and the key of the bind address.
     pub fn client_listeners(&self) -> Vec<(String, String, Option<String>, String)> {
         let mut all = vec![(
             DEFAULT_LISTENER.to_owned(),
@@ -705,7 +719,7 @@ impl Config {
         all
     }
 
-    /// What the node needs of it, with the addresses that were really bound.
+    /// Builds the node's configuration with the addresses that were actually bound.
     pub fn to_node_config(&self, bound: &BoundAddresses) -> NodeConfig {
         let advertised = |configured: &Option<String>, bound: &SocketAddr| {
             configured.clone().unwrap_or_else(|| bound.to_string())
@@ -783,7 +797,7 @@ impl Config {
 /// What messages show instead of a value that a file held.
 const HELD_BY_FILE: &str = "what the file holds";
 
-/// Whether the value came out of a file that a variable named, as secrets do.
+/// Returns whether the value was read from a file through a `*_FILE` variable, as secrets are.
 fn is_from_secret_file(key: &str, origin: &Origin) -> bool {
     matches!(origin, Origin::Environment(name) if name.ends_with(sources::FILE_SUFFIX))
         && !key.ends_with("_file")

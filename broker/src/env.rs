@@ -1,7 +1,5 @@
-//! The seams to the outside: time, randomness and tasks.
-//!
-//! Owns: the only places in the broker that read a clock, draw randomness or start threads and tasks, so that the
-//! simulator can replace them and several brokers can live in one process. Never: any knowledge of what runs on them.
+//! The broker's only access to clocks, randomness, threads and tasks, so that the simulator can
+//! replace them and several brokers can share a process.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::any::Any;
@@ -16,13 +14,14 @@ use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
-/// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use [`Clock::wall_ms`].
+/// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use
+/// [`Clock::wall_ms`].
 pub trait Clock: Send + Sync + Debug {
     /// Time since an arbitrary start; never goes back.
     fn monotonic(&self) -> Duration;
     /// Milliseconds since the Unix epoch; may jump.
     fn wall_ms(&self) -> i64;
-    /// The same in nanoseconds, as exactly as the clock knows it.
+    /// Nanoseconds since the Unix epoch, at the clock's precision.
     fn wall_ns(&self) -> i64 {
         self.wall_ms().saturating_mul(1_000_000)
     }
@@ -63,7 +62,8 @@ impl Clock for SystemClock {
     }
 }
 
-/// Starts tasks on the runtime a [`crate::Broker`] was given, and knows when all of them have ended.
+/// Starts tasks on the runtime a [`crate::Broker`] was given, and knows when all of them have
+/// ended.
 #[derive(Clone, Debug)]
 pub struct Tasks {
     runtime: tokio::runtime::Handle,
@@ -87,7 +87,8 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        // What the runtime needs for a task is compiled for each type of future: boxed they are one for each output.
+        // The runtime's task code is instantiated per future type. Boxing reduces that to once per
+        // output type.
         let future: BoxFuture<'static, F::Output> = Box::pin(future);
         self.tracker.spawn_on(future, &self.runtime)
     }
@@ -101,7 +102,8 @@ impl Tasks {
         self.tracker.spawn_blocking_on(work, &self.runtime)
     }
 
-    /// The same, with one type of task whatever the work returns. The work starts at once, and goes on if the future is dropped.
+    /// Like [`Self::spawn_blocking`], with a single task type. The work starts immediately, and
+    /// continues if the future is dropped.
     pub(crate) fn run_blocking<F, T>(&self, work: F) -> BoxFuture<'static, Result<T, JoinError>>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -125,8 +127,7 @@ async fn typed<T: 'static>(task: tokio::task::JoinHandle<Erased>) -> Result<T, J
     Ok(*task.await?.downcast().expect("the task returns what its work does"))
 }
 
-/// For the tasks of HTTP/2. Nobody waits for their end: they last as long as their connection or channel, and some channels as long as the
-/// broker.
+/// Spawns HTTP/2 tasks untracked, because some last as long as the broker and would block shutdown.
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Tasks {
     fn execute(&self, future: F) {
         self.runtime.spawn(RepollOnce::new(future));
@@ -141,7 +142,7 @@ pub fn spawn_thread(
     std::thread::Builder::new().name(name.to_owned()).spawn(body)
 }
 
-/// Memory that this process may use: what its control group allows, or what the machine has. `None` if neither says.
+/// Returns the smaller of the cgroup memory limit and the machine's memory, if either is known.
 pub fn memory_bytes() -> Option<u64> {
     let number = |path: &str| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
     let allowed = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];

@@ -1,7 +1,5 @@
-//! What can go wrong with a request, in the words of the client API.
-//!
-//! Owns: the error enum, its reasons and what they mean for a retry. Never: gRPC statuses (`rpc/status.rs` has the one
-//! table that turns these into them).
+//! Request errors, their reason codes and their retry semantics. `rpc/status.rs` maps them to gRPC
+//! statuses.
 
 mod argument;
 mod capacity;
@@ -12,7 +10,7 @@ pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
 use crate::ids::NodeId;
 
-/// A request that could not be answered as asked. [`BrokerError::reason`] is what clients branch on.
+/// A failed request. Clients branch on [`BrokerError::reason`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BrokerError {
@@ -86,10 +84,10 @@ pub enum BrokerError {
         producer_id: i64,
         /// Its epoch.
         epoch: i16,
-        /// The epoch that counts.
+        /// The current epoch.
         current: i16,
     },
-    /// The partition knows nothing (any more) of the producer, whose batch is not its first.
+    /// The partition has no state for the producer, and the batch does not start at sequence 0.
     #[error(
         "producer {producer_id} is not known here and its batch does not start at sequence 0; ask for a new producer id"
     )]
@@ -139,10 +137,10 @@ pub enum BrokerError {
         /// How many there are.
         members: usize,
     },
-    /// The caller is no member of the group any more.
+    /// The caller is no longer a member of the group.
     #[error("removed from the consumer group: {why}")]
     MemberFenced {
-        /// The same for programs: SILENT, STUCK or REPLACED.
+        /// The machine-readable cause: SILENT, STUCK or REPLACED.
         cause: &'static str,
         /// Why.
         why: &'static str,
@@ -157,13 +155,14 @@ pub enum BrokerError {
         /// The instance's id.
         id: String,
     },
-    /// No instance of the service is there that answers questions. Nobody has got the question.
+    /// The service has no instance that accepts requests. The request was not delivered.
     #[error("nobody answers for service '{service}': it has no instance that takes questions")]
     NoResponders {
         /// The service.
         service: String,
     },
-    /// Every instance had as many questions as it takes, for as long as the caller waits. Nobody has got the question.
+    /// Every instance was at its concurrency limit until the deadline. The request was not
+    /// delivered.
     #[error(
         "every instance of service '{service}' is busy: the question was handed to none; ask again later, or start more instances"
     )]
@@ -171,7 +170,7 @@ pub enum BrokerError {
         /// The service.
         service: String,
     },
-    /// The instance that had the question went away with it.
+    /// The instance disconnected after it received the request.
     #[error(
         "the instance of service '{service}' went away before it answered; it may have handled the question"
     )]
@@ -179,7 +178,7 @@ pub enum BrokerError {
         /// The service.
         service: String,
     },
-    /// The instance that has the question did not answer in time.
+    /// The instance received the request but did not reply in time.
     #[error("service '{service}' did not answer in time; it may have handled the question")]
     NoAnswer {
         /// The service.
@@ -210,7 +209,7 @@ pub enum BrokerError {
         /// Why.
         why: String,
     },
-    /// Nothing came of it in time, and nothing was written.
+    /// The operation timed out, and nothing was written.
     #[error("timed out: {what}")]
     Timeout {
         /// What was waited for.
@@ -230,22 +229,22 @@ pub enum BrokerError {
         /// What is wrong and what would be right.
         why: String,
     },
-    /// Part of the API that a later version brings.
+    /// This version does not implement the feature.
     #[error("{what} is not available in this version")]
     Unimplemented {
         /// What was asked for.
         what: &'static str,
     },
-    /// The caller has not shown who it is, or what it has shown is wrong.
+    /// The caller's credentials are missing or invalid.
     #[error("not authenticated: {why}")]
     NotAuthenticated {
         /// What is missing or wrong.
         why: String,
     },
-    /// The caller has no right to this.
+    /// The caller lacks a permission.
     #[error("not allowed: {why}")]
     NotAllowed {
-        /// The missing right, and who can give it.
+        /// The missing permission, and how to grant it.
         why: String,
     },
     /// A defect or a fault of the machine.
@@ -254,7 +253,7 @@ pub enum BrokerError {
 }
 
 impl BrokerError {
-    /// The caller is no member any more because another process, or another stream of its own, is in its place.
+    /// The error for a member that another process or stream has replaced.
     pub(crate) fn replaced() -> Self {
         Self::MemberFenced { cause: "REPLACED", why: "another stream took its place" }
     }
@@ -316,7 +315,7 @@ impl BrokerError {
         )
     }
 
-    /// Whether an event may have been written, or a question handled, although this is an error.
+    /// Whether the event may have been written, or the request processed, despite the error.
     pub fn may_have_been_written(&self) -> bool {
         matches!(
             self,

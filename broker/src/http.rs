@@ -1,6 +1,4 @@
-//! Health and metrics over HTTP/1.1 and HTTP/2, for probes and Prometheus.
-//!
-//! Owns: four paths. Never: anything that changes something.
+//! Read-only health and metrics endpoints, over HTTP/1.1 and HTTP/2.
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,13 +19,14 @@ use crate::web::{HEAD_MAX, get, serve_http1};
 /// Content type of OpenMetrics text.
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// What `?verbose` says while there is no node yet.
+/// The `?verbose` line during recovery.
 const RECOVERING: &str = "waiting process: the data directory is being read\n";
 
-/// What `?verbose` adds while the clock is not believed.
+/// The `?verbose` line while the wall clock is not trusted.
 const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of where it should be; nothing is deleted for its age until the other nodes' clocks agree\n";
 
-/// Filled when the node has recovered. That may take minutes, in which the process must be known to live.
+/// Set once the node has recovered. That can take minutes, during which liveness probes must
+/// succeed.
 pub(crate) type Recovered = Arc<OnceLock<Arc<Service>>>;
 
 #[derive(Clone)]
@@ -54,7 +53,7 @@ pub(crate) async fn serve(
     serve_each(from_probes(socket), closing.clone(), serve).await;
 }
 
-/// A proxy that speaks HTTP/2 to the broker's other ports may do so here too, without asking first.
+/// Serves one connection, as HTTP/2 if it starts with the preface: proxies may use prior knowledge.
 async fn serve_one(
     socket: Socket,
     router: Router,
@@ -112,7 +111,7 @@ async fn show_metrics(State(shown): State<Shown>, headers: HeaderMap) -> impl In
     }
 }
 
-/// Whether somebody takes the older format and does not name the newer one.
+/// Returns whether the scraper accepts Prometheus' text format but not OpenMetrics.
 fn wants_plain(accept: &str) -> bool {
     let mut types = accept.split(',').map(|it| it.split(';').next().unwrap_or_default().trim());
     types.clone().any(|it| it == "text/plain")

@@ -1,6 +1,6 @@
-//! Numbers that name nodes, groups and replicas. Everybody may know them.
+//! The id types of nodes, Raft groups and replicas, shared by all layers.
 
-/// A broker process, for ever; from 1.
+/// A node's permanent id, starting at 1.
 pub type NodeId = u64;
 /// A Raft group; 0 is the metadata group.
 pub type GroupId = u64;

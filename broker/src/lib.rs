@@ -1,7 +1,8 @@
 //! Highwater's broker as a library: replicates logs with Raft and serves them.
 //!
-//! Layers, each naming only those to its right: `doors -> service -> groups -> cluster -> replica -> storage`. [`Broker`] is the whole of it as one
-//! value: several can live in one process, and nothing is global.
+//! Each layer depends only on those to its right: `protocols -> service -> groups -> cluster ->
+//! replica -> storage`. [`Broker`] is the whole of it as one value: several can live in one
+//! process, and nothing is global.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -43,7 +44,8 @@ mod together;
 mod traces;
 mod web;
 
-/// That of the program. The simulator spends a third of its time in the C library's.
+/// The binary's allocator. With the C library's, the simulator spends a third of its time
+/// allocating.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -51,7 +53,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 pub use broker::{Broker, BrokerOptions};
 pub use cluster::StartError;
 pub use net::certificate_warnings;
-/// The name that [`FaultPoint`] had. A second import and no type alias, through which nobody could import its variants.
+/// The former name of [`FaultPoint`]. A re-export, because variants cannot be imported through an
+/// alias.
 pub use service::FaultPoint as Call;
 pub use service::{FaultHook, FaultPoint};
 /// The name that [`FaultHook`] had.

@@ -1,7 +1,7 @@
-//! Locks that every thread takes in one order, so that no two wait for each other.
+//! Ranked locks, which prevent deadlocks through a global lock order.
 //!
-//! Owns: the order, and that debug builds stop whoever breaks it, whether or not another thread was in the way that time. Never: what is
-//! locked. Locks of the storage come below all of these.
+//! Debug builds panic on any violation, even without contention. The storage crate's locks come
+//! after all of these.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// Who holds one lock takes only locks that are named below it here.
+/// The lock order. A thread may only acquire a rank later than all that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// The replicas of a node that cannot be used.
     OutOfService,
     /// The replicas that an engine has open.
     Replicas,
-    /// A worker with its cores. Whoever brings it something may be the one who works.
+    /// A worker and its Raft cores. A thread that submits work may run the worker itself.
     Worker,
     /// The hard states of all replicas.
     Journal,
@@ -24,7 +24,7 @@ pub(crate) enum Rank {
     Gathered,
     /// How long syncs take.
     Recent,
-    /// What is only read or replaced: held for a moment, and never two of them together.
+    /// A briefly held lock, under which no other ranked lock is acquired.
     Leaf,
 }
 
@@ -51,7 +51,7 @@ impl<T> Ordered<Mutex<T>> {
         Held::new(self.rank, self.lock.lock())
     }
 
-    /// The lock if it is free. Who does not wait for it may ask out of order.
+    /// Acquires the lock if it is free. This cannot deadlock, so the order is not checked.
     pub(crate) fn try_lock(&self) -> Option<Held<MutexGuard<'_, T>>> {
         self.lock.try_lock().map(|guard| Held::new(self.rank, guard))
     }
@@ -70,7 +70,7 @@ impl<T> Ordered<RwLock<T>> {
 }
 
 impl Rank {
-    /// Panics if this thread holds a lock that comes after this one, or beside it.
+    /// Panics if this thread holds a lock of the same or a later rank.
     fn check(self) {
         if cfg!(debug_assertions) {
             let last = HELD.with_borrow(|held| held.iter().max().copied());
@@ -85,7 +85,7 @@ impl Rank {
 /// A lock that is held.
 #[derive(Debug)]
 pub(crate) struct Held<G> {
-    // Dropped first: nobody is told that a lock is free which is not.
+    // Dropped first, so the rank stays recorded for as long as the lock is held.
     guard: G,
     _noted: Noted,
 }
@@ -100,12 +100,12 @@ impl<G> Held<G> {
 }
 
 impl<T> Held<MutexGuard<'_, T>> {
-    /// Lets the lock go until somebody tells `condition`.
+    /// Releases the lock until `condition` is notified.
     pub(crate) fn wait(&mut self, condition: &Condvar) {
         condition.wait(&mut self.guard);
     }
 
-    /// The same, for no longer than `timeout`.
+    /// Like [`Self::wait`], with a timeout.
     pub(crate) fn wait_for(&mut self, condition: &Condvar, timeout: Duration) {
         condition.wait_for(&mut self.guard, timeout);
     }
@@ -132,7 +132,7 @@ struct Noted(Rank);
 impl Drop for Noted {
     fn drop(&mut self) {
         if cfg!(debug_assertions) {
-            // A guard may outlive this thread's notes, at its very end.
+            // At thread exit, a guard may outlive the thread-local.
             let _ = HELD.try_with(|held| {
                 let mut held = held.borrow_mut();
                 if let Some(place) = held.iter().rposition(|rank| *rank == self.0) {

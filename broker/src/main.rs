@@ -1,4 +1,5 @@
-//! The binary `broker`: reads the configuration, runs one broker, and turns what happens into exit codes.
+//! The binary `broker`: reads the configuration, runs one broker, and turns what happens into exit
+//! codes.
 //!
 //! Exit codes: 0 stopped as asked, 1 a fault while running, 2 a bad configuration.
 
@@ -12,14 +13,15 @@ use highwater_broker::{Broker, StartError, certificate_warnings, open_files, ser
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// Each batch that arrives is a large block of memory for a moment. The C library's allocator returns such blocks to the system,
-/// which clears them for the next batch: a fifth of a loaded broker's processor time (docs/adr/0015-bodies-without-copies.md).
+/// Each batch that arrives is a large block of memory for a moment. The C library's allocator
+/// returns such blocks to the system, which clears them for the next batch: a fifth of a loaded
+/// broker's processor time (docs/adr/0015-bodies-without-copies.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A fault of the machine or of the data while running.
 const EXIT_FAULT: u8 = 1;
-/// A configuration to be mended.
+/// An invalid configuration.
 const EXIT_CONFIG: u8 = 2;
 
 /// How often the service manager is told what a node waits for.
@@ -58,7 +60,7 @@ fn check(config: &Config) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Every key in a form that a file can hold, with origin and accepted values behind it.
+/// Prints every key as TOML, with its origin and accepted values in a comment.
 fn print(config: &Config) -> ExitCode {
     let mut text = String::new();
     let mut section = String::new();
@@ -72,7 +74,7 @@ fn print(config: &Config) -> ExitCode {
         text.push_str(&format!("{key} = {value:?}  # {origin}; takes {values}\n"));
     }
     match std::io::stdout().write_all(text.as_bytes()) {
-        // Whoever reads may have seen enough, as `head`.
+        // A reader such as `head` may close the pipe early.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             failed(EXIT_FAULT, &format!("cannot print: {error}"))
         }
@@ -94,7 +96,7 @@ fn run(config: Config) -> ExitCode {
         Err(error) => return failed(EXIT_FAULT, &format!("cannot start the runtime: {error}")),
     };
     let code = runtime.block_on(serve(config));
-    // Whatever blocks still, for example a sync on a dead disk, must not keep the process.
+    // A blocked task, such as an fsync on a dead disk, must not prevent the exit.
     runtime.shutdown_background();
     code
 }
@@ -105,7 +107,7 @@ async fn serve(config: Config) -> ExitCode {
         Err(error) => return failed(EXIT_FAULT, &format!("cannot wait for signals: {error}")),
     };
     let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
-    // Nothing has been acknowledged before the start is over, so that it may end anywhere.
+    // Nothing is acknowledged during startup, so it can be interrupted at any point.
     let started = tokio::select! {
         started = Broker::start(config) => started,
         name = signals.next() => {
@@ -118,8 +120,9 @@ async fn serve(config: Config) -> ExitCode {
         Err(error @ StartError::Config { .. }) => return failed(EXIT_CONFIG, &error.to_string()),
         Err(error) => return failed(EXIT_FAULT, &error.to_string()),
     };
-    // What there is by now is small and packed densely. What comes is batches: with huge pages the kernel clears 2 MiB for the first byte
-    // of each while somebody waits, and most of that is never used (docs/adr/0015-bodies-without-copies.md).
+    // Startup allocations are small and dense, but later ones are mostly batches. With huge pages,
+    // the kernel would zero 2 MiB, mostly unused, on the first touch of each
+    // (docs/adr/0015-bodies-without-copies.md).
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     service_manager::started();
@@ -162,7 +165,7 @@ async fn serve(config: Config) -> ExitCode {
     }
 }
 
-/// Tells the service manager, until this is dropped.
+/// Reports to the service manager what the node is waiting for, until dropped.
 async fn say_what_it_waits_for(broker: &Broker) {
     loop {
         if let Some(waiting) = broker.node().ready_state().first_waiting() {
@@ -204,7 +207,7 @@ fn start_logging(config: &Config) {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // It would say with `eprintln!` that a line could not be written, which panics where the log is a file on a full disk.
+        // Internal errors are reported with `eprintln!`, which panics if the log is on a full disk.
         .log_internal_errors(false)
         .with_ansi(is_terminal);
     match (config.log.format, is_terminal) {

@@ -1,7 +1,5 @@
-//! Figures of one broker, in Prometheus' terms.
-//!
-//! Owns: the registry and every series; belongs to a `Broker` value, never to the process. Never: HTTP, or where the
-//! figures of a partition come from (the scraper hands them in).
+//! The Prometheus metrics of one broker. Each `Broker` has its own registry, and passes in
+//! per-partition values at scrape time.
 
 mod access;
 mod budget;
@@ -132,13 +130,14 @@ pub struct ScrapeFigures {
     pub replicas: Vec<ReplicaFigures>,
     /// The room of the file system that data is on, if that is known.
     pub disk: Option<DiskSpace>,
-    /// Whether it is so full that the space kept back for that is in use.
+    /// Whether the disk is full, so that the reserve is in use.
     pub is_disk_full: bool,
-    /// How far the groups are behind that are coordinated here.
+    /// The lag of the groups that this node coordinates.
     pub group_lags: Vec<GroupLag>,
 }
 
-/// Every series that is counted as things happen. Cheap to share; all methods take `&self` and may be called from any thread.
+/// Every series that is counted as things happen. Cheap to share; all methods take `&self` and may
+/// be called from any thread.
 pub struct Metrics {
     registry: Registry,
     sync_seconds: Histogram,
@@ -201,7 +200,7 @@ impl Metrics {
         Self::with_series_max(SERIES_MAX)
     }
 
-    /// The same with another limit on series that carry names of topics and groups.
+    /// Creates the metrics with a custom limit on per-topic and per-group series.
     pub fn with_series_max(series_max: u32) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix(PREFIX),
@@ -458,17 +457,17 @@ impl Metrics {
         self.repair_entries.inc_by(entries);
     }
 
-    /// So many replicas sleep now.
+    /// Sets the number of sleeping replicas.
     pub fn replicas_asleep(&self, now: usize) {
         self.replicas_asleep.set(i64::try_from(now).unwrap_or(i64::MAX));
     }
 
-    /// This machine's clock is not believed, or is again.
+    /// Sets whether the wall clock is distrusted.
     pub fn clock_doubted(&self, is_doubted: bool) {
         self.clock_doubted.set(is_doubted.into());
     }
 
-    /// Whether it is not believed now.
+    /// Returns whether the wall clock is distrusted.
     pub fn is_clock_doubted(&self) -> bool {
         self.clock_doubted.get() != 0
     }
@@ -499,7 +498,8 @@ impl Metrics {
         self.commit_seconds.observe(seconds);
     }
 
-    /// A gRPC call ended. `seconds` is given for unary calls: the length of a stream says nothing of speed.
+    /// A gRPC call ended. `seconds` is given for unary calls: the length of a stream says nothing
+    /// of speed.
     pub fn request_done(&self, method: &'static str, code: &'static str, seconds: Option<f64>) {
         self.requests.get_or_create(&RequestLabels { method, code }).inc();
         if let Some(seconds) = seconds {
@@ -530,7 +530,7 @@ impl Metrics {
         self.fetch_bytes.inc_by(bytes);
     }
 
-    /// Of these, bytes that a replica sent which does not lead.
+    /// Counts fetched bytes that a follower served.
     pub fn fetched_from_follower(&self, bytes: u64) {
         self.fetch_follower_bytes.inc_by(bytes);
     }
@@ -560,7 +560,7 @@ impl Metrics {
         self.tls_files_refused.set(i64::from(is_refused));
     }
 
-    /// When the certificate ends that is shown on `port`, in seconds since 1970.
+    /// Sets the expiry of the certificate on `port`, in Unix seconds.
     pub fn set_tls_certificate_expires(&self, port: &'static str, seconds: i64) {
         self.tls_certificate_expires.get_or_create(&PortLabels { port }).set(seconds);
     }
@@ -570,10 +570,12 @@ impl Metrics {
         Totals { published: self.produce_records.get(), read: self.fetch_records.get() }
     }
 
-    /// Every series in Prometheus' text format (OpenMetrics 1.0), with what the scraper read just now.
+    /// Every series in Prometheus' text format (OpenMetrics 1.0), with what the scraper read just
+    /// now.
     pub fn render(&self, figures: &ScrapeFigures) -> String {
         let mut text = String::new();
-        // Writing to a String cannot fail; if an encoder refused a value, what there is so far is still worth having.
+        // Writing to a String cannot fail; if an encoder refused a value, what there is so far is
+        // still worth having.
         let mut scraped = scrape_registry(figures);
         self.topics.register(&mut scraped, &figures.group_lags);
         let outcome = encode_registry(&mut text, &self.registry)

@@ -1,6 +1,5 @@
-//! What the process tells the service manager that started it: systemd's protocol, a line of text to a socket.
-//!
-//! Owns: finding the socket, and saying nothing where there is none. Never: waits, or fails anybody: whoever does not listen is not told.
+//! Sends `sd_notify` messages to systemd. Best effort: it never blocks or fails, and does nothing
+//! without a socket.
 
 use std::ffi::OsStr;
 use std::io;
@@ -9,15 +8,16 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Where systemd says which socket it listens on.
+/// The variable that holds systemd's socket address.
 const VARIABLE: &str = "NOTIFY_SOCKET";
 
-/// The process answers clients, if only that it waits for other nodes. A start that waited for those would hold up theirs.
+/// Reports that startup is complete. This does not wait for the cluster, which could block the
+/// start of other nodes.
 pub fn started() {
     tell("READY=1");
 }
 
-/// The process ends in good order.
+/// Reports that a graceful shutdown has begun.
 pub fn stopping() {
     tell("STOPPING=1\nSTATUS=handing over leaderships");
 }

@@ -1,9 +1,10 @@
 //! An ordered map whose copies share their entries, for state that is published after every change.
 //!
-//! Owns: that a copy costs the same whatever the size, and that a change or a comparison of two copies touches few entries. Never: what
-//! the entries mean, or locks.
+//! Owns: that a copy costs the same whatever the size, and that a change or a comparison of two
+//! copies touches few entries. Never: what the entries mean, or locks.
 //!
-//! The entries lie in sorted chunks. A change copies the list of chunks, which is one pointer for some 64 entries, and one chunk.
+//! The entries lie in sorted chunks. A change copies the list of chunks, which is one pointer for
+//! some 64 entries, and one chunk.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 128 };
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// See the module. No chunk is empty, and keys ascend within and across chunks.
+/// A copy-on-write ordered map. No chunk is empty, and keys ascend within and across chunks.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedMap<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
@@ -98,8 +99,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
-    /// The entries that `other` lacks, or holds with a value that is not the same. Chunks that the two share are not looked into, so this
-    /// is quick between a map and an earlier copy of it.
+    /// The entries that `other` lacks, or holds with a value that is not the same. Chunks that the
+    /// two share are not looked into, so this is quick between a map and an earlier copy of it.
     pub(crate) fn difference(&self, other: &Self, is_same: fn(&V, &V) -> bool) -> Vec<&(K, V)> {
         let mut different = Vec::new();
         if Arc::ptr_eq(&self.chunks, &other.chunks) {
@@ -128,7 +129,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(later.partition_point(|chunk| chunk[0].0.borrow() <= key))
     }
 
-    /// That chunk, and the key's place in it as a binary search gives it.
+    /// Returns the key's chunk, and the result of a binary search in it.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(usize, Result<usize, usize>)>
     where
         K: Borrow<Q>,
@@ -141,7 +142,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])
     }
 
-    /// Joins a chunk to the one before it. Otherwise the few keys that outlive their neighbours would each keep a chunk.
+    /// Joins a chunk to the one before it. Otherwise the few keys that outlive their neighbours
+    /// would each keep a chunk.
     fn join_if_small(&mut self, chunk: usize) {
         let Some([lower, upper]) = self.chunks.get(chunk.wrapping_sub(1)..=chunk) else { return };
         if lower.len() + upper.len() <= CHUNK_MAX / 2 {
@@ -221,7 +223,7 @@ mod tests {
         after.insert(777, value.clone());
         let copied = Arc::strong_count(&value) - 1 - after.len();
         assert!(copied <= CHUNK_MAX, "{copied} entries were copied");
-        // Nothing is the same by this measure, so the answer is all that was looked at.
+        // With a predicate that is always false, the result is every entry that was compared.
         let looked_at = after.difference(&before, |_, _| false).len();
         assert!((1..=CHUNK_MAX + 1).contains(&looked_at), "{looked_at} entries were compared");
     }

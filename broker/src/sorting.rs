@@ -1,16 +1,16 @@
-//! Sorting, compiled once.
-//!
-//! Owns: a sort for everything but hot paths. The standard library's is compiled anew for each closure, at 3,000 lines each. Never: an order.
+//! A sort for code outside hot paths that is compiled once. The standard library's costs 3,000
+//! lines per closure type.
 
 use std::cmp::Ordering;
 
-/// Sorts by a key; items with equal keys keep their order. Each key is taken once, so it may come from a value that other threads change.
+/// Sorts by a key; items with equal keys keep their order. Each key is taken once, so it may come
+/// from a value that other threads change.
 pub(crate) fn sort_by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
     let keys: Vec<K> = items.iter().map(key).collect();
     sort_with(keys.len(), &|a, b| keys[a].cmp(&keys[b]), &mut |a, b| items.swap(a, b));
 }
 
-/// `compare` takes the places that items had at the start; `swap` takes those that they have now.
+/// `compare` takes the items' original indices; `swap` takes their current ones.
 fn sort_with(
     count: usize,
     compare: &dyn Fn(usize, usize) -> Ordering,
@@ -18,7 +18,8 @@ fn sort_with(
 ) {
     let mut sources: Vec<usize> = (0..count).collect();
     sources.sort_by(|a, b| compare(*a, *b));
-    // A permutation consists of cycles. Each is walked once, and a place that is filled becomes its own source.
+    // A permutation consists of cycles. Each is walked once, and a place that is filled becomes its
+    // own source.
     for start in 0..count {
         let mut place = start;
         loop {

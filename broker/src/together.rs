@@ -1,11 +1,9 @@
-//! Waiting for several things at once.
-//!
-//! Owns: that all it takes is compiled once, and not for each kind of thing; what `futures` has for this comes to 4,000 lines each time, so it is for
-//! hot paths. Never: how many things there may be.
+//! A `join_all` that is compiled once. The one in `futures` costs 4,000 lines per future type, so
+//! only hot paths use it.
 
 use futures::FutureExt;
 
-/// Waits for all of these; answers with what they came to, in their order.
+/// Runs the futures concurrently, and returns their outputs in order.
 pub(crate) async fn join_all<F>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output>
 where
     F: Future<Output: Send> + Send,

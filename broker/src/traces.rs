@@ -1,6 +1,5 @@
-//! Calls that belong to a trace which somebody records: a span for each, sent to a collector.
-//!
-//! Owns: which calls have a span, and what it says. Never: holds up a call. A span that the collector does not take in time is dropped.
+//! Records a span for each call in a sampled trace, and exports it over OTLP. Spans are dropped if
+//! the collector is slow, so calls never wait.
 
 mod export;
 
@@ -22,15 +21,15 @@ const TRACESTATE: &str = "tracestate";
 const TRACESTATE_BYTES_MAX: usize = 512;
 /// Spans that wait to be sent; further ones are dropped.
 const WAITING_MAX: usize = 4_096;
-/// Spans of one message.
+/// The most spans per export request.
 const SENT_MAX: usize = 512;
-/// Between two messages, so that there are few.
+/// The pause between exports, which lets spans accumulate.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the last ones may take when the broker ends.
+/// The timeout of the final export at shutdown.
 const LAST_MAX: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
-    /// The call that this task answers.
+    /// The span events of the call that this task is handling.
     static CURRENT: Arc<Mutex<Vec<Moment>>>;
 }
 
@@ -41,11 +40,11 @@ struct Moment {
     at_ns: i64,
 }
 
-/// Where spans go; nowhere unless `traces.otlp` says.
+/// The span queue and exporter. Disabled unless `traces.otlp` is set.
 pub(crate) struct Traces {
     clock: Arc<dyn Clock>,
     out: Option<(Exporter, mpsc::Sender<Span>)>,
-    /// Until somebody sends them.
+    /// The queue's receiver, until the export task takes it.
     waiting: Mutex<Option<mpsc::Receiver<Span>>>,
     lost: Seldom,
 }
@@ -64,11 +63,11 @@ struct Span {
     ended_ns: i64,
     id: u64,
     name: &'static str,
-    /// A word of gRPC's; `None` if it went well.
+    /// The gRPC code name, or `None` on success.
     error: Option<&'static str>,
 }
 
-/// What a call comes after: both in hexadecimal digits.
+/// The trace id and parent span id, in hexadecimal.
 #[derive(Debug, PartialEq, Eq)]
 struct Trace {
     id: String,
@@ -76,7 +75,7 @@ struct Trace {
 }
 
 impl Trace {
-    /// The trace that a header names, if somebody records it.
+    /// Parses a `traceparent` header. Returns `None` unless it is valid and sampled.
     fn sampled(header: &str) -> Option<Self> {
         let parts: Vec<&str> = header.split('-').collect();
         let [version, id, parent, flags, ..] = parts[..] else { return None };
@@ -117,7 +116,7 @@ impl Traces {
         Ok(Self { clock, out, waiting: Mutex::new(Some(waiting)), lost })
     }
 
-    /// A call with these headers, if it is to have a span.
+    /// Starts a span if tracing is enabled and the headers carry a sampled trace.
     pub(crate) fn begin(&self, headers: &HeaderMap) -> Option<Call> {
         self.out.as_ref()?;
         let trace = Trace::sampled(headers.get(TRACEPARENT)?.to_str().ok()?)?;
@@ -127,7 +126,7 @@ impl Traces {
         Some(Call { trace, trace_state, began_ns: self.clock.wall_ns(), moments: Arc::default() })
     }
 
-    /// The call is over; `code` is a word of gRPC's for how it went.
+    /// Finishes a span with a gRPC code name, and queues it.
     pub(crate) fn end(&self, call: Call, name: &'static str, code: &'static str) {
         let Some((_, out)) = &self.out else { return };
         let error = (code != "OK").then_some(code);
@@ -143,7 +142,7 @@ impl Traces {
         }
     }
 
-    /// Sends what there is, until closing.
+    /// Exports spans until `closing` is set.
     pub(crate) async fn keep(&self, node: u64, mut closing: watch::Receiver<bool>) {
         let (Some((exporter, _)), Some(mut waiting)) = (&self.out, self.waiting.lock().take())
         else {
@@ -158,7 +157,7 @@ impl Traces {
                         spans.push(span);
                     }
                     if !spans.is_empty() {
-                        // Whoever ends the broker does not wait for a collector that is gone.
+                        // An unreachable collector must not delay shutdown.
                         _ = tokio::time::timeout(LAST_MAX, exporter.send(node, &spans)).await;
                     }
                     return;
@@ -198,9 +197,9 @@ impl Call {
     }
 }
 
-/// Within a call that has a span: a batch was in the log at this time, and is now as durable as was asked.
+/// Adds the append and acknowledgement times of a batch to the current span, if any.
 pub(crate) fn published(appended_at_ms: i64, clock: &dyn Clock) {
-    // Outside of one, which is nearly always, there is nothing to say.
+    // Most calls have no span.
     _ = CURRENT.try_with(|moments| {
         let appended = Moment { name: "appended", at_ns: appended_at_ms.saturating_mul(1_000_000) };
         let acknowledged = Moment { name: "acknowledged", at_ns: clock.wall_ns() };

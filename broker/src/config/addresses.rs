@@ -4,7 +4,8 @@
 
 use std::net::IpAddr;
 
-/// Host and port of `HOST:PORT` or `[IPv6]:PORT`. The error is the rest of a sentence that begins with the address.
+/// Host and port of `HOST:PORT` or `[IPv6]:PORT`. The error is the rest of a sentence that begins
+/// with the address.
 pub(crate) fn split_address(address: &str) -> Result<(&str, u16), String> {
     let form = "is not HOST:PORT, for example 127.0.0.1:7420 or [::1]:7420";
     let (host, port) = address.rsplit_once(':').ok_or(form)?;

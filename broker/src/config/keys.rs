@@ -1,7 +1,8 @@
-//! The table of configuration keys: name, default, accepted values, meaning, and how to read and write each.
+//! The table of configuration keys: name, default, accepted values, meaning, and how to read and
+//! write each.
 //!
-//! Owns: the one list that loading, `config print`, the nearest-key hint and the documentation test share. Never: where a
-//! value comes from.
+//! Owns: the one list that loading, `config print`, the nearest-key hint and the documentation test
+//! share. Never: where a value comes from.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ pub(super) struct Key {
     pub(super) name: &'static str,
     /// Accepted values, for people.
     pub(super) values: &'static str,
-    /// Reads a value. The error says what would be right.
+    /// Parses and stores a value. The error describes what is accepted.
     pub(super) set: fn(&mut Config, &str) -> Result<(), String>,
     /// Writes the value as `set` would read it.
     pub(super) get: fn(&Config) -> String,
@@ -412,7 +413,7 @@ pub(super) const KEYS: &[Key] = &[
     },
 ];
 
-/// The values when nobody sets anything.
+/// Returns the default configuration.
 pub(super) fn defaults() -> Config {
     Config {
         node: NodeSection {
@@ -504,14 +505,14 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// What is spoken on a named listener.
+/// The protocol of a named listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListenerDoor {
     Grpc,
     Kafka,
 }
 
-/// Door, name and field of `listeners.NAME.FIELD` or `kafka.listeners.NAME.FIELD`, where such a field exists.
+/// Splits `[kafka.]listeners.NAME.FIELD` into protocol, name and field, if the field exists.
 pub(super) fn listener_key(key: &str) -> Option<(ListenerDoor, &str, &str)> {
     let (door, rest) = match key.strip_prefix("kafka.") {
         Some(rest) => (ListenerDoor::Kafka, rest),
@@ -602,7 +603,8 @@ fn edits(from: &str, to: &str) -> usize {
     row.last().copied().unwrap_or_default()
 }
 
-/// A number with optional underscores and a unit that fits the key. Binary sizes go with every key, as they always have.
+/// A number with optional underscores and a unit that fits the key. Binary sizes go with every key,
+/// as they always have.
 fn parse_number<T>(key: &str, text: &str, range: std::ops::RangeInclusive<u64>) -> Result<T, String>
 where
     T: TryFrom<u64>,
@@ -616,7 +618,7 @@ where
     })
 }
 
-/// Whether a text is the second of two words, of which it must be one.
+/// Parses one of two words, and returns whether it is the second.
 fn second_of(first: &str, second: &str, text: &str) -> Result<bool, String> {
     match text.trim() {
         word if word == first => Ok(false),
@@ -634,7 +636,7 @@ fn parse_path(text: &str) -> Result<PathBuf, String> {
     typed::path(text, std::env::var_os("HOME").as_deref())
 }
 
-/// Where a door is that may stay shut.
+/// Parses the address of a listener that can be `off`.
 fn parse_listen(text: &str) -> Option<String> {
     match text.trim() {
         "off" | "" => None,

@@ -1,6 +1,4 @@
-//! What goes together where certificates and tokens are asked for.
-//!
-//! Owns: these checks between keys. Never: opens a file; whoever needs it does.
+//! Checks that the TLS and OIDC keys are consistent, without opening any files.
 
 use super::{Config, ConfigError, InternalTlsSection, OidcSection, TlsSection};
 

@@ -1,4 +1,5 @@
-//! Where values come from: the file, the environment and the flags, each turned into plain assignments of text to keys.
+//! Where values come from: the file, the environment and the flags, each turned into plain
+//! assignments of text to keys.
 //!
 //! Owns: the flags, the environment's names, the file's shape. Never: what a key means.
 
@@ -12,7 +13,8 @@ use super::{ConfigError, Origin, keys};
 use crate::maps::IntoMap;
 use crate::sorting::sort_by_key;
 
-/// Prefix of the environment variables that are ours. Everything that begins with it must be a known key.
+/// Prefix of the environment variables that are ours. Everything that begins with it must be a
+/// known key.
 const ENVIRONMENT_PREFIX: &str = "HIGHWATER__";
 /// Ending of a variable that names a file which holds the value, for secrets.
 pub(super) const FILE_SUFFIX: &str = "_FILE";
@@ -40,7 +42,7 @@ pub struct Invocation {
 /// What the binary does beside running the broker.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Looks at the configuration without starting anything.
+    /// Inspects the configuration without starting the broker.
     Config {
         /// What to do with it.
         #[command(subcommand)]
@@ -51,7 +53,7 @@ pub enum Command {
 /// What can be done with a configuration.
 #[derive(Clone, Copy, Debug, clap::Subcommand)]
 pub enum ConfigCommand {
-    /// Checks it and says what is wrong; exit code 2 if anything is.
+    /// Validates the configuration; exits with 2 if it is invalid.
     Check,
     /// Prints every key with its value and where that came from.
     Print,
@@ -72,19 +74,21 @@ pub struct Flags {
     /// Where everything is kept (node.data_dir) [default: data]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Internal addresses of the founding nodes, or of members to join (node.seeds) [default: none, a cluster of one]
+    /// Internal addresses of the founding nodes, or of members to join (node.seeds) [default: none,
+    /// a cluster of one]
     #[arg(long, global = true, value_name = "HOST:PORT,...")]
     pub seeds: Option<String>,
     /// Where clients connect (listen.client) [default: 127.0.0.1:7420]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// The address clients are told (listen.advertise) [default: the bound address]
+    /// The address advertised to clients (listen.advertise) [default: the bound address]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
     /// Where other nodes connect (listen.internal) [default: 127.0.0.1:7421]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub internal_listen: Option<String>,
-    /// The address other nodes are told (listen.internal_advertise) [default: the bound address]
+    /// The address advertised to other nodes (listen.internal_advertise) [default: the bound
+    /// address]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub internal_advertise: Option<String>,
     /// Where health and metrics are served (listen.http) [default: 127.0.0.1:7422]
@@ -101,7 +105,7 @@ pub struct Flags {
     pub set: Vec<String>,
 }
 
-/// Every assignment, the weakest first.
+/// Collects all assignments, in ascending precedence.
 pub(super) fn collect(
     flags: &Flags,
     environment: Vec<(String, String)>,
@@ -130,7 +134,7 @@ fn from_flags(flags: &Flags) -> Result<Vec<Assignment>, ConfigError> {
         ("web.listen", "--web-listen", &flags.web_listen),
     ];
     let mut all = Vec::new();
-    // Before the named flags: who writes both means the named one.
+    // `--set` comes first, so that a dedicated flag overrides it.
     for set in &flags.set {
         let origin = Origin::Flag("--set".to_owned());
         let Some((key, value)) = set.split_once('=') else {
@@ -186,8 +190,8 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
     Ok(all)
 }
 
-/// Refuses a variable that would be a key if it had two underscores between its parts: its value would count for nothing. Other names are
-/// other people's: the client's, Compose's, or those that Kubernetes makes of a service that is called highwater.
+/// Rejects a variable that differs from a key only in underscores or case, because it would be
+/// ignored. Other `HIGHWATER_*` names may belong to the client, Compose or Kubernetes.
 fn refuse_mistyped(
     name: &str,
     value: &str,
@@ -203,7 +207,7 @@ fn refuse_mistyped(
     });
     let meant = known.flat_map(|right| [format!("{right}{FILE_SUFFIX}"), right]);
     match meant.into_iter().find(|right| bare(right) == named) {
-        // Who sets both uses the other one for something else.
+        // If both are set, the misspelled one has another purpose.
         Some(right) if !environment.contains_key(&right) => {
             Err(ConfigError::MistypedVariable { variable: name.to_owned(), meant: right })
         }
@@ -271,7 +275,8 @@ fn named_listener(
     Ok(())
 }
 
-/// Tables become dotted keys, lists of text are joined with commas, everything else is written as text.
+/// Tables become dotted keys, lists of text are joined with commas, everything else is written as
+/// text.
 fn flatten(
     key: &str,
     value: &toml::Value,

@@ -431,7 +431,7 @@ fn a_default_door_gives_way_and_one_that_was_asked_for_does_not() {
     assert!(defaults.may_stay_shut("kafka.listen") && defaults.may_stay_shut("web.listen"));
     let asked = load_set(&["web.listen=127.0.0.1:7424"]).unwrap();
     assert!(!asked.may_stay_shut("web.listen") && !asked.may_stay_shut("listen.client"));
-    // Its port may be the default of another door, which then stays shut.
+    // The port may be another listener's default, which is then skipped.
     assert!(load_set(&["web.listen=127.0.0.1:9092"]).is_ok());
     assert!(load_set(&["web.listen=127.0.0.1:7420"]).is_err());
 }
@@ -467,7 +467,8 @@ fn the_node_is_told_the_addresses_that_were_bound_unless_others_are_advertised()
     assert_eq!(node.listeners["inside"], "n1:9000");
 }
 
-/// What the containers are told: the last node's, and with the second file those of the secured cluster.
+/// What the containers are told: the last node's, and with the second file those of the secured
+/// cluster.
 #[test]
 fn the_compose_files_say_what_a_broker_understands() {
     let mut told = BTreeMap::new();

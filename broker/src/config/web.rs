@@ -1,10 +1,8 @@
-//! `web.*`: the console and the HTTP API.
-//!
-//! Owns: that section, and by which names its visitors may call this node. Never: sockets, or what is served on them.
+//! The `web.*` keys: the listener of the console and the HTTP API, and its accepted host names.
 
 use super::{Config, addresses};
 
-/// The listener's name where listeners of all kinds are told apart by name. No configured one can be called so.
+/// The web listener's name. Configured names cannot contain a colon, so it is unique.
 pub(crate) const WEB_LISTENER: &str = "web:default";
 /// Where browsers on this machine find the console.
 pub(super) const WEB_ADDRESS: &str = "127.0.0.1:7424";
@@ -12,11 +10,12 @@ pub(super) const WEB_ADDRESS: &str = "127.0.0.1:7424";
 /// `web.*`: the console and the HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebSection {
-    /// Where they are served; `None`: nowhere. Where the default port is taken neither, and the broker runs.
+    /// The bind address; `None` disables the listener. If the default port is in use, the broker
+    /// runs without it.
     pub listen: Option<String>,
     /// Where others reach them; `None`: the bound address.
     pub advertise: Option<String>,
-    /// Further names that visitors may call this node by, without a port.
+    /// Additional host names accepted in requests, without a port.
     pub hosts: Vec<String>,
 }
 
@@ -34,14 +33,14 @@ impl Config {
         Some((WEB_LISTENER.to_owned(), bind, advertise, "web.listen".to_owned()))
     }
 
-    /// The names by which visitors may call this node, beside those of the loopback interface.
+    /// Returns the accepted host names, apart from loopback.
     pub(crate) fn web_hosts(&self) -> Vec<String> {
         let addresses = [&self.web.listen, &self.web.advertise].into_iter().flatten();
         let named = addresses.filter_map(|it| Some(addresses::split_address(it).ok()?.0));
         named.chain(self.web.hosts.iter().map(String::as_str)).map(str::to_lowercase).collect()
     }
 
-    /// Whether machines that nobody has proved anything about can reach the console.
+    /// Returns whether other machines can reach the console without a client certificate.
     pub(crate) fn is_web_exposed(&self) -> bool {
         let is_local = |address: &String| {
             addresses::split_address(address).is_ok_and(|(host, _)| addresses::is_loopback(host))

@@ -1,6 +1,4 @@
-//! The figures of who was refused.
-//!
-//! Owns: their series. Never: who it was; the topic of deeds has that.
+//! Metrics of access control, auditing and quotas. They identify no users; the audit topic does.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -53,14 +51,14 @@ impl AccessSeries {
 }
 
 impl Metrics {
-    /// Somebody pauses for its quota.
+    /// Counts a pause imposed by a quota.
     pub fn throttled(&self, pause: Duration) {
         if !pause.is_zero() {
             self.access.throttled.inc_by(pause.as_secs_f64());
         }
     }
 
-    /// Somebody lacked this right; `proof` for who had not shown who it is.
+    /// Counts a denial of this permission; `proof` means that the caller was not authenticated.
     pub fn denied(&self, right: &'static str) {
         self.access.denials.get_or_create(&RightLabels { right }).inc();
     }
@@ -70,7 +68,7 @@ impl Metrics {
         self.access.unconfirmed.set(i64::from(is_unconfirmed));
     }
 
-    /// So many records of who did what are lost.
+    /// Counts audit records that could not be written.
     pub fn audit_lost(&self, records: u64) {
         self.access.audit_lost.inc_by(records);
     }

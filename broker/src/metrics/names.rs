@@ -1,7 +1,5 @@
-//! Series that carry names which users have chosen: traffic by topic, lag by group and topic.
-//!
-//! Owns: that there are never more of them than allowed, and that a name stays a name on the page. Never: takes a lock where batches pass:
-//! whoever counts keeps the counters that it was given.
+//! Per-topic and per-group series, with bounded cardinality and escaped labels. Callers keep their
+//! counters, so the hot path takes no lock.
 
 use std::fmt::{self, Write};
 use std::sync::Arc;
@@ -18,13 +16,15 @@ use prometheus_client::registry::Registry;
 use super::{Metrics, gauge_value};
 use crate::sorting::sort_by_key;
 
-/// Topics, and pairs of group and topic, that get series of their own unless something else is configured.
+/// Topics, and pairs of group and topic, that get series of their own unless something else is
+/// configured.
 pub const SERIES_MAX: u32 = 10_000;
 
-/// What stands for all that get none. A topic or group of this name is counted with them.
+/// The label that aggregates everything over the limit, and any topic or group with this name.
 const OTHER: &str = "other";
 
-/// A name as a label's value. Groups may have quotes and backslashes in theirs, which would end the value or change it.
+/// A name as a label's value. Groups may have quotes and backslashes in theirs, which would end the
+/// value or change it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Name(String);
 
@@ -86,8 +86,8 @@ pub struct GroupLag {
 #[derive(Debug)]
 pub(super) struct TopicSeries {
     by_name: Mutex<LiteMap<String, Arc<TopicTraffic>>>,
-    /// Of topics that came when there were enough. They stay here, and the others where they are: a counter that changed its place would look
-    /// like traffic.
+    /// The counters of topics over the limit. A topic never moves in or out, which would look like
+    /// traffic.
     rest: Arc<TopicTraffic>,
     series_max: usize,
 }
@@ -114,7 +114,7 @@ impl TopicSeries {
         let produced = Family::<TopicLabels, Counter>::default();
         let fetched = Family::<TopicLabels, Counter>::default();
         let by_name = self.by_name.lock();
-        // Somebody holds the counters of the rest as soon as there is one.
+        // The overflow counters are in use once a caller holds them.
         let has_rest = Arc::strong_count(&self.rest) > 1 || self.rest.produced.get() > 0;
         let rest = has_rest.then_some((OTHER, &self.rest));
         for (name, traffic) in by_name.iter().map(|(name, it)| (name.as_str(), it)).chain(rest) {
@@ -183,12 +183,12 @@ fn bounded(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
 }
 
 impl Metrics {
-    /// The counters of a topic. Takes a lock: to be kept by whoever counts.
+    /// Returns a topic's counters. This takes a lock, so callers should keep them.
     pub fn topic(&self, name: &str) -> Arc<TopicTraffic> {
         self.topics.find(name)
     }
 
-    /// Forgets topics that do not exist any more, unless somebody still counts.
+    /// Drops the counters of deleted topics, unless a caller still holds them.
     pub fn forget_topics(&self, exists: impl Fn(&str) -> bool) {
         let mut by_name = self.topics.by_name.lock();
         by_name.retain(|name, traffic| Arc::strong_count(traffic) > 1 || exists(name));

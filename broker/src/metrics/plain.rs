@@ -1,11 +1,10 @@
-//! Prometheus' older text format, for who does not read OpenMetrics.
-//!
-//! Owns: the differences between the two. Never: a figure.
+//! Converts OpenMetrics to Prometheus' older text format.
 
 /// Content type of the older format.
 pub const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The same figures in the older format: a counter's lines are all under the name that its sample has, and nothing marks the end.
+/// The same figures in the older format: a counter's lines are all under the name that its sample
+/// has, and nothing marks the end.
 pub fn plain(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len());
     let mut help = None;
@@ -40,7 +39,8 @@ mod tests {
     use super::*;
     use crate::metrics::{Metrics, ScrapeFigures};
 
-    /// What a scraper of the older format makes of a page: the kind of each family, and its samples.
+    /// What a scraper of the older format makes of a page: the kind of each family, and its
+    /// samples.
     fn parse(page: &str) -> BTreeMap<&str, (&str, BTreeSet<&str>)> {
         let mut families = BTreeMap::new();
         let mut open: Option<&str> = None;

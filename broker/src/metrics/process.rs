@@ -1,6 +1,5 @@
-//! The figures of this process, under the names that every client of Prometheus gives them.
-//!
-//! Owns: reading them from `/proc`, anew for each scrape. Never: shows one that could not be read, as on systems without `/proc`.
+//! The standard `process_*` metrics, read from `/proc` on each scrape. Unreadable values are
+//! omitted.
 
 use std::fs;
 use std::sync::atomic::AtomicU64;
@@ -12,7 +11,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::gauge_value;
 
-/// Of the fields behind the name in `/proc/self/stat`: time in user code and in the kernel, time of the start, and resident pages.
+/// Of the fields behind the name in `/proc/self/stat`: time in user code and in the kernel, time of
+/// the start, and resident pages.
 const USER_TICKS: usize = 11;
 const SYSTEM_TICKS: usize = 12;
 const START_TICKS: usize = 19;

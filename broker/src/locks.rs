@@ -76,7 +76,7 @@ impl Rank {
             let last = HELD.with_borrow(|held| held.iter().max().copied());
             assert!(
                 last < Some(self),
-                "locks out of order: {self:?} is asked for by who holds {last:?}"
+                "locks out of order: {self:?} requested while holding {last:?}"
             );
         }
     }
@@ -164,9 +164,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(
-        expected = "locks out of order: Replicas is asked for by who holds Some(Worker)"
-    )]
+    #[should_panic(expected = "locks out of order: Replicas requested while holding Some(Worker)")]
     fn who_holds_a_worker_does_not_wait_for_the_engine() {
         let replicas = Ordered::new(Rank::Replicas, RwLock::new(()));
         let worker = Ordered::new(Rank::Worker, Mutex::new(()));

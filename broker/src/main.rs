@@ -86,7 +86,7 @@ fn run(config: Config) -> ExitCode {
     start_logging(&config);
     open_files::raise_limit();
     if let Err(error) = highwater_storage::exit_on_read_fault() {
-        tracing::warn!(%error, "a failed read of a log will end this process without a word");
+        tracing::warn!(%error, "a failed read of a log will terminate this process without an error message");
     }
     // One more than there are cores, for one may be waiting for the disk.
     let cores = std::thread::available_parallelism().map_or(2, usize::from);

@@ -276,10 +276,14 @@ impl Metrics {
         );
         registry.register(
             "scrub_bytes",
-            "Bytes of sealed segments read again in search of rot",
+            "Bytes of sealed segments checked for corruption",
             self.scrub_bytes.clone(),
         );
-        registry.register("scrub_findings", "Damage found by it", self.scrub_findings.clone());
+        registry.register(
+            "scrub_findings",
+            "Corruptions found by scrubbing",
+            self.scrub_findings.clone(),
+        );
         registry.register("compactions", "Compactions of partitions", self.compactions.clone());
         registry.register(
             "compaction_read_bytes",
@@ -414,12 +418,12 @@ impl Metrics {
         );
         registry.register(
             "tls_files_refused",
-            "1 while the files for TLS hold something that cannot be used; what they held before is",
+            "1 while the TLS files are invalid and the previous ones remain in use",
             self.tls_files_refused.clone(),
         );
         registry.register(
             "tls_certificate_expires_timestamp_seconds",
-            "When the certificate that a port shows ends",
+            "Expiry time of the certificate on each port",
             self.tls_certificate_expires.clone(),
         );
     }
@@ -705,7 +709,7 @@ impl ReplicaGauges {
         );
         registry.register(
             "partition_in_sync_replicas",
-            "Those that are alive and hold everything committed; reported by the leader",
+            "Live replicas that have every committed entry; reported by the leader",
             self.in_sync,
         );
     }

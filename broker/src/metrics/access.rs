@@ -29,7 +29,7 @@ impl AccessSeries {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register(
             "denials",
-            "Times that somebody lacked a right, or would have if rights counted, by the right",
+            "Requests denied, or that would be if access control were on, by permission",
             self.denials.clone(),
         );
         registry.register(
@@ -39,7 +39,7 @@ impl AccessSeries {
         );
         registry.register(
             "audit_lost",
-            "Records of who did what that could not be written",
+            "Audit records that could not be written",
             self.audit_lost.clone(),
         );
         registry.register(

@@ -157,10 +157,10 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
     }
     registry.register(
         "group_lag_records",
-        "Records that a group coordinated here has not done",
+        "Records that a group coordinated here has not committed",
         records,
     );
-    registry.register("group_lag_seconds", "Age of the oldest of them", seconds);
+    registry.register("group_lag_seconds", "Age of the oldest uncommitted record", seconds);
 }
 
 /// The largest of them, and the sum of the others.

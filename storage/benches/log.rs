@@ -1,7 +1,7 @@
-//! What the log costs, on the file system that holds the temporary directory (`TMPDIR`).
+//! Benchmarks of the log on the file system of the temporary directory (`TMPDIR`).
 //!
-//! `cargo bench -p highwater-storage`. Figures belong beside the machine's own limits, measured on the same
-//! day; docs/internals.md quotes some.
+//! Run `cargo bench -p highwater-storage`. Compare the results with the machine's raw limits,
+//! measured on the same day. docs/internals.md quotes some.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -42,7 +42,7 @@ fn payload(len: usize) -> Vec<u8> {
 
 fn append_one(log: &mut Log, body: &[u8]) {
     let index = log.last_index() + 1;
-    // What was sealed goes, so that the disk does not fill up.
+    // Drop sealed segments so that the disk does not fill up.
     if log.will_roll(body.len()) {
         log.truncate_prefix(index).expect("room");
     }

@@ -1,7 +1,7 @@
-//! The disk seam: everything this crate asks of a file system, as two traits.
+//! The file system abstraction: the [`Disk`] and [`DiskFile`] traits.
 //!
-//! `RealDisk` is production; `SimDisk` keeps files in memory, loses on a crash what was not synced,
-//! and draws every choice from its seed. Knows nothing of frames or logs.
+//! `RealDisk` is used in production. `SimDisk` keeps files in memory, loses unsynced data on a
+//! crash, and is deterministic for a given seed.
 
 mod journaled;
 mod real;
@@ -24,83 +24,86 @@ pub use unsynced::UnsyncedDisk;
 
 /// A file system. Paths are absolute or relative to the working directory.
 pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
-    /// Creates `dir` and what is missing above it. Durable once the parents are synced.
+    /// Creates `dir` and any missing parents. Durable once the parents are synced.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// The names of the files and directories in `dir`, sorted; empty if `dir` is missing.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// True if something is at `path`.
+    /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> bool;
-    /// Creates an empty file; fails if it exists. `mapped_len` is the most it will ever hold; with 0 the
-    /// file is not mapped and reads copy.
+    /// Creates an empty file; fails if it exists. `mapped_len` is the file's maximum size. With 0
+    /// the file is not mapped, and reads copy.
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>>;
-    /// Opens an existing file for reading and writing. `mapped_len` as in `create`. What is written to a file that is open more
-    /// than once is synced by the one it was written through.
+    /// Opens an existing file for reading and writing. `mapped_len` is as in `create`. If a file is
+    /// open more than once, sync each write through the handle that made it.
     fn open(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>>;
-    /// Renames a file over whatever is at `to`. Durable once the directory is synced. Whoever goes on using the file opens it
-    /// again by its new name.
+    /// Renames a file, replacing `to`. Durable once the directory is synced. To keep using the
+    /// file, reopen it under its new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Slices of it that readers hold stay valid.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and everything in it.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Makes the names in `dir` durable.
+    /// Makes the directory entries of `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes all files and names below `root` durable in one step; false, and nothing done, if that cannot
-    /// be. All of it is on one file system.
+    /// Makes all files and directory entries below `root` durable in one step. Returns false, and
+    /// does nothing, if that is unsupported. The tree must be on one file system.
     fn sync_tree(&self, _root: &Path) -> io::Result<bool> {
         Ok(false)
     }
-    /// What kind of file system a directory is on, if that is known.
+    /// Returns the type of the file system that holds `dir`, if known.
     fn file_system_name(&self, _dir: &Path) -> Option<&'static str> {
         None
     }
-    /// How many bytes are free around `dir`, if reserved space can run out there all the same; `None` where what was reserved stays.
+    /// Returns the free bytes of `dir`'s file system if writes to preallocated space can still run
+    /// out of space there, or `None` if preallocation is reliable.
     fn room(&self, _dir: &Path) -> io::Result<Option<u64>> {
         Ok(None)
     }
-    /// How much room the file system around `dir` has, if that is known. For people: [`Self::room`] decides.
+    /// Returns the size and free space of `dir`'s file system, if known. For reporting only: base
+    /// decisions on [`Self::room`].
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
-    /// True if giving `path`, or what is below it, another name or another file would have to wait for the disk first.
+    /// Returns whether renaming or reusing `path`, or a path below it, would first have to wait for
+    /// a sync.
     fn is_name_kept(&self, _path: &Path) -> bool {
         false
     }
-    /// Makes the bytes of all `files` and the names in all `dirs` durable: the group sync. One by one
-    /// unless the disk knows better.
+    /// Group sync: makes the contents of `files` and the entries of `dirs` durable. The default
+    /// syncs them one by one.
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
         files.iter().try_for_each(|file| file.sync())?;
         dirs.iter().try_for_each(|dir| self.sync_dir(dir))
     }
 }
 
-/// The room of a file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that this process may still write. What is kept for root is none of them.
+    /// Bytes that this process can still write, excluding blocks reserved for root.
     pub free_bytes: u64,
-    /// Bytes there are.
+    /// Total size in bytes.
     pub total_bytes: u64,
 }
 
-/// Tells whether anybody still holds an open file or a slice that was read from it.
+/// Tracks whether an open file, or a slice read from it, is still referenced.
 #[derive(Clone, Debug)]
 pub struct InUse(Weak<dyn Any + Send + Sync>);
 
 impl InUse {
-    /// A lease that lasts as long as `held` or a clone of it lives.
+    /// Tracks `held` and its clones.
     pub fn new<T: Any + Send + Sync>(held: &Arc<T>) -> Self {
         let held: Arc<dyn Any + Send + Sync> = Arc::<T>::clone(held);
         Self(Arc::downgrade(&held))
     }
 
-    /// False once the file is closed and all its slices are gone, for good.
+    /// Returns false, permanently, once the file is closed and all its slices are dropped.
     pub fn is_held(&self) -> bool {
         self.0.strong_count() > 0
     }
 }
 
-/// The name that [`InUse`] had.
+/// Former name of [`InUse`].
 #[deprecated(note = "it is called InUse")]
 pub type Lease = InUse;
 
@@ -112,41 +115,43 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// Grows the file to `len` with space reserved; never shrinks it. A full disk is an error here, so
-    /// that it never is a fault on a mapped page later. New bytes read as zeroes.
+    /// Grows the file to `len` and preallocates the space; never shrinks it. A full disk is thus an
+    /// error here, not a later fault on a mapped page. New bytes read as zeroes.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// Writes the parts one after the other at `offset`, all or an error (which may leave some written).
+    /// Writes `parts` consecutively at `offset`. An error may leave a partial write.
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
-    /// Writes zeroes where space was reserved and nothing written yet: a file system has more to sync for the first bytes in a
-    /// block than for later ones. Only a hint, and durable or not makes no difference.
+    /// Zero-fills preallocated, unwritten space, because the first write to a block is more
+    /// expensive to sync than later ones. This is only a hint and need not be durable.
     fn fill(&self, _offset: u64, _bytes: u64) {}
-    /// Reads exactly `len` bytes. Fails, without allocating, if the range passes the end of the file.
-    /// The result of a mapped file is a slice that keeps the mapping alive: no copy. Whoever asks for a
-    /// range promises not to write to it while the result lives.
+    /// Reads exactly `len` bytes. Fails, without allocating, if the range extends past the end of
+    /// the file.
+    ///
+    /// For a mapped file the result is a zero-copy slice that keeps the mapping alive. The caller
+    /// must not write to the range while the slice lives.
     fn read(&self, offset: u64, len: usize) -> io::Result<Bytes>;
-    /// The first byte at or after `offset` that was ever written, as far as the disk can tell: everything before it reads as
-    /// zeroes. `None` if there is none.
+    /// Returns the first position at or after `offset` that may have been written, like
+    /// `SEEK_DATA`, or `None` if there is none. The skipped bytes read as zeroes.
     fn written_from(&self, offset: u64) -> io::Result<Option<u64>> {
         Ok((offset < self.len()).then_some(offset))
     }
-    /// Who holds this file or slices of it; `None` if the disk cannot tell. Only a file that nobody
-    /// holds is ever written over.
+    /// Returns a tracker of references to this file and its slices, or `None` if unsupported. Only
+    /// unreferenced files are ever overwritten.
     fn lease(&self) -> Option<InUse> {
         None
     }
-    /// Begins to write these bytes to the disk, and does not wait; only a hint.
+    /// Starts writeback of a range without waiting for it. This is only a hint.
     fn start_sync(&self, _offset: u64, _bytes: u64) {}
     /// Makes the bytes written so far durable.
     fn sync(&self) -> io::Result<()>;
-    /// Which file system the file is on, if the disk can tell.
+    /// Returns the ID of the file's file system, if known.
     fn file_system(&self) -> Option<u64> {
         None
     }
-    /// What of the file is not durable, if the disk keeps account of that.
+    /// Returns the file's unsynced writes, if the disk tracks them.
     fn unsynced(&self) -> Option<&Unsynced> {
         None
     }
-    /// Makes everything on the file's file system durable; where that cannot be, only the file.
+    /// Syncs the file's whole file system or, if that is unsupported, only the file.
     #[deprecated(note = "nothing of ours calls it: see Disk::sync_tree")]
     fn sync_file_system(&self) -> io::Result<()> {
         self.sync()

@@ -1,49 +1,49 @@
-//! The crate's one error type. Says what happened to which path; never decides what to do about it.
+//! The crate's error type. It reports what failed on which path; the caller decides how to react.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Everything that can go wrong in this crate. Sources are kept.
+/// An error from the storage layer.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The operating system refused an operation. `is_disk_full` tells the one kind that passes.
+    /// An I/O operation failed. Only a full disk (`is_disk_full`) is transient.
     #[error("cannot {operation} {}: {source}", path.display())]
     Io {
         /// What was attempted, as a verb phrase: "sync", "allocate space in".
         operation: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Bytes that had been durable are damaged or missing. Quarantine and repair; never cut.
+    /// Data that had been durable is damaged or missing. Quarantine and repair it; never truncate.
     #[error("{} is corrupt at index {index}: {detail}", path.display())]
     Corrupt {
         /// The damaged file or directory.
         path: PathBuf,
-        /// The first entry that cannot be trusted (0 where entries have no part in it).
+        /// The first entry that cannot be trusted, or 0 if not applicable.
         index: u64,
         /// What was found.
         detail: String,
     },
-    /// The entries asked for are below the first one kept.
+    /// The requested entries are before the start of the log.
     #[error("entries below index {first_index} are no longer kept")]
     Compacted {
         /// The first index that is kept.
         first_index: u64,
     },
-    /// The entries asked for are above the last one.
+    /// The requested entries are past the end of the log.
     #[error("entries above index {last_index} do not exist yet")]
     Unavailable {
         /// The last index that exists.
         last_index: u64,
     },
-    /// An append was not numbered last index + 1, or a truncation reaches outside of the log.
+    /// An append's index is not the last index + 1, or a truncation is outside the log.
     #[error("index {got} is out of sequence: expected {expected}")]
     OutOfSequence {
-        /// The index that would have been right.
+        /// The expected index.
         expected: u64,
-        /// The index that came.
+        /// The actual index.
         got: u64,
     },
     /// An entry's term is lower than that of the entry before it.
@@ -53,13 +53,13 @@ pub enum StorageError {
         index: u64,
         /// The term of the entry before it.
         last: u64,
-        /// The term that came.
+        /// The entry's term.
         got: u64,
     },
-    /// The entry's offsets would pass the end of the number space.
+    /// The entry's offsets would overflow `u64`.
     #[error("no offsets are left after {next_offset}")]
     OffsetsExhausted {
-        /// The offset that the entry would have begun with.
+        /// The base offset that the entry would have had.
         next_offset: u64,
     },
     /// A truncation or reset failed halfway: it must be repeated, or the log opened again, before
@@ -108,7 +108,8 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// True if the disk (or a quota) is full: nothing is damaged, and the operation may be tried again.
+    /// Returns whether the disk or a quota is full. Nothing is damaged, and the operation can be
+    /// retried.
     pub fn is_disk_full(&self) -> bool {
         match self {
             Self::Io { source, .. } => {

@@ -1,13 +1,13 @@
-//! What the fuzz targets of `fuzz/` run, one function each; a test runs them over the kept corpus.
+//! Entry points of the fuzz targets in `fuzz/`. Tests also run them over the checked-in corpus.
 //!
-//! Every function takes any bytes, and panics if they make this crate do what it must not. Not part of the
-//! public API: compiled for tests and with the feature `fuzzing` only.
+//! Each function accepts arbitrary bytes and panics if an invariant is violated. They are not
+//! public API, and are compiled only for tests and with the `fuzzing` feature.
 
 pub use crate::disk::append_journal;
 pub use crate::hard_state::fuzzing::hard_state;
 pub use crate::log::fuzzing::{frame_decode, index_load, segment_recovery};
 
-/// Takes small values off the front of a fuzzer's input; zeroes once it is used up.
+/// Reads values from a fuzzer's input, and returns zeroes once it is exhausted.
 pub(crate) struct Input<'a> {
     rest: &'a [u8],
 }
@@ -25,7 +25,7 @@ impl<'a> Input<'a> {
         self.bytes(1).first().copied().unwrap_or(0)
     }
 
-    /// A number that is mostly small, and now and then anything.
+    /// Returns a number that is usually small, and occasionally any `u64`.
     pub(crate) fn number(&mut self) -> u64 {
         match self.byte() {
             255 => {
@@ -55,7 +55,7 @@ mod tests {
         let mut inputs = 0;
         for entry in std::fs::read_dir(&dir).unwrap() {
             let path = entry.unwrap().path();
-            // Named before it runs, so that a panic says which input it was.
+            // Print the path first, so that a panic can be traced to its input.
             println!("{}", path.display());
             run(&std::fs::read(path).unwrap());
             inputs += 1;

@@ -1,9 +1,9 @@
-//! The hard states (term, vote, commit) of all replicas of a node, in one journal.
+//! One journal for the Raft hard states (term, vote, commit) of all replicas on a node.
 //!
-//! Two files of equal make take turns: the live one takes records until it is full, then everything goes as
-//! a snapshot into the other, and that is the live one. No copy that counts is ever written over. Space is
-//! reserved ahead, so that a full disk does not stop an election. Beside the hard state stands what a replica's log had
-//! durably held. Knows nothing of what the numbers mean.
+//! Two files alternate. Records are appended to the live one until it is full; then a snapshot is
+//! written to the other, which becomes live. The current copy is never overwritten. Space is
+//! preallocated, so a full disk cannot block an election. The journal also records how far each
+//! replica's log was durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +21,8 @@ const FILE_NAMES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
 /// Ends with the format's version.
 const MAGIC: [u8; 8] = *b"HWHARD\0\x01";
 const VERSION: u8 = MAGIC[7];
-/// No journal ever counts so far: a larger number is damage, and arithmetic below it never overflows.
+/// Larger generations and sequences are treated as corruption, so arithmetic on them cannot
+/// overflow.
 const NUMBER_MAX: u64 = u64::MAX >> 1;
 /// magic 8, generation 8, checksum 4, zero 4.
 const HEADER_BYTES: u64 = 24;
@@ -30,39 +31,40 @@ const RECORD_MAGIC: u32 = u32::from_le_bytes(*b"HWhs");
 const RECORD_HEADER_BYTES: usize = 40;
 /// group, term, vote, commit.
 const STATE_BYTES: usize = 32;
-/// Both files get so much space at once.
+/// Initial size of both files.
 const FILE_BYTES_MIN: u64 = 1 << 20;
-/// What a group has promised stands under its number and this bit, as a state of its own: releases that do not know of it carry it along.
+/// A group's [`Promised`] is stored as a pseudo-state under its ID with this bit set, so older
+/// releases preserve it.
 const PROMISED_BIT: u64 = 1 << 62;
 /// A new live file has room for this many times its snapshot.
 const ROOM_FACTOR: u64 = 4;
 
-/// What raft wants remembered of a replica.
+/// The state that Raft requires a replica to persist.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
 pub struct HardState {
     /// The latest term the replica has seen.
     pub term: u64,
-    /// Whom it voted for in that term; 0 for nobody.
+    /// The node it voted for in that term, or 0.
     pub vote: u64,
     /// A lower bound of the commit index; never above what was durable.
     pub commit: u64,
 }
 
-/// How far a replica has come.
+/// A replica's commit index and durable log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reached {
     /// As in [`HardState`].
     pub commit: u64,
-    /// What its log holds durably.
+    /// How far its log is durable.
     pub promised: Option<Promised>,
 }
 
-/// All that is known of a replica.
+/// Everything that the journal holds for a replica.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
 pub struct Saved {
-    /// `None` if it has never voted, nor heard of a term.
+    /// `None` if the replica has never voted or seen a term.
     pub state: Option<HardState>,
-    /// What its log had durably held.
+    /// How far its log was durable.
     pub promised: Option<Promised>,
 }
 
@@ -72,10 +74,10 @@ impl From<Option<HardState>> for Saved {
     }
 }
 
-/// The node's journal; the single writer of its two files.
+/// The node's hard-state journal, and the single writer of its two files.
 ///
-/// Invariant: the live file begins with a durable snapshot of the state when it became live, and the records
-/// behind it, in order, lead to `states`.
+/// Invariant: the live file starts with a durable snapshot, and applying the records after it
+/// yields `states`.
 #[derive(Debug)]
 pub struct HardStateJournal {
     dir: PathBuf,
@@ -88,11 +90,11 @@ pub struct HardStateJournal {
     durable_sequence: Arc<AtomicU64>,
     position: u64,
     states: BTreeMap<u64, HardState>,
-    /// A write failed: the end of the live file is unknown, so the next record begins a new one.
+    /// A write failed and the live file's tail is unknown, so the next write must switch files.
     must_compact: bool,
 }
 
-/// What must be synced for all states put so far to be durable.
+/// A handle for syncing all states written before it was taken.
 #[derive(Clone, Debug)]
 pub struct JournalSyncPoint {
     file: Arc<dyn DiskFile>,
@@ -101,8 +103,8 @@ pub struct JournalSyncPoint {
 }
 
 impl JournalSyncPoint {
-    /// Makes everything put before this point was taken durable; blocks until it is. After an error nothing
-    /// is known: the caller stops.
+    /// Blocks until everything written before this point is durable. After an error durability is
+    /// unknown, and the caller must stop.
     pub fn sync(&self) -> io::Result<()> {
         if self.durable_sequence.load(Ordering::Acquire) >= self.sequence {
             return Ok(());
@@ -115,7 +117,7 @@ impl JournalSyncPoint {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// All states there are.
+    /// The states of all groups.
     Snapshot = 1,
     Put = 2,
     Remove = 3,
@@ -128,9 +130,10 @@ impl Kind {
 }
 
 impl HardStateJournal {
-    /// Opens the journal in `dir`, which must exist, or creates it there, and returns the state of every
-    /// group. What it returns is durable. A torn end is left out; damage to what had been durable is
-    /// `Corrupt`: then nobody can say whom this node voted for.
+    /// Opens or creates the journal in `dir`, which must exist, and returns every group's state.
+    ///
+    /// The returned states are durable. A torn tail is ignored. Damage to durable records is
+    /// `Corrupt`, because the node's votes are then unknown.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -152,9 +155,9 @@ impl HardStateJournal {
         let live = usize::from(generations[1] >= generations[0]);
         let is_new = matches!(generations[..], [0, 0] | [1, 0] | [1, 2]);
         let newest = match (generations[live], generations[1 - live]) {
-            // Created just now, or creation was interrupted: nothing was ever put.
+            // New, or creation was interrupted: no state was ever written.
             _ if is_new => Loaded::default(),
-            // Creation uses both files: a blank one was wiped.
+            // Creation writes both files, so a blank one was wiped.
             (_, 0) => {
                 let path = dir.join(FILE_NAMES[1 - live]);
                 return Err(StorageError::corrupt(&path, 0, "the other file's header is missing"));
@@ -174,10 +177,10 @@ impl HardStateJournal {
             states: newest.states,
             must_compact: true,
         };
-        // A new file at every start: what stands behind the end that was read never counts again, and what
-        // was only in the page cache becomes durable.
+        // Switch files at every startup. This invalidates anything after the tail that was read,
+        // and makes records that were only in the page cache durable.
         journal.compact()?;
-        // A whole journal is told from one whose creation was interrupted by its third generation.
+        // Generation 3 distinguishes a complete journal from an interrupted creation.
         while journal.generation < 3 {
             journal.compact()?;
         }
@@ -186,8 +189,8 @@ impl HardStateJournal {
         Ok((journal, states))
     }
 
-    /// Notes new states, all in one write; not yet durable. After an error nothing was noted, and it may
-    /// be tried again.
+    /// Records new states in one write; not yet durable. After an error nothing was recorded, and
+    /// the call can be retried.
     pub fn put(&mut self, states: &[(u64, HardState)]) -> Result<(), StorageError> {
         if states.is_empty() {
             return Ok(());
@@ -197,8 +200,9 @@ impl HardStateJournal {
         Ok(())
     }
 
-    /// Notes how far groups have come, where that is further than what is known; not yet durable. Terms and votes stay as they are.
-    /// A group without a hard state has promised nothing, or is gone.
+    /// Records the groups' progress where it has advanced; not yet durable. Terms and votes are
+    /// unchanged. Groups without a hard state are skipped: they have acknowledged nothing, or were
+    /// removed.
     pub fn note(&mut self, reached: &[(u64, Reached)]) -> Result<(), StorageError> {
         let mut news = Vec::new();
         for (group, Reached { commit, promised }) in reached {
@@ -216,7 +220,7 @@ impl HardStateJournal {
         self.put(&news)
     }
 
-    /// Forgets a group; not yet durable.
+    /// Removes a group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
         let known = [group, group | PROMISED_BIT].map(|key| (key, HardState::default()));
         if known.iter().all(|(key, _)| !self.states.contains_key(key)) {
@@ -229,19 +233,19 @@ impl HardStateJournal {
         Ok(())
     }
 
-    /// What was last put for a group, durable or not.
+    /// Returns a group's latest hard state, durable or not.
     pub fn get(&self, group: u64) -> Option<HardState> {
         self.states.get(&group).copied()
     }
 
-    /// All that was last put and noted for a group, durable or not.
+    /// Returns a group's latest hard state and log position, durable or not.
     pub fn saved(&self, group: u64) -> Saved {
         let promised = self.get(group | PROMISED_BIT);
         let promised = promised.map(|it| Promised { sequence: it.term, index: it.commit });
         Saved { state: self.get(group), promised }
     }
 
-    /// What must be synced for all states put so far to be durable.
+    /// Returns a handle for syncing all states written so far.
     pub fn sync_point(&self) -> JournalSyncPoint {
         JournalSyncPoint {
             file: Arc::clone(&self.files[self.live]),
@@ -255,7 +259,7 @@ impl HardStateJournal {
         if self.must_compact || self.position + bytes > self.files[self.live].len() {
             self.compact()?;
             let path = self.path(self.live);
-            // Only a put of more groups than ever were is larger than the room behind a snapshot.
+            // Only a put with many new groups can exceed the space after a snapshot.
             self.files[self.live]
                 .allocate(self.position + bytes)
                 .io_context("allocate space in", &path)?;
@@ -276,7 +280,7 @@ impl HardStateJournal {
         encode_record(kind, states, self.generation, sequence, durable)
     }
 
-    /// Writes all states into the other file, durably, and makes that the live one.
+    /// Durably writes a snapshot to the other file and makes that file live.
     fn compact(&mut self) -> Result<(), StorageError> {
         let next = 1 - self.live;
         let path = self.path(next);
@@ -288,12 +292,12 @@ impl HardStateJournal {
         let position = HEADER_BYTES + record.len() as u64;
         let room = HEADER_BYTES + record.len() as u64 * ROOM_FACTOR;
         file.allocate(room.max(FILE_BYTES_MIN)).io_context("allocate space in", &path)?;
-        // The attempt uses its numbers up, so that a failed one is never mistaken for the next.
+        // Consume the numbers first, so that a failed attempt cannot be mistaken for the next one.
         self.generation = generation;
         self.sequence = sequence;
         file.write_at(HEADER_BYTES, &[&record]).io_context("write", &path)?;
         file.sync().io_context("sync", &path)?;
-        // Only now does the file say that it is the newer one.
+        // Write the header last: it marks this file as the newer one.
         file.write_at(0, &[&encode_header(generation)]).io_context("write", &path)?;
         file.sync().io_context("sync", &path)?;
         self.live = next;
@@ -317,8 +321,8 @@ fn encode_header(generation: u64) -> [u8; 24] {
     bytes
 }
 
-/// The generation a file says it is; 0 if its header was never written. Written in one sector, it can
-/// only be whole or not there: anything else is corruption.
+/// Reads a file's generation, or 0 if its header was never written. The header fits in one sector
+/// and cannot be torn, so an invalid one is corruption.
 fn read_generation(file: &dyn DiskFile, path: &Path) -> Result<u64, StorageError> {
     if file.len() < HEADER_BYTES {
         return Ok(0);
@@ -371,7 +375,7 @@ fn encode_record(
     bytes
 }
 
-/// Of everything but the checksum itself.
+/// Checksums a record, excluding its checksum field.
 fn record_checksum(record: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&record[..36]);
@@ -379,7 +383,7 @@ fn record_checksum(record: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A valid record at the start of some bytes.
+/// A decoded record.
 struct Record {
     kind: Kind,
     sequence: u64,
@@ -416,7 +420,7 @@ fn decode_record(bytes: &[u8], generation: u64) -> Option<Record> {
     })
 }
 
-/// What the records of a file lead to.
+/// The result of replaying a file.
 #[derive(Default)]
 struct Loaded {
     sequence: u64,
@@ -428,7 +432,7 @@ fn load(file: &dyn DiskFile, path: &Path, generation: u64) -> Result<Loaded, Sto
         usize::try_from(file.len()).map_err(|_| StorageError::corrupt(path, 0, "too large"))?;
     let bytes: Bytes = file.read(0, len).io_context("read", path)?;
     let mut at = 24;
-    // The snapshot was durable before the header said that it is there.
+    // The snapshot was synced before the header was written, so it cannot be torn.
     let snapshot = decode_record(&bytes[at..], generation)
         .filter(|record| record.kind == Kind::Snapshot)
         .ok_or_else(|| StorageError::corrupt(path, 0, "damaged snapshot of hard states"))?;
@@ -447,7 +451,8 @@ fn load(file: &dyn DiskFile, path: &Path, generation: u64) -> Result<Loaded, Sto
             Kind::Put | Kind::Snapshot => loaded.states.extend(record.states),
         }
     }
-    // Records reach the disk in any order: one that says more had been durable makes the gap corruption.
+    // Unsynced records can reach the disk in any order. The gap is corruption only if a later
+    // record shows that it had been durable.
     let mut next = at;
     while next < bytes.len() {
         let record = decode_record(&bytes[next..], generation);

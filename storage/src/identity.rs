@@ -1,6 +1,4 @@
-//! Who a data directory belongs to, and the lock that keeps a second process out of it.
-//!
-//! Owns the identity file's format. Decides nothing about founding or joining.
+//! A data directory's identity file, and the lock that keeps a second process out.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
@@ -13,19 +11,19 @@ const MAGIC: [u8; 8] = *b"HWIDENT\0";
 const VERSION: u32 = 1;
 const FILE_NAME: &str = "identity";
 const LOCK_NAME: &str = "lock";
-/// Names are short; a longer one is not ours.
+/// Maximum length of the cluster ID and of the incarnation.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// What a data directory says about itself.
+/// The cluster and node that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster; empty before it is founded or joined.
+    /// The cluster's ID; empty until the node bootstraps or joins one.
     pub cluster_id: String,
     /// The node in the cluster; 0 before one is assigned.
     pub node_id: u64,
-    /// Made once with the directory: tells a wiped and refilled directory from the old one.
+    /// Generated when the directory is created, to distinguish it from a wiped predecessor.
     pub incarnation: String,
-    /// Raised at every start: peers refuse a directory that comes back with a lower one.
+    /// Incremented at every startup. Peers reject a node that returns with a lower value.
     pub boot_counter: u64,
 }
 
@@ -41,7 +39,7 @@ impl Identity {
             .ok_or_else(|| StorageError::corrupt(&path, 0, "the identity does not decode"))
     }
 
-    /// Writes the identity into `dir`, durably and in one step. The directory must exist.
+    /// Writes the identity into `dir`, atomically and durably. The directory must exist.
     pub fn store(&self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         for text in [&self.cluster_id, &self.incarnation] {
             if text.len() > TEXT_BYTES_MAX {
@@ -54,7 +52,8 @@ impl Identity {
         write_small_file(disk, &dir.join(FILE_NAME), MAGIC, VERSION, &self.encode())
     }
 
-    /// node id, boot counter, then both texts, each after its length in two bytes. Little endian.
+    /// Encodes node ID, boot counter, and both strings with two-byte length prefixes.
+    /// Little-endian.
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
         body.extend_from_slice(&self.node_id.to_le_bytes());
@@ -88,7 +87,7 @@ fn decode_text(bytes: &[u8]) -> Option<(String, &[u8])> {
     Some((text.to_owned(), rest))
 }
 
-/// Held while a process uses a data directory. The kernel releases it when the process ends, however.
+/// An exclusive lock on a data directory. The kernel releases it however the process exits.
 #[derive(Debug)]
 pub struct DirLock {
     _file: File,

@@ -1,8 +1,9 @@
 //! Durable, checksummed, numbered entries in memory-mapped segments: append, read, truncate, sync.
 //!
-//! Owns the on-disk formats of a node: segments and their index files, the hard-state journal, small
-//! checksummed files, the identity file. Names no async runtime, transport or consensus library, takes
-//! time from nobody and never parses a record: the caller says how many offsets an entry spans.
+//! This crate defines a node's on-disk formats: segments and their index files, the hard-state
+//! journal, small checksummed files and the identity file. It depends on no async runtime,
+//! transport or consensus library, and reads no clock. It never parses records: the caller
+//! specifies how many offsets an entry spans.
 
 pub mod disk;
 mod error;
@@ -35,9 +36,9 @@ pub use mapping::exit_on_read_fault;
 pub use reserve::DiskReserve;
 pub use small_file::{Newest, StagedFile, StagedNewest, read_small_file, write_small_file};
 
-/// The name that [`SyncedTree`] had.
+/// Former name of [`SyncedTree`].
 #[deprecated(note = "it is called SyncedTree")]
 pub type Settled = SyncedTree;
-/// The name that [`RecycledFiles`] had.
+/// Former name of [`RecycledFiles`].
 #[deprecated(note = "it is called RecycledFiles")]
 pub type SparePool = RecycledFiles;

@@ -1,8 +1,8 @@
 //! A partition's log: numbered entries in segments, one writer, any number of readers.
 //!
-//! `Log` is the writer: it owns the directory, appends, rolls, truncates, and knows what is durable. It
-//! never syncs appends by itself (`SyncPoint` is for that), never reads a clock, and never looks into a
-//! payload. What it needs from disk at the start is in `recovery`.
+//! `Log` is the writer. It owns the directory, appends, rolls, truncates and tracks what is
+//! durable. The caller syncs appends with a `SyncPoint`. Payloads are opaque. Opening a log is
+//! implemented in `recovery`.
 
 mod active;
 mod begin;
@@ -70,26 +70,27 @@ pub struct Log {
     options: LogOptions,
     identity: u64,
     active: Active,
-    /// Sealed segments that are not known to be durable to their ends, oldest first.
+    /// Sealed segments that may not be fully durable, oldest first.
     sealed_unsynced: VecDeque<(Arc<Segment>, Arc<dyn DiskFile>)>,
     next_sequence: u64,
-    /// How many of the sealed segments the summary on disk speaks for.
+    /// Number of sealed segments that the on-disk summary covers.
     summarized: usize,
     durable_index: u64,
     /// Counts truncations and resets.
     generation: u64,
-    /// Counts added files, and how many of those are durable in the directory.
+    /// Counts added files; `dir_version_synced` is its value at the last directory sync.
     dir_version: u64,
     dir_version_synced: u64,
-    /// A write failed: what stands behind the tail is unknown, so the next entry goes to a new file.
+    /// A write failed and the bytes after the tail are unknown, so the next entry goes to a new
+    /// file.
     must_roll: bool,
     /// A truncation or reset failed after its new segment may have reached the disk.
     interrupted: bool,
 }
 
 impl Log {
-    /// Creates a log in `dir` (created too) that begins at `start`; durable when it returns.
-    /// `AlreadyExists` if there is one; what an interrupted creation left behind is replaced.
+    /// Durably creates `dir` and a log in it that starts at `start`. Returns `AlreadyExists` if
+    /// there is a log. Leftovers of an interrupted creation are replaced.
     pub fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -98,8 +99,8 @@ impl Log {
     ) -> Result<Self, StorageError> {
         let start = LogStart { first_index: start.first_index.max(1), ..start };
         let next_sequence = recovery::prepare_creation(&*disk, dir)?;
-        // Two logs of a node never share a directory, nor two of one directory their first sequence:
-        // this keeps their frames apart without a random number.
+        // Logs on a node differ in directory, and successive logs in a directory differ in first
+        // sequence. Hashing both distinguishes their frames without a random number.
         let path_hash =
             dir.as_os_str().as_encoded_bytes().iter().fold(next_sequence, |hash, byte| {
                 mix(hash ^ u64::from(*byte)).wrapping_add(0x9E37_79B9_7F4A_7C15)
@@ -122,10 +123,14 @@ impl Log {
         Ok(Self::assemble(disk, dir, options, identity, active, next_sequence + 1, state))
     }
 
-    /// Opens the log in `dir`. A torn tail is cut (the report says where), anything else that is wrong is `Corrupt`, and nothing is
-    /// changed. What is whole, and nothing shows to be durable, is written again and synced: all of the log is durable. `durable_floor` is what other evidence shows to have been durable (0 for none):
-    /// a log that ends below it is corrupt, and payloads up to it are not read again here.
-    /// `NotFound` if there is no log.
+    /// Opens the log in `dir`, or returns `NotFound`.
+    ///
+    /// A torn tail is truncated and reported. Any other damage is `Corrupt`, and nothing is
+    /// changed. Intact entries that are not known to be durable are rewritten and synced, so the
+    /// whole log is durable on return.
+    ///
+    /// `durable_floor` is how far the log is known from elsewhere to have been durable, or 0. A log
+    /// that ends below it is corrupt, and payloads up to it are not verified.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -135,7 +140,7 @@ impl Log {
         recovery::open(disk, dir, options, durable_floor.into(), false)
     }
 
-    /// As `open`, without a sync of names where `settled` covers `dir`: the way to open thousands of logs.
+    /// Like `open`, but skips directory syncs if `settled` covers `dir`. Use it to open many logs.
     pub fn open_settled(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -146,13 +151,13 @@ impl Log {
         recovery::open(disk, dir, options, durable_floor.into(), settled.covers(dir))
     }
 
-    /// What an entry appended to the log in `dir` would begin with, were it opened now: its end. Changes nothing, also where an opening
-    /// would cut a torn tail; fails as an opening would.
+    /// Returns the end of the log in `dir` without modifying anything, not even a torn tail. Fails
+    /// where `open` would.
     pub fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
         recovery::look(disk, dir)
     }
 
-    /// A log whose segments are all durable.
+    /// Builds a log from segments that are all durable.
     fn assemble(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -181,16 +186,17 @@ impl Log {
         }
     }
 
-    /// Appends an entry, whose payload is the parts one after the other, and returns its base offset. It
-    /// can be read at once and is not yet durable. Rolls when the segment is full. After an error nothing
-    /// was appended; a full disk may be tried again. After any other error the entry may be there all the
-    /// same once the log is opened again, unless something else was appended in its place and synced.
+    /// Appends an entry whose payload is the concatenated parts, and returns its base offset.
+    ///
+    /// The entry is readable immediately but not yet durable. The segment rolls when full. After an
+    /// error nothing was appended, and a full disk can be retried. After any other error the entry
+    /// may still appear on reopening, unless another was appended in its place and synced.
     pub fn append(&mut self, meta: &EntryMeta, payload: &[&[u8]]) -> Result<u64, StorageError> {
         self.append_with(meta, payload, || PayloadSum::of(payload))
     }
 
-    /// The same for a payload whose CRC-32C is known already, so that it need not be read for that. It is taken at its word:
-    /// with a wrong one the entry counts as damaged from the start.
+    /// Like `append`, but uses the payload's known CRC-32C instead of computing a checksum. The
+    /// value is not verified: a wrong one makes the entry corrupt.
     pub fn append_summed(
         &mut self,
         meta: &EntryMeta,
@@ -239,12 +245,12 @@ impl Log {
         if meta.offset_span > 0 {
             self.active.since_ms.get_or_insert(meta.append_time_ms);
         }
-        // The bytes are in place: now readers may know.
+        // Publish the entry to readers only after it is written.
         self.shared.state.write().push_entry(meta, end);
         Ok(base_offset)
     }
 
-    /// Refuses what would break the order of the log; returns the payload's length.
+    /// Checks an append's size, index, term and offsets, and returns the payload's length.
     fn check_append(&self, meta: &EntryMeta, payload: &[&[u8]]) -> Result<u32, StorageError> {
         self.check_not_interrupted()?;
         let bytes: u64 = payload.iter().map(|part| part.len() as u64).sum();
@@ -252,7 +258,7 @@ impl Log {
         let len = u32::try_from(bytes).ok().filter(|len| *len <= bytes_max);
         let len = len.ok_or(StorageError::PayloadTooLarge { bytes, bytes_max })?;
         let state = self.shared.state.read();
-        // The greatest number is never an entry's: the one after it has to exist.
+        // `u64::MAX` is not a valid index, because the next index must be representable.
         if meta.index != state.next_index || meta.index == u64::MAX {
             return Err(StorageError::OutOfSequence {
                 expected: state.next_index,
@@ -293,9 +299,9 @@ impl Log {
         written.io_context("write", &self.active.segment.path)
     }
 
-    /// Makes sure that appending `entries` payloads of `bytes` in all to the active segment will not run out of
-    /// disk space. What does not fit this segment is not looked after: roll first. A full disk is an error
-    /// here and changes nothing.
+    /// Preallocates space for `entries` payloads of `bytes` in total, so that appending them cannot
+    /// run out of disk space. Covers only the active segment, so roll first if needed. A full disk
+    /// returns an error and changes nothing.
     pub fn reserve(&mut self, bytes: u64, entries: usize) -> Result<(), StorageError> {
         self.check_not_interrupted()?;
         let frames = bytes + entries as u64 * frame_bytes(0) + entries as u64 * 8;
@@ -304,14 +310,14 @@ impl Log {
             .io_context("allocate space in", &self.active.segment.path)
     }
 
-    /// True if an append of `payload_len` bytes now would begin a new segment.
+    /// Returns whether appending `payload_len` bytes would start a new segment.
     pub fn will_roll(&self, payload_len: usize) -> bool {
         let end = self.active.position + frame_bytes(payload_len as u64);
         self.must_roll || (!self.active.is_empty() && end > self.active.bytes_max)
     }
 
-    /// Seals the active segment and begins a new one; does nothing if it is empty. A failed roll changes
-    /// nothing and may be tried again.
+    /// Seals the active segment and starts a new one, unless it is empty. A failed roll changes
+    /// nothing and can be retried.
     pub fn roll(&mut self) -> Result<(), StorageError> {
         self.check_not_interrupted()?;
         if self.active.is_empty() && !self.must_roll {
@@ -322,15 +328,16 @@ impl Log {
 
     fn start_next_segment(&mut self) -> Result<(), StorageError> {
         if self.must_roll {
-            // After a failed write, which may have left a whole frame: that counts until the next segment is durable. And an empty
-            // segment is replaced, not sealed.
+            // A failed write may have left a complete frame, which recovery accepts until the next
+            // segment is durable. Also, an empty segment must be replaced, not sealed.
             return self.cut_and_restart(self.last_index() + 1);
         }
         let start = self.end();
         let active = match self.create_segment(start, false) {
             Ok(active) => active,
             Err(failure) => {
-                // If the new header reached the disk it hides what is appended to this file from now on.
+                // If the new header reached the disk, it hides any further appends to the current
+                // file.
                 self.must_roll |= failure.header_written;
                 return Err(failure.error);
             }
@@ -345,7 +352,7 @@ impl Log {
         Ok(())
     }
 
-    /// Creates the file of the next segment. It is not part of the log until the caller says so.
+    /// Creates the next segment's file. The caller adds it to the log.
     fn create_segment(&mut self, start: LogStart, resets: bool) -> Result<Active, CreateFailure> {
         let header = SegmentHeader {
             log_identity: self.identity,
@@ -355,13 +362,13 @@ impl Log {
             resets,
             recycled: false,
         };
-        // Whatever becomes of the attempt, the number is used up.
+        // A failed attempt also consumes the sequence number.
         self.next_sequence += 1;
         let spare = self.shared.spares.lock().pop();
         if let Some(spare) = spare {
             let header = SegmentHeader { recycled: true, ..header };
             let reused = Active::reuse(&*self.shared.disk, &self.dir, spare, header, &self.options);
-            // What went wrong with the old file need not go wrong with a new one.
+            // If recycling failed before the header was written, fall back to a new file.
             if !matches!(&reused, Err(failure) if !failure.header_written) {
                 return reused;
             }
@@ -379,9 +386,10 @@ impl Log {
         self.active.since_ms
     }
 
-    /// Cuts every entry at or after `from_index`; durable when it returns, and so is everything before.
-    /// Later appends go to a new file. After an error call it again (or open the log again) before
-    /// anything else; only a full disk leaves the log as it was.
+    /// Durably removes every entry at or after `from_index`, and syncs the entries before it.
+    ///
+    /// Later appends go to a new file. After an error, retry or reopen the log before doing
+    /// anything else; only a full disk leaves the log unchanged.
     pub fn truncate_suffix(&mut self, from_index: u64) -> Result<(), StorageError> {
         let (first, next) = (self.first_index(), self.last_index() + 1);
         if from_index < first || from_index > next {
@@ -404,7 +412,7 @@ impl Log {
             },
             None => self.shared.state.read().start,
         };
-        // What stays must be durable before the new segment says that it is.
+        // The kept entries must be durable before the new segment's header claims that they are.
         self.sync_before(from)?;
         let active = self.create_durable_segment(start, cut.is_none())?;
         let gone = {
@@ -425,7 +433,8 @@ impl Log {
         Ok(())
     }
 
-    /// What is left of the segment that entry `from - 1` is in; `None` if nothing is left at all.
+    /// Scans the segment that holds entry `from - 1`, up to that entry. Returns `None` if no entry
+    /// precedes `from`.
     fn scan_before(&self, from: u64) -> Result<Option<(Scan, SegmentEntry)>, StorageError> {
         let entry = {
             let state = self.shared.state.read();
@@ -447,7 +456,7 @@ impl Log {
         Ok(Some((scan, entry)))
     }
 
-    /// Syncs what is not known to be durable of the entries before `from`.
+    /// Syncs the entries before `from` unless they are known to be durable.
     fn sync_before(&mut self, from: u64) -> Result<(), StorageError> {
         if self.durable_index + 1 >= from {
             return Ok(());
@@ -458,7 +467,7 @@ impl Log {
         Ok(())
     }
 
-    /// Creates a segment that hides entries of older ones, durably.
+    /// Durably creates a segment that supersedes entries of older ones.
     fn create_durable_segment(
         &mut self,
         start: LogStart,
@@ -468,7 +477,7 @@ impl Log {
             self.interrupted |= failure.header_written;
             failure.error
         })?;
-        // From here on the new segment may or may not count after a crash.
+        // From here on, the new segment may or may not survive a crash.
         self.interrupted = true;
         active.file.sync().io_context("sync", &active.segment.path)?;
         self.shared.disk.sync_dir(&self.dir).io_context("sync directory", &self.dir)?;
@@ -476,11 +485,12 @@ impl Log {
         Ok(active)
     }
 
-    /// Takes over after a truncation or reset: everything up to `durable_index`, the end, is durable.
+    /// Switches to `active` after a truncation or reset. The log ends at `durable_index` and is
+    /// fully durable.
     fn begin_generation(&mut self, active: Active, durable_index: u64) {
         self.active = active;
         self.sealed_unsynced.clear();
-        // The segment that was cut is not what it was; those before it are.
+        // The truncated segment has changed; the summary still covers those before it.
         let unchanged = self.shared.state.read().segments.len().saturating_sub(2);
         self.summarized = self.summarized.min(unchanged);
         self.durable_index = durable_index;
@@ -490,8 +500,7 @@ impl Log {
         self.must_roll = false;
     }
 
-    /// Drops everything and begins anew at `start`; durable when it returns, and after a crash all or
-    /// nothing of it has happened.
+    /// Drops all entries and restarts the log at `start`, atomically and durably.
     pub fn reset(&mut self, start: LogStart) -> Result<(), StorageError> {
         let start = LogStart { first_index: start.first_index.max(1), ..start };
         let active = self.create_durable_segment(start, true)?;
@@ -502,15 +511,15 @@ impl Log {
             Vec::from(gone)
         };
         self.begin_generation(active, start.first_index - 1);
-        // Were the new segment's header to rot, files that a crash brings back would pass for the log. Best effort: as long as the header is
-        // whole, it hides them.
+        // If the new header were corrupted, old files that reappear after a crash would pass for
+        // the log. The start file prevents that. Best effort: an intact header already hides them.
         let start = self.shared.stage_start(&self.dir, self.active.segment.header.sequence);
         let _ = start.and_then(|start| start.store(&*self.shared.disk));
         self.shared.remove_files(&gone);
         Ok(())
     }
 
-    /// What must be synced for all appended so far to be durable.
+    /// Returns a handle for syncing everything appended so far.
     pub fn sync_point(&self) -> SyncPoint {
         let last_index = self.last_index();
         let (mut sealed, mut active, mut dir) = (Vec::new(), None, None);
@@ -530,8 +539,8 @@ impl Log {
         }
     }
 
-    /// Takes note that a sync point is durable. Ignored if a truncation or reset came in between: it made
-    /// durable itself what it kept.
+    /// Records that `point` has been synced. Ignored after an intervening truncation or reset,
+    /// which already synced what it kept.
     pub fn mark_durable(&mut self, point: &SyncPoint) {
         if point.generation != self.generation {
             return;
@@ -545,7 +554,7 @@ impl Log {
         }
     }
 
-    /// Writes the index files of sealed segments that have become durable to their ends.
+    /// Writes the index files of sealed segments that have become fully durable.
     fn finish_sealed(&mut self) {
         while let Some((segment, _)) = self.sealed_unsynced.front() {
             let sequence = segment.header.sequence;
@@ -565,7 +574,7 @@ impl Log {
                 let points = points.read().clone();
                 self.write_index(segment, &Scan { points, ..scan });
             }
-            // From now on it may be closed: what the index file was made of is on disk.
+            // The segment is durable, so its file may now be closed.
             self.shared.note_open_sealed(segment);
             self.sealed_unsynced.pop_front();
         }
@@ -585,7 +594,7 @@ impl Log {
             .take(durable)
             .map(|entry| Sealed { header: entry.segment.header, scan: scan_of(&state, entry) });
         let _ = summary::write(&*self.shared.disk, &self.dir, sealed);
-        // Also after a failure: the next one is not worth trying at each roll.
+        // Advance even after a failure, to avoid retrying on every roll.
         self.summarized = durable;
     }
 
@@ -601,7 +610,7 @@ impl Log {
         Ok(())
     }
 
-    /// What the next segment begins with.
+    /// Returns the position at which the next segment would start.
     fn end(&self) -> LogStart {
         let state = self.shared.state.read();
         LogStart {
@@ -616,7 +625,8 @@ impl Log {
         self.durable_index
     }
 
-    /// What to note outside of the log, so that a loss of durable entries is found when it is opened; `None` if it holds none.
+    /// Returns the durable position, to be stored outside the log so that `open` can detect lost
+    /// entries. Returns `None` if there is no durable entry.
     pub fn promised(&self) -> Option<Promised> {
         let (state, index) = (self.shared.state.read(), self.durable_index);
         let segments = state.segments.partition_point(|entry| entry.info.first_index <= index);
@@ -641,12 +651,12 @@ impl Log {
         self.shared.state.read().last_term
     }
 
-    /// Where the kept log begins.
+    /// The position of the first retained entry.
     pub fn start(&self) -> LogStart {
         self.shared.state.read().start
     }
 
-    /// The offset that the next entry will begin with.
+    /// The base offset of the next entry.
     #[inline]
     pub fn next_offset(&self) -> u64 {
         self.shared.state.read().next_offset
@@ -662,12 +672,12 @@ impl Log {
         self.shared.state.read().segments.iter().map(|entry| entry.info).collect()
     }
 
-    /// Bytes that a segment may hold, from the next one on.
+    /// The size limit for new segments.
     pub fn segment_bytes(&self) -> u64 {
         self.options.segment_bytes
     }
 
-    /// Changes the size of segments, from the next one on.
+    /// Sets the size limit for new segments. The active segment is unaffected.
     pub fn set_segment_bytes(&mut self, bytes: u64) {
         self.options.segment_bytes = bytes;
     }
@@ -678,7 +688,7 @@ impl Log {
     }
 }
 
-/// What a segment holds, from what the log knows of it; without its sparse index.
+/// Builds a segment's `Scan`, without the sparse index, from the in-memory state.
 fn scan_of(state: &State, entry: &SegmentEntry) -> Scan {
     let info = entry.info;
     let last_term = state.term(info.end_index - 1).unwrap_or(info.start.prev_term);
@@ -686,8 +696,7 @@ fn scan_of(state: &State, entry: &SegmentEntry) -> Scan {
     Scan { info, last_term, epochs, ..Scan::empty(info.start) }
 }
 
-/// The epochs of the log as far as they concern one segment: those that begin in it, and the one that
-/// was going on when it began.
+/// Returns the epochs that overlap a segment, clamped to its start.
 fn epochs_within(epochs: &[Epoch], info: &SegmentInfo) -> Vec<Epoch> {
     let begun = epochs.partition_point(|epoch| epoch.first_index <= info.first_index);
     let ended = epochs.partition_point(|epoch| epoch.first_index < info.end_index);

@@ -1,6 +1,5 @@
-//! Brokers under test: [`Broker`], which is one, and [`Cluster`], which is several.
-//!
-//! Owns: what tests ask of them. Never: how one of them lives (`node`).
+//! The test API: a single [`Broker`] or a [`Cluster`] of them. `node` manages each broker's
+//! lifecycle.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -21,14 +20,15 @@ use crate::node::Node;
 use crate::ports::free_address;
 use crate::refusals::{Refusal, Refusals};
 
-/// Raft's clock: fast, so that elections do not take the tests' time; slower where nodes must hear one another on a busy machine.
+/// Raft tick intervals: short for fast elections, but longer in a cluster so that heartbeats arrive
+/// in time on a busy machine.
 const TICK_ALONE_MS: u64 = 10;
 const TICK_AMONG_MS: u64 = 30;
 
-/// What tests change of a broker's configuration.
+/// A test's change to the broker configuration.
 type Change = Box<dyn Fn(&mut Config) + Send>;
 
-/// Says what to start; from [`Cluster::builder`].
+/// Configures a test cluster. Created by [`Cluster::builder`].
 pub struct ClusterBuilder {
     nodes: usize,
     changes: Vec<Change>,
@@ -41,7 +41,7 @@ impl std::fmt::Debug for ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// How many brokers. Default: 3.
+    /// Sets the number of brokers. Default: 3.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
@@ -53,11 +53,11 @@ impl ClusterBuilder {
         self
     }
 
-    /// Starts them; returns when all are ready.
+    /// Starts the brokers and waits until all are ready.
     ///
     /// # Panics
     ///
-    /// If there are to be none, or they cannot be started.
+    /// If the number of brokers is 0, or a broker fails to start.
     pub async fn start(self) -> Cluster {
         assert!(self.nodes > 0, "a cluster has at least one node");
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -68,7 +68,7 @@ impl ClusterBuilder {
             .expect("a runtime can be made");
         let clock = Arc::new(TestClock::default());
         let refusals = Arc::new(Refusals::default());
-        // Known before anybody binds them. A cluster of one has none.
+        // Seed addresses must be chosen before any broker starts. A single broker needs none.
         let seeds: Vec<String> = match self.nodes {
             1 => Vec::new(),
             nodes => (0..nodes).map(|_| free_address()).collect(),
@@ -79,7 +79,7 @@ impl ClusterBuilder {
             let mut config = Config::in_process(dir.path());
             config.node.shutdown_ms_max = 2_000;
             config.raft.tick_ms = TICK_ALONE_MS;
-            // One coordinator is enough for the groups of a test, and is found at once.
+            // One coordinator is enough for a test's groups, and is quick to find.
             config.groups.offsets_partitions = 1;
             if let Some(seed) = seeds.get(index) {
                 config.raft.tick_ms = TICK_AMONG_MS;
@@ -96,8 +96,10 @@ impl ClusterBuilder {
     }
 }
 
-/// Brokers in this process that form a cluster, named by their index. Ports and directories stay a broker's own when it is started again;
-/// all is gone when this is dropped.
+/// A cluster of in-process brokers, addressed by index.
+///
+/// A broker keeps its address and data directory across restarts. Dropping the cluster kills the
+/// brokers and deletes their data.
 ///
 /// ```
 /// # #[tokio::main]
@@ -108,7 +110,7 @@ impl ClusterBuilder {
 /// cluster.create_topic("orders", 1).await;
 /// let leader = cluster.leader_of("orders", 0).await;
 /// cluster.kill(leader).await;
-/// // Another one leads now.
+/// // Another broker takes over as leader.
 /// assert_ne!(cluster.leader_of("orders", 0).await, leader);
 /// # }
 /// ```
@@ -117,9 +119,9 @@ pub struct Cluster {
     nodes: Vec<Node>,
     clock: Arc<TestClock>,
     refusals: Arc<Refusals>,
-    /// How many events of a type the test has been given.
+    /// Number of events that `expect_published` has returned, by event type.
     expected: Mutex<BTreeMap<String, usize>>,
-    /// Of what stands between clients and brokers.
+    /// Runs the proxies between clients and brokers.
     runtime: Option<Runtime>,
 }
 
@@ -132,24 +134,25 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Says more than how many.
+    /// Returns a builder for a cluster with a custom configuration.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder { nodes: 3, changes: Vec::new() }
     }
 
-    /// Starts so many brokers; returns when all are ready.
+    /// Starts `nodes` brokers and waits until all are ready.
     pub async fn start(nodes: usize) -> Self {
         Self::builder().nodes(nodes).start().await
     }
 
-    /// Where clients connect: what [`highwater_client::ClientBuilder::servers`] takes.
+    /// Returns the brokers' addresses in the format of
+    /// [`highwater_client::ClientBuilder::servers`].
     pub fn servers(&self) -> String {
         let addresses: Vec<String> =
             self.nodes.iter().map(|node| node.address.to_string()).collect();
         addresses.join(",")
     }
 
-    /// A new client.
+    /// Connects a new client to the cluster.
     pub async fn client(&self) -> Client {
         let builder = Client::builder().servers(self.servers()).client_id("test");
         match soon("connecting", builder.connect()).await {
@@ -158,12 +161,12 @@ impl Cluster {
         }
     }
 
-    /// Creates a topic; returns when its partitions have leaders.
+    /// Creates a topic and waits until all its partitions have leaders.
     pub async fn create_topic(&self, name: &str, partitions: u32) {
         self.create(NewTopic::new(name).partitions(partitions)).await;
     }
 
-    /// Creates a topic with settings of its own; returns when its partitions have leaders.
+    /// Creates a topic with custom settings and waits until all its partitions have leaders.
     pub async fn create(&self, topic: NewTopic) {
         let client = self.client().await;
         match soon("creating a topic", client.admin().create_topic(topic)).await {
@@ -177,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// Every record that is readable in a topic now: partition after partition, each in order.
+    /// Returns all currently readable records of a topic, ordered by partition and then offset.
     pub async fn records(&self, topic: &str) -> Vec<Event> {
         let admin = self.client().await.admin();
         let described = soon("describing the topic", admin.get_topic(topic)).await;
@@ -200,11 +203,12 @@ impl Cluster {
         records
     }
 
-    /// Waits for the next record of a topic that matches, from its beginning on; answers with it.
+    /// Reads a topic from the start and returns the first matching record, waiting for one if
+    /// necessary.
     ///
     /// # Panics
     ///
-    /// If there is none within a minute; the message lists what there was.
+    /// If no record matches within a minute. The message lists the records that were read.
     pub async fn expect_record(&self, topic: &str, matches: impl Fn(&Event) -> bool) -> Event {
         let client = self.client().await;
         let mut events = match client.consumer(topic).subscribe().await {
@@ -217,7 +221,7 @@ impl Cluster {
                 match events.next().await {
                     Some(Ok(event)) if matches(&event) => return event,
                     Some(Ok(event)) => others.push(event),
-                    // It goes on by itself: the test may have killed somebody.
+                    // The consumer retries automatically; the test may have killed a broker.
                     Some(Err(error)) if error.is_retriable() => {}
                     Some(Err(error)) => panic!("reading '{topic}': {error}"),
                     None => panic!("reading '{topic}' ended"),
@@ -230,12 +234,14 @@ impl Cluster {
         }
     }
 
-    /// Waits for the next event of type `E`, in whatever topic; answers with it. Events that earlier calls answered with do not count, so
-    /// that a test says one after the other what it expects.
+    /// Waits for the next event of type `E` in any topic and returns it.
+    ///
+    /// Events returned by earlier calls are skipped, so a test can assert a sequence of events.
     ///
     /// # Panics
     ///
-    /// If there is none within a minute; the message lists the events that there were. If one of this type cannot be decoded.
+    /// If no such event appears within a minute (the message lists the events found), or if it
+    /// cannot be decoded.
     pub async fn expect_published<E: event::Event>(&self) -> E {
         let name = E::event_type();
         let seen = || self.expected.lock().get(&name).copied().unwrap_or(0);
@@ -254,7 +260,7 @@ impl Cluster {
                         found.push(event);
                     }
                 }
-                // By time, because they may be in several topics and partitions.
+                // Sort by time, because the events may span topics and partitions.
                 found.sort_by_key(|event| event.timestamp_ms);
                 if let Some(event) = found.into_iter().nth(seen()) {
                     return event;
@@ -273,11 +279,11 @@ impl Cluster {
         }
     }
 
-    /// Every event of type `E` that is readable now, in whatever topic, by time.
+    /// Returns all currently readable events of type `E` from all topics, ordered by timestamp.
     ///
     /// # Panics
     ///
-    /// If one of them cannot be decoded.
+    /// If an event cannot be decoded.
     pub async fn published<E: event::Event>(&self) -> Vec<E> {
         let mut found = self.all_records().await;
         found.retain(Event::is::<E>);
@@ -296,8 +302,9 @@ impl Cluster {
         records
     }
 
-    /// Publishes every record of a topic once more, as it is: key, value, headers and partition. To whoever reads the topic these are
-    /// duplicates, as a publisher makes them that was cut off and could not know.
+    /// Republishes every record of a topic with the same key, value, headers and partition.
+    ///
+    /// Consumers see duplicates, as when a producer resends after losing its connection.
     pub async fn publish_again(&self, topic: &str) {
         let producer = self.client().await.producer(topic).build();
         for event in self.records(topic).await {
@@ -315,17 +322,20 @@ impl Cluster {
         }
     }
 
-    /// The faults of the network between clients and this broker.
+    /// Returns the fault controls for the network between clients and broker `index`.
     ///
     /// # Panics
     ///
-    /// If there is no such broker, as everywhere that takes an index.
+    /// If there is no such broker. This applies to every method that takes an index.
     pub fn faults_of(&self, index: usize) -> &Faults {
         &self.node(index).faults
     }
 
-    /// Every broker refuses this call on this topic, until [`Cluster::clear_errors`]. Nothing is written of what is refused. A call on behalf of
-    /// the test itself is a call too: [`Cluster::records`] cannot read what nobody may.
+    /// Makes every broker fail `call` on `topic` with the given error, until
+    /// [`Cluster::clear_errors`].
+    ///
+    /// A rejected request writes nothing. The test's own requests fail too: [`Cluster::records`]
+    /// cannot read a topic whose reads are rejected.
     ///
     /// ```
     /// # #[tokio::main]
@@ -345,29 +355,30 @@ impl Cluster {
         self.refusals.refuse(call, topic, refusal, None);
     }
 
-    /// The same for the next so many calls only: batches that are published, whatever number of records is in them, or commits.
+    /// Like [`Cluster::inject_error`], but fails only the next `times` calls. A published batch
+    /// counts as one call regardless of its size, and so does a commit.
     pub fn inject_errors(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
         self.refusals.refuse(call, topic, refusal, Some(times));
     }
 
-    /// Nothing is refused any more.
+    /// Removes all injected errors.
     pub fn clear_errors(&self) {
         self.refusals.allow();
     }
 
-    /// The name that [`Cluster::inject_error`] had.
+    /// Former name of [`Cluster::inject_error`].
     #[deprecated(note = "it is called inject_error")]
     pub fn refuse(&self, call: FaultPoint, topic: &str, refusal: Refusal) {
         self.inject_error(call, topic, refusal);
     }
 
-    /// The name that [`Cluster::inject_errors`] had.
+    /// Former name of [`Cluster::inject_errors`].
     #[deprecated(note = "it is called inject_errors")]
     pub fn refuse_next(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
         self.inject_errors(times, call, topic, refusal);
     }
 
-    /// The name that [`Cluster::clear_errors`] had.
+    /// Former name of [`Cluster::clear_errors`].
     #[deprecated(note = "it is called clear_errors")]
     pub fn allow(&self) {
         self.clear_errors();
@@ -378,7 +389,7 @@ impl Cluster {
         self.nodes.get(index).unwrap_or_else(|| panic!("no broker {index}: there are {count}"))
     }
 
-    /// The broker that leads a partition; waits until there is one.
+    /// Waits until a partition has a leader and returns that broker's index.
     pub async fn leader_of(&self, topic: &str, partition: u32) -> usize {
         let client = self.client().await;
         soon(format_args!("a leader for partition {partition} of '{topic}'"), async {
@@ -396,7 +407,7 @@ impl Cluster {
         .await
     }
 
-    /// The index of a running node.
+    /// Returns the index of the running node with this ID.
     async fn index_of(&self, node_id: u64) -> Option<usize> {
         for (index, node) in self.nodes.iter().enumerate() {
             if node.broker().await.is_some_and(|broker| broker.node().id() == node_id) {
@@ -406,7 +417,7 @@ impl Cluster {
         None
     }
 
-    /// Moves a partition's leadership to another broker; answers with its index.
+    /// Transfers a partition's leadership to another broker and returns its index.
     ///
     /// # Panics
     ///
@@ -416,7 +427,7 @@ impl Cluster {
         let client = self.client().await;
         let before = self.leader_of(topic, partition).await;
         until(format_args!("moving partition {partition} of '{topic}'"), async || {
-            // It may be refused while another replica catches up.
+            // The transfer may be rejected while another replica catches up.
             _ = client.admin().transfer_leadership(topic, partition, None).await;
             self.leader_of(topic, partition).await != before
         })
@@ -424,31 +435,34 @@ impl Cluster {
         self.leader_of(topic, partition).await
     }
 
-    /// Stops a broker in good order and starts it again; returns when it is ready.
+    /// Stops a broker gracefully, restarts it and waits until it is ready.
     pub async fn restart(&self, index: usize) {
         self.node(index).stop().await;
         self.start_node(index).await;
     }
 
-    /// Ends a broker as `kill -9` would, but for what the operating system had not written yet: that is not lost.
+    /// Kills a broker, like `kill -9`. Writes that are still in the page cache are not lost.
     pub async fn kill(&self, index: usize) {
         self.node(index).kill().await;
     }
 
-    /// Starts a broker that was killed; returns when it is ready.
+    /// Starts a killed broker and waits until it is ready.
     pub async fn start_node(&self, index: usize) {
         self.node(index).start().await;
         self.node(index).wait_ready().await;
     }
 
-    /// The name that [`Cluster::start_node`] had.
+    /// Former name of [`Cluster::start_node`].
     #[deprecated(note = "it is called start_node")]
     pub async fn start_again(&self, index: usize) {
         self.start_node(index).await;
     }
 
-    /// Ends all brokers as [`Cluster::kill`] does, throws away what they have stored, and starts them again at the same addresses: a new cluster,
-    /// without topics, groups or events, as after `docker compose down -v`. Returns when all are ready.
+    /// Kills all brokers, deletes their data, restarts them at the same addresses and waits until
+    /// all are ready.
+    ///
+    /// The result is a new cluster without topics, groups or events, as after
+    /// `docker compose down -v`.
     pub async fn start_empty(&self) {
         join_all(self.nodes.iter().map(Node::kill)).await;
         self.nodes.iter().for_each(Node::lose_data);
@@ -456,20 +470,22 @@ impl Cluster {
         join_all(self.nodes.iter().map(Node::wait_ready)).await;
     }
 
-    /// Puts the brokers' clocks forward: retention passes, members that are not heard lose their session, deadlines end. Leaders
-    /// stay, and so do instances of services: a node that was late does not hold it against others. The clock of the test and of its
-    /// clients goes on as it does.
+    /// Advances the brokers' clocks, so that retention, sessions of silent group members and
+    /// deadlines expire.
+    ///
+    /// Leaders and service instances are unaffected: a node does not count its own stall against
+    /// others. The clocks of the test and its clients do not change.
     pub fn advance(&self, time: Duration) {
         self.clock.advance(time);
     }
 
-    /// Stops everything in good order. Dropping ends it all without a word.
+    /// Stops all brokers gracefully. Dropping the cluster kills them instead.
     pub async fn stop(self) {
         join_all(self.nodes.iter().map(Node::stop)).await;
     }
 }
 
-/// One broker in this process: a [`Cluster`] of one, with everything that has.
+/// A single in-process broker. It dereferences to a one-node [`Cluster`] and has all its methods.
 ///
 /// ```
 /// # #[tokio::main]
@@ -494,31 +510,32 @@ impl Deref for Broker {
 }
 
 impl Broker {
-    /// Starts a broker on ports that the system chooses, in a temporary directory; returns when it is ready.
+    /// Starts a broker on ephemeral ports with a temporary data directory, and waits until it is
+    /// ready.
     ///
     /// # Panics
     ///
-    /// If it cannot be started.
+    /// If the broker fails to start.
     pub async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
 
-    /// The same with its configuration changed.
+    /// Like [`Broker::start`], but first applies `change` to the configuration.
     pub async fn start_with(change: impl Fn(&mut Config) + Send + 'static) -> Self {
         Self { cluster: Cluster::builder().nodes(1).configure(change).start().await }
     }
 
-    /// Stops it in good order and starts it again; returns when it is ready.
+    /// Stops the broker gracefully, restarts it and waits until it is ready.
     pub async fn restart(&self) {
         self.cluster.restart(0).await;
     }
 
-    /// The faults of the network between clients and the broker.
+    /// Returns the fault controls for the network between clients and the broker.
     pub fn faults(&self) -> &Faults {
         self.cluster.faults_of(0)
     }
 
-    /// Stops it in good order. Dropping ends it without a word.
+    /// Stops the broker gracefully. Dropping it kills it instead.
     pub async fn stop(self) {
         self.cluster.stop().await;
     }

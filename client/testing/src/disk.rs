@@ -1,7 +1,7 @@
-//! The machine's files without the wait for the disk.
+//! Real files without fsync.
 //!
-//! Owns: the rule that a sync does nothing here. What was written outlives the broker that wrote it, restarted or killed, because the
-//! operating system has it. Never: durability; the power loss that a sync guards against does not happen between two lines of a test.
+//! Writes survive a restart or kill of the broker, because they are in the page cache. They would
+//! not survive a power loss, which tests do not need.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_storage::{Disk, DiskFile, DiskSpace, InUse, RealDisk};
 
-/// See the module.
+/// A [`RealDisk`] whose syncs are no-ops.
 #[derive(Debug, Default)]
 pub(crate) struct QuickDisk {
     real: RealDisk,

@@ -1,7 +1,7 @@
-//! The seam to the outside: tasks, time, and waiting with a deadline.
+//! Tasks, clocks and waiting with a timeout.
 //!
-//! Owns: the only places of this crate that start tasks or read a clock, and the clock that brokers under test read. Never: any
-//! knowledge of what is waited for.
+//! This is the only module of the crate that spawns tasks or reads a clock. It also provides the
+//! brokers' clock.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::fmt::Display;
@@ -12,14 +12,14 @@ use highwater_broker::env::{Clock, SystemClock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Longest wait for anything; a test that needs it fails. Long, because a machine that runs a test suite is a busy one.
+/// Timeout of every wait, after which the test fails. Generous, because test machines are busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits for something that must happen.
+/// Awaits `future` with a timeout. `what` describes it in the panic message.
 ///
 /// # Panics
 ///
-/// If it has not happened within a minute.
+/// If it does not complete within a minute.
 pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(output) => output,
@@ -27,11 +27,11 @@ pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
     }
 }
 
-/// Waits until a condition holds, asking again and again.
+/// Polls `condition` until it is true. `what` describes it in the panic message.
 ///
 /// # Panics
 ///
-/// If it does not hold within a minute.
+/// If it is not true within a minute.
 pub async fn until<F: Future<Output = bool>>(what: impl Display, mut condition: impl FnMut() -> F) {
     soon(what, async {
         while !condition().await {
@@ -52,7 +52,7 @@ pub(crate) fn spawn(
     on.spawn(task)
 }
 
-/// The machine's clock, and what the test put it forward by.
+/// The system clock plus an offset that the test controls.
 #[derive(Debug, Default)]
 pub(crate) struct TestClock {
     machine: SystemClock,

@@ -1,6 +1,6 @@
-//! A network that misbehaves on command: what stands between clients and one broker.
+//! Network fault injection: a TCP proxy in front of one broker's client port.
 //!
-//! Owns: a relay in front of the broker's client port, and its faults. Never: looks into what it passes on.
+//! The proxy does not inspect the bytes that it forwards.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use crate::env;
 
-/// Bytes read at once, and chunks that may be on their way: what a slow network holds.
+/// Read size and number of chunks in flight. Together they bound what a delayed connection buffers.
 const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_MAX: usize = 64;
 
-/// What is wrong with the network.
+/// The currently active faults.
 #[derive(Clone, Copy, Debug, Default)]
 struct Weather {
     delay: Duration,
@@ -28,8 +28,9 @@ struct Weather {
     generation: u64,
 }
 
-/// The faults of the network between clients and one broker. They begin at once, on connections that there are as well as on new
-/// ones, and last until [`Faults::clear`].
+/// Injects faults into the network between clients and one broker.
+///
+/// Faults apply immediately, to existing and new connections, and last until [`Faults::clear`].
 ///
 /// ```
 /// # #[tokio::main]
@@ -38,7 +39,7 @@ struct Weather {
 ///
 /// let broker = highwater_testing::Broker::start().await;
 /// broker.faults().delay(Duration::from_millis(50));
-/// // ... what is tested must stand this ...
+/// // ... run the code under test ...
 /// broker.faults().clear();
 /// # }
 /// ```
@@ -48,28 +49,29 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Everything takes so much longer, in each direction.
+    /// Adds `delay` of latency in each direction.
     pub fn delay(&self, delay: Duration) {
         self.weather.send_modify(|weather| weather.delay = delay);
     }
 
-    /// What clients send arrives, and no answer comes back: calls are carried out, and clients cannot know.
+    /// Drops all responses. The broker still executes requests, but clients do not learn the
+    /// outcome.
     pub fn lose_answers(&self) {
         self.weather.send_modify(|weather| weather.loses_answers = true);
     }
 
-    /// Nothing moves any more in either direction, and nobody is told: as a broker is that hangs, or a network that swallows
-    /// everything. What is on its way arrives when this is over.
+    /// Stops traffic in both directions without closing connections, as if the broker or the
+    /// network hung. Data in flight is delivered when the fault is cleared.
     pub fn stall(&self) {
         self.weather.send_modify(|weather| weather.stalls = true);
     }
 
-    /// Cuts the connections that there are; clients may connect again at once.
+    /// Closes existing connections. Clients can reconnect immediately.
     pub fn cut(&self) {
         self.weather.send_modify(|weather| weather.generation += 1);
     }
 
-    /// Cuts the connections that there are, and takes no new ones.
+    /// Closes existing connections and rejects new ones.
     pub fn refuse(&self) {
         self.weather.send_modify(|weather| {
             weather.generation += 1;
@@ -77,7 +79,8 @@ impl Faults {
         });
     }
 
-    /// The network is well again. Connections whose answers were lost are cut: a stream with a hole in it is no stream.
+    /// Clears all faults. If responses were being dropped, existing connections are closed, because
+    /// their byte streams have gaps.
     pub fn clear(&self) {
         self.weather.send_modify(|weather| {
             let lost = u64::from(weather.loses_answers);
@@ -86,7 +89,8 @@ impl Faults {
     }
 }
 
-/// Opens the relay: where clients connect, and its faults. `upstream` is where the broker listens, if it does.
+/// Starts the proxy and returns its address and fault controls. `upstream` holds the broker's
+/// address while the broker runs.
 pub(crate) async fn open(
     runtime: &tokio::runtime::Handle,
     upstream: watch::Receiver<Option<SocketAddr>>,
@@ -96,16 +100,15 @@ pub(crate) async fn open(
     let (weather, seen) = watch::channel(Weather::default());
     let runtime_of_relays = runtime.clone();
     let accepting = async move {
-        // A connection that fails before it is accepted is nobody's.
         while let Ok((client, _)) = listener.accept().await {
             let to = *upstream.borrow();
             let Some(to) = to.filter(|_| !seen.borrow().refuses) else { continue };
             let seen = seen.clone();
-            // Either side may go at any time: that is what connections do.
+            // Either side may disconnect at any time, so errors are ignored.
             env::spawn(&runtime_of_relays, async move { _ = relay(client, to, seen).await });
         }
     };
-    // Listening goes on under the relay's own runtime, whatever becomes of the broker's.
+    // The proxy has its own runtime, so it keeps listening when the broker's shuts down.
     env::spawn(runtime, accepting);
     Ok((address, Faults { weather }))
 }
@@ -126,12 +129,13 @@ async fn relay(
     let cut = seen.wait_for(|weather| weather.generation != generation);
     tokio::select! {
         passed = futures::future::try_join(forth, back) => passed.map(drop),
-        // The other case is that the test is over.
+        // Also completes when the test ends and drops the sender.
         _ = cut => Ok(()),
     }
 }
 
-/// Passes on one direction. What is delayed waits in order beside what follows it, so that a delay costs time and not throughput.
+/// Forwards one direction. Delayed chunks are queued in order, so a delay adds latency without
+/// reducing throughput.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -146,7 +150,8 @@ async fn pass(
             if count == 0 {
                 break;
             }
-            // What reads no further holds up who sends. The other case is that the test is over.
+            // Not reading applies backpressure to the sender. An error means that the test has
+            // ended.
             let Ok(weather) = seen.wait_for(|weather| !weather.stalls).await.map(|it| *it) else {
                 break;
             };

@@ -1,8 +1,7 @@
-//! Tests of services without Docker: the real broker in the test's process.
+//! Runs the real broker inside a test's process, so that services can be tested without Docker.
 //!
-//! Owns: brokers with ports and directories of their own, the faults that a test commands, and time. Never: a broker that only
-//! looks like one; what runs here is what runs in production, over real sockets and real files. Only that it does not wait for the disk:
-//! a test's events need not outlive a power loss.
+//! Each broker has its own ports and data directory, and runs the production code over real sockets
+//! and files. The only difference is that it skips fsync.
 //!
 //! ```
 //! use highwater_testing::Broker;
@@ -19,16 +18,17 @@
 //! # Ok(()) }
 //! ```
 //!
-//! What a test commands:
+//! A test can control:
 //!
-//! - processes: [`Broker::restart`], [`Cluster::kill`], [`Cluster::move_leader`], [`Cluster::start_empty`];
+//! - the brokers: [`Broker::restart`], [`Cluster::kill`], [`Cluster::move_leader`],
+//!   [`Cluster::start_empty`];
 //! - the network between clients and a broker: [`Faults`];
-//! - errors that brokers answer with: [`Cluster::inject_error`];
-//! - events that come twice: [`Cluster::publish_again`];
-//! - time, as brokers see it: [`Cluster::advance`].
+//! - the errors that brokers return: [`Cluster::inject_error`];
+//! - duplicate events: [`Cluster::publish_again`];
+//! - the brokers' clocks: [`Cluster::advance`].
 //!
-//! Everything here waits with a generous deadline and panics with what is wrong: a test has no use for an error that it would
-//! unwrap.
+//! All methods wait with a generous timeout, and panic with a description instead of returning an
+//! error.
 
 mod cluster;
 mod disk;
@@ -41,11 +41,12 @@ mod refusals;
 pub use cluster::{Broker, Cluster, ClusterBuilder};
 pub use env::{soon, until};
 pub use faults::Faults;
-/// What a client wants of a partition.
+/// The kind of request that an injected error applies to.
 pub use highwater_broker::FaultPoint;
-/// The name that [`FaultPoint`] had. A second import and no type alias, through which nobody could import its variants.
+/// Former name of [`FaultPoint`]. It is a re-export because variants cannot be imported through a
+/// type alias.
 pub use highwater_broker::FaultPoint as Call;
-/// How a broker is configured; see [`ClusterBuilder::configure`].
+/// The broker configuration; see [`ClusterBuilder::configure`].
 pub use highwater_broker::config::Config;
 pub use ports::free_address;
 pub use refusals::Refusal;

@@ -1,6 +1,4 @@
-//! One broker of a test: its place on disk and in the network, which stay, and its process, which comes and goes.
-//!
-//! Owns: starting, stopping and killing it. Never: what it serves.
+//! Starts, stops and kills one test broker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +13,7 @@ use crate::env::{TestClock, soon};
 use crate::faults::{self, Faults};
 use crate::refusals::Refusals;
 
-/// The process: a broker on a runtime of its own, so that ending that ends the broker without a word to anybody.
+/// A running broker. It has its own runtime, so shutting that down simulates a process kill.
 struct Process {
     broker: Arc<highwater_broker::Broker>,
     runtime: Option<Runtime>,
@@ -24,13 +22,14 @@ struct Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // A runtime must not be waited for from within another one.
+            // Blocking on a runtime's shutdown from inside another runtime panics.
             runtime.shutdown_background();
         }
     }
 }
 
-/// See the module.
+/// A test broker's address and data directory, which persist across restarts, and its current
+/// process.
 pub(crate) struct Node {
     config: Config,
     clock: Arc<TestClock>,
@@ -51,7 +50,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// A node that does not run yet. `runtime` is for what stands before it.
+    /// Creates a node without starting it. `runtime` runs its proxy.
     pub(crate) async fn new(
         mut config: Config,
         dir: TempDir,
@@ -62,13 +61,13 @@ impl Node {
         let (listening, seen) = watch::channel(None);
         let (address, faults) =
             faults::open(runtime, seen).await.expect("the loopback interface has a free port");
-        // Clients that are told of this node are told of what stands before it.
+        // Advertise the proxy, so that all client traffic goes through it.
         config.listen.advertise = Some(address.to_string());
         let process = tokio::sync::Mutex::new(None);
         Self { config, clock, refusals, process, listening, address, faults, dir }
     }
 
-    /// Starts the process if it does not run.
+    /// Starts the broker unless it is already running.
     pub(crate) async fn start(&self) {
         let mut process = self.process.lock().await;
         if process.is_some() {
@@ -98,7 +97,7 @@ impl Node {
         *process = Some(Process { broker, runtime: Some(runtime) });
     }
 
-    /// The broker, if it runs.
+    /// Returns the broker if it is running.
     pub(crate) async fn broker(&self) -> Option<Arc<highwater_broker::Broker>> {
         self.process.lock().await.as_ref().map(|process| Arc::clone(&process.broker))
     }
@@ -109,7 +108,7 @@ impl Node {
         }
     }
 
-    /// Stops the process in good order.
+    /// Stops the broker gracefully.
     pub(crate) async fn stop(&self) {
         let process = self.process.lock().await.take();
         if let Some(process) = process {
@@ -118,7 +117,7 @@ impl Node {
         }
     }
 
-    /// Throws away all that the process has stored; it must not run.
+    /// Deletes the broker's data. The broker must not be running.
     pub(crate) fn lose_data(&self) {
         let entries = std::fs::read_dir(self.dir.path()).expect("the directory is there");
         for entry in entries.flatten() {
@@ -131,17 +130,17 @@ impl Node {
         }
     }
 
-    /// Ends the process without a word to anybody: connections break, ports refuse, files stay as they are.
+    /// Kills the broker: connections break, new ones are refused, and files stay as they are.
     pub(crate) async fn kill(&self) {
         let mut slot = self.process.lock().await;
         let Some(mut process) = slot.take() else { return };
         self.listening.send_replace(None);
-        // The relay must not hold up what the end of a process would have cut.
+        // A real kill would also close the connections that the proxy holds open.
         self.faults.cut();
         if let Some(runtime) = process.runtime.take() {
             runtime.shutdown_background();
         }
-        // Threads that go on would write beside the ones that are started next.
+        // Leftover threads would write to the same files as the restarted broker.
         let ending = tokio::task::spawn_blocking(move || process.broker.abandon());
         if let Err(error) = soon("ending a broker's threads", ending).await {
             panic!("the broker's threads did not end: {error}");

@@ -1,21 +1,20 @@
-//! Ports for what a test starts, stops and starts again.
-//!
-//! Owns: which ports were given away. Never: a socket.
+//! Allocates ports that stay free while a test restarts a server.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// First and last port that is given: below those that the system gives to outgoing connections, so that a node that comes
-/// back finds its port free.
+/// Below the ephemeral range, so that no outgoing connection takes a stopped node's port.
 const PORTS: Range<u16> = 12_000..32_000;
 
-/// A loopback address whose port nothing is bound to, and that nobody else in this process gets. A service or a broker that is stopped
-/// and started again finds it free.
+/// Returns a loopback address with an unused port that no other caller in this process gets.
+///
+/// The port is outside the ephemeral range, so a service or broker can bind it again after a
+/// restart.
 pub fn free_address() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let count = PORTS.end - PORTS.start;
-    // Another run of tests at the same time starts elsewhere.
+    // Concurrent test processes start at different ports.
     let begin = std::process::id().wrapping_mul(97) % u32::from(count);
     loop {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);

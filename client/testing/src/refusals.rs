@@ -1,6 +1,4 @@
-//! Errors that brokers give on command.
-//!
-//! Owns: which calls are refused, as what, and how often yet. Never: what a client makes of it.
+//! Error injection: which requests the brokers reject, with which error, and how often.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,19 +7,22 @@ use highwater_broker::error::BrokerError;
 use highwater_broker::{FaultHook, FaultPoint};
 use parking_lot::Mutex;
 
-/// What a broker answers instead of doing what it is asked for: one of each kind that a service has to tell apart.
+/// An error to inject. There is one variant for each class of error that a service must handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// OVERLOADED: nothing was written, and it may go well later. Clients go on trying until their deadline.
+    /// OVERLOADED: nothing was written, and a retry may succeed. Clients retry until their
+    /// deadline.
     Overloaded,
-    /// DISK_FULL: the same, and it may take somebody with a shovel.
+    /// DISK_FULL: nothing was written, and a retry may succeed once disk space is freed.
     DiskFull,
-    /// OUTCOME_UNKNOWN: it may have been written (it was not), and it may go well later.
+    /// OUTCOME_UNKNOWN: the client must assume that the write may have happened (it did not). A
+    /// retry may succeed.
     OutcomeUnknown,
-    /// TOO_LARGE: nothing was written, and trying again does not help.
+    /// TOO_LARGE: nothing was written, and retrying does not help.
     TooLarge,
-    /// INTERNAL: a defect; it may have been written (it was not), and trying again does not help.
+    /// INTERNAL: a broker bug. The client must assume that the write may have happened (it did
+    /// not). Retrying does not help.
     Internal,
 }
 
@@ -43,11 +44,11 @@ impl Refusal {
 #[derive(Debug)]
 struct Rule {
     refusal: Refusal,
-    /// `None`: until it is lifted.
+    /// Remaining failures; `None` means until cleared.
     times: Option<u32>,
 }
 
-/// What all brokers of a cluster refuse.
+/// The injected errors, shared by all brokers of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     rules: Mutex<BTreeMap<(FaultPoint, String), Rule>>,
@@ -79,7 +80,7 @@ impl Refusals {
         }
     }
 
-    /// As brokers take it.
+    /// Returns a broker hook that applies these rules.
     pub(crate) fn screen(self: Arc<Self>) -> FaultHook {
         Arc::new(move |call, topic| self.check(call, topic))
     }

@@ -1,17 +1,18 @@
-//! A journal in front of the files: what was appended to many of them becomes durable by one write and one sync.
+//! A redo journal that makes appends to many files durable with one write and one fsync.
 //!
-//! A sync costs about the same for each file, however little was written to it. Where many files have a little to sync, their new
-//! bytes go into one journal too, in one record, and only that is synced (the idea is that of databases: a redo log).
-//! Owns: which bytes of each file are not durable, the two halves of the journal, and putting back at the start what a
-//! power loss took from the files. Knows nothing of frames or logs.
+//! An fsync costs about the same per file however little was written. When many files have small
+//! appends, the new bytes are also written to the journal as one record, and only the journal is
+//! synced. At startup the journal is replayed to restore what a power loss took from the files.
 //!
-//! The halves take turns. A full one is *settled*: everything is synced where it belongs, and only then is the half used again, under
-//! the next generation. Rules that this leans on:
-//! - The name of a file is durable before its bytes go into the journal: a group with new names is synced in place.
-//! - Bytes that were synced never change. So it does no harm to put them back when they are still there.
-//! - A name that stands in the journal is not given to another file, nor its file another name, before the journal is settled.
-//! - After a sync that failed, whoever asked for it, no half is begun again: the kernel reports a failed write once and
-//!   then takes the page for clean, so that the bytes may be in the journal only. They are put back at the next start.
+//! The journal has two halves, used alternately. A full half is *settled* (checkpointed): its files
+//! are synced in place, and only then is it reused under the next generation. This relies on four
+//! rules:
+//! - A file's directory entry is durable before its bytes are journaled. A group sync that includes
+//!   directories bypasses the journal.
+//! - Synced bytes never change, so replay is idempotent.
+//! - A path in the journal is neither reused nor renamed until the journal is settled.
+//! - After any failed sync, no half is reused. The kernel reports a write error once and then marks
+//!   the page clean, so the journal may hold the only copy. The next startup replays it.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -36,21 +37,21 @@ use crate::error::{IoContext, StorageError};
 use record::{Contents, FIRST_RECORD, HalfId, Piece};
 
 const FILE_NAMES: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
-/// By so much at a time.
+/// A half grows in steps of this size.
 const STEP_BYTES: u64 = 1 << 20;
-/// A single file is synced where it is.
+/// A single file is synced in place.
 const FILES_MIN: usize = 2;
-/// More than this of one file is not worth writing twice.
+/// Above this many unsynced bytes in a file, writing them twice does not pay off.
 const COPY_BYTES_MAX: u64 = 32 << 10;
-/// Buffers that are kept for the next copies: so many, each at most this large.
+/// Limits of the buffer pool: number of buffers, and capacity of each.
 const BUFFERS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 8 << 10;
-/// So many files are put back before they are synced.
+/// Files that replay keeps open before syncing them.
 const OPEN_FILES_MAX: usize = 256;
 
 const _: () = assert!(STEP_BYTES < JournaledDisk::HALF_BYTES_MAX);
 
-/// The disk beneath it, with a journal in front of what is synced together. Clones share the journal.
+/// Wraps a disk and routes group syncs through a redo journal. Clones share the journal.
 #[derive(Clone, Debug)]
 pub struct JournaledDisk {
     inner: Arc<dyn Disk>,
@@ -62,22 +63,27 @@ pub struct JournaledDisk {
 #[derive(Debug)]
 struct Shared {
     journal: Mutex<Journal>,
-    /// A half is full, or settled.
+    /// Signalled when a half fills up or is settled, or a sync fails.
     changed: Condvar,
-    /// The names in each half. A lock of their own, which nobody holds while a disk works; taken after that of the journal, if both are.
+    /// The files in each half. This lock is never held during I/O. Lock order: `journal`, then
+    /// `names`.
     names: Mutex<[Names; 2]>,
-    /// Why a sync failed, the first that did.
+    /// The error of the first failed sync.
     failed: OnceLock<String>,
     buffers: Buffers,
-    /// The file system of the journal: files on another one are none of its business.
+    /// The journal's file system. Files on other file systems are not journaled.
     file_system: Option<u64>,
 }
 
-/// Files whose bytes are in a half, and perhaps nowhere else durably; as text, for paths compare part by part. Each with what it was written
-/// through, until it is removed: the kernel remembers a failed write only as long as somebody holds the file.
+/// The files whose only durable copy of some bytes may be in a half. Keys are strings because
+/// `Path` comparison is slow.
+///
+/// The handle used for writing is kept until the file is removed, because the kernel remembers a
+/// write error only while the file is open.
 type Names = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
 
-/// Invariant: a half that is neither live nor being settled, nor waits for it, holds nothing that counts.
+/// Invariant: a half holds no needed data unless it is live, being settled or waiting to be
+/// settled.
 #[derive(Debug)]
 struct Journal {
     halves: [Half; 2],
@@ -89,13 +95,13 @@ struct Journal {
 struct Half {
     file: Arc<dyn DiskFile>,
     id: HalfId,
-    /// Number of the next record, and where it goes.
+    /// Sequence number and position of the next record.
     sequence: u64,
     position: u64,
 }
 
 impl Half {
-    /// Empties it durably, under a generation of its own.
+    /// Durably empties `file` and starts a new generation in it.
     fn begin(file: Arc<dyn DiskFile>, generation: u64) -> io::Result<Self> {
         let id = HalfId::new(generation);
         record::begin(&*file, id)?;
@@ -107,27 +113,27 @@ impl Half {
     }
 }
 
-/// What of a file is not durable yet.
+/// Tracks the writes to a file that are not yet durable.
 #[derive(Debug)]
 pub struct Unsynced {
     path: Arc<OsStr>,
     file: Arc<dyn DiskFile>,
     written: Mutex<Written>,
-    /// The generation of the journal that has named it already.
+    /// The last journal generation in which this file was registered.
     named_in: AtomicU64,
 }
 
 /// What was written since the last sync.
 #[derive(Debug, Default)]
 struct Written {
-    /// All of it is in this range of the file.
+    /// A file range that covers all the writes.
     range: Range<u64>,
-    /// The bytes of the range, unless they are many or were not written one after the other: reading them back would cost a
-    /// system call or a page fault for each file.
+    /// A copy of the range, unless it is too large or was not written sequentially. Reading it back
+    /// would cost a system call or page fault per file.
     copy: Option<Vec<u8>>,
-    /// How many are making durable what they took.
+    /// Number of syncs in progress.
     taken: u32,
-    /// Nothing else was synced with it the last time.
+    /// Whether the last sync covered only this file.
     alone: bool,
 }
 
@@ -155,7 +161,8 @@ impl Written {
 }
 
 impl Unsynced {
-    /// Takes what was written, to make it durable, `alone` or with other files; to be followed by `done`.
+    /// Takes the unsynced writes in order to sync them, `alone` or with other files. The caller
+    /// must then call `done`.
     fn take(&self, alone: bool) -> Taken {
         let mut written = self.written.lock();
         written.taken += 1;
@@ -167,7 +174,8 @@ impl Unsynced {
         }
     }
 
-    /// What was taken is durable, and its buffer free, or is given back.
+    /// Completes a `take`. If the writes are durable, returns their buffer for reuse; otherwise
+    /// marks them unsynced again.
     fn done(&self, taken: Taken, is_durable: bool) -> Option<Vec<u8>> {
         let mut written = self.written.lock();
         written.taken -= 1;
@@ -185,8 +193,7 @@ impl Unsynced {
     }
 }
 
-/// Buffers of copies that are used again: memory that was written to before is cheaper than what the kernel has to clear
-/// first.
+/// A pool of copy buffers. Reuse is cheaper than fresh pages, which the kernel must zero.
 #[derive(Debug, Default)]
 struct Buffers(Mutex<Vec<Vec<u8>>>);
 
@@ -206,21 +213,23 @@ impl Buffers {
     }
 }
 
-/// What was taken of a file to be made durable.
+/// The writes to one file that a sync in progress covers.
 #[derive(Debug)]
 struct Taken {
     range: Range<u64>,
     copy: Option<Vec<u8>>,
-    /// Nobody else is at it: with this, all that was written is durable.
+    /// No other sync is in progress, so this one covers all unsynced writes.
     is_all: bool,
 }
 
 impl JournaledDisk {
-    /// Each half of the journal grows up to this.
+    /// Maximum size of each half of the journal.
     pub const HALF_BYTES_MAX: u64 = 32 << 20;
 
-    /// Opens the journal of the files below `root`, which exists, or creates it there. First puts back what the journal holds and
-    /// the files lost; that is durable when this returns. `Corrupt` if a record is damaged that had been durable.
+    /// Opens or creates the journal for the files below `root`, which must exist.
+    ///
+    /// Replays the journal first; the result is durable on return. Returns `Corrupt` if a record
+    /// that had been durable is damaged.
     pub fn open(inner: Arc<dyn Disk>, root: &Path) -> Result<Self, StorageError> {
         Self::open_with(inner, root, Self::HALF_BYTES_MAX)
     }
@@ -254,8 +263,10 @@ impl JournaledDisk {
         Ok(Self { inner, root: root.to_path_buf(), half_bytes, shared: Arc::new(shared) })
     }
 
-    /// Waits until a half is full, but no longer than `patience`, and settles it, so that nobody who appends has to wait for that.
-    /// After an error nothing is known of what was appended, also if it was another's sync that failed: stop acknowledging.
+    /// Waits up to `patience` for a half to fill up and settles it, so that appenders need not.
+    ///
+    /// An error, which may come from another thread's sync, leaves the durability of appends
+    /// unknown: stop acknowledging them.
     pub fn settle_full_half(&self, patience: Duration) -> io::Result<()> {
         let mut journal = self.shared.journal.lock();
         if !journal.waits_for_settling() {
@@ -266,7 +277,7 @@ impl JournaledDisk {
         if journal.waits_for_settling() { self.settle_other(journal).map(drop) } else { Ok(()) }
     }
 
-    /// Settles all there is, so that nothing has to be put back at the next start.
+    /// Settles both halves, so that the next startup has nothing to replay.
     pub fn settle_all(&self) -> io::Result<()> {
         let mut journal = self.settle_other(self.shared.journal.lock())?;
         if journal.half().is_empty() {
@@ -276,7 +287,7 @@ impl JournaledDisk {
         self.settle_other(journal).map(drop)
     }
 
-    /// Settles the half that is not live; waits if somebody does already.
+    /// Settles the inactive half, or waits for the thread that is already doing so.
     fn settle_other<'a>(
         &'a self,
         mut journal: MutexGuard<'a, Journal>,
@@ -290,7 +301,7 @@ impl JournaledDisk {
             return Ok(journal);
         }
         journal.settling = true;
-        // Above both: when both are read at a start, the one with the later bytes comes last.
+        // Higher than both halves' generations, so that replay applies newer bytes last.
         let generation = journal.half().id.generation + 1;
         let file = Arc::clone(&journal.halves[other].file);
         drop(journal);
@@ -299,7 +310,7 @@ impl JournaledDisk {
             self.shared.watch(Half::begin(file, generation))
         });
         if settled.is_ok() {
-            // Nothing is added to them before the half is live again.
+            // No files are added until the half is live again.
             let done = std::mem::take(&mut self.shared.names.lock()[other]);
             drop(done);
         }
@@ -314,13 +325,13 @@ impl JournaledDisk {
         if self.sync_tree(&self.root)? {
             return Ok(());
         }
-        // What was removed since needs no syncing.
+        // Removed files need no sync.
         let files: Vec<_> = self.shared.names.lock()[half].values().flatten().cloned().collect();
         files.iter().try_for_each(|file| self.shared.watch(file.sync()))
     }
 
-    /// Lets go of what was removed, a file or all in a directory: its space is free once nobody holds it. Its name stays until the half is
-    /// settled.
+    /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
+    /// stay registered until the half is settled.
     fn let_go(&self, path: &Path) {
         let Ok(gone) = path.strip_prefix(&self.root) else { return };
         let text = gone.as_os_str();
@@ -336,12 +347,14 @@ impl JournaledDisk {
         }
     }
 
-    /// Before the name `path` goes to another file or directory: nothing in the journal may be put back under it.
+    /// Settles the journal if it refers to `path`, so that replay cannot write into a different
+    /// file of that name.
     fn free_name(&self, path: &Path) -> io::Result<()> {
         if self.is_name_kept(path) { self.settle_all() } else { Ok(()) }
     }
 
-    /// Makes what was written to `files` durable by way of the journal; false, and nothing done, if that is not the better way.
+    /// Makes the writes to `files` durable through the journal. Returns false, and does nothing, if
+    /// they should be synced in place.
     fn sync_by_journal(&self, files: &[Arc<dyn DiskFile>]) -> io::Result<bool> {
         if files.len() < FILES_MIN {
             return Ok(false);
@@ -351,7 +364,7 @@ impl JournaledDisk {
         };
         let taken: Vec<Taken> = unsynced.iter().map(|unsynced| unsynced.take(false)).collect();
         let bytes: u64 = taken.iter().map(|taken| taken.range.end - taken.range.start).sum();
-        // What somebody else has taken is not durable before that one is done.
+        // Writes taken by a concurrent sync are not durable until that sync completes.
         let is_small = taken
             .iter()
             .all(|taken| taken.is_all && (taken.copy.is_some() || taken.range.is_empty()));
@@ -371,7 +384,7 @@ impl JournaledDisk {
         done
     }
 
-    /// Appends a record and makes it durable; false if there is no room for it on the disk.
+    /// Appends a record and syncs it. Returns false if it does not fit or cannot be written.
     fn append(&self, files: &[&Unsynced], pieces: &[Piece<'_>]) -> io::Result<bool> {
         let bytes = record::bytes_of(pieces);
         let mut journal = self.shared.journal.lock();
@@ -395,12 +408,12 @@ impl JournaledDisk {
             if half.file.allocate(grown).is_err() {
                 return Ok(false);
             }
-            // The records to come are cheaper to sync where there is data already.
+            // Later records are cheaper to sync in blocks that were already written.
             half.file.fill(end, grown - end);
         }
         self.name(live, half.id.generation, files);
         if record::write(&*half.file, half.position, half.id.salt, half.sequence, pieces).is_err() {
-            // Whatever stands there now, the next record is written over it.
+            // The next record overwrites any partial write.
             return Ok(false);
         }
         self.shared.watch(half.file.sync())?;
@@ -409,7 +422,7 @@ impl JournaledDisk {
         Ok(true)
     }
 
-    /// Notes the names of `files`, whose bytes go into a half.
+    /// Registers `files` as having bytes in a half.
     fn name(&self, half: usize, generation: u64, files: &[&Unsynced]) {
         let is_new =
             |file: &&&Unsynced| file.named_in.swap(generation, Ordering::Relaxed) != generation;
@@ -421,7 +434,7 @@ impl JournaledDisk {
     }
 
     fn wrap(&self, file: Arc<dyn DiskFile>, path: &Path, mapped_len: u64) -> Arc<dyn DiskFile> {
-        // Files that are not mapped are replaced as a whole, or have a journal's part themselves.
+        // Unmapped files are either replaced as a whole or are journals themselves.
         let is_journaled = mapped_len > 0 && file.file_system() == self.shared.file_system;
         let path = path.strip_prefix(&self.root).ok().filter(|_| is_journaled);
         let unsynced = path.map(|path| Unsynced {
@@ -435,10 +448,10 @@ impl JournaledDisk {
 }
 
 impl Shared {
-    /// The outcome of a sync, remembered if it is an error.
+    /// Passes a sync's result through, and records the first failure.
     fn watch<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
         outcome.inspect_err(|error| {
-            // What was removed meanwhile needs no syncing.
+            // A file that was removed in the meantime needs no sync.
             if error.kind() != io::ErrorKind::NotFound {
                 self.failed.get_or_init(|| error.to_string());
                 self.changed.notify_all();
@@ -446,10 +459,10 @@ impl Shared {
         })
     }
 
-    /// An error once a sync has failed.
+    /// Returns an error if any sync has failed.
     fn check(&self) -> io::Result<()> {
         match self.failed.get() {
-            // Perhaps the only word of it that is heard: the process may end before the one whose sync it was speaks.
+            // Include the cause: the process may exit before the thread whose sync failed logs it.
             Some(why) => Err(io::Error::other(format!(
                 "another sync has failed: {why}; what was written since may be lost"
             ))),
@@ -468,7 +481,7 @@ impl Journal {
     }
 }
 
-/// Writes into the files what stands in the journal, and makes all of it durable. Answers the last generation there was.
+/// Replays the journal into the files and syncs them. Returns the latest generation.
 fn put_back(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
     let mut halves = Vec::new();
     for name in FILE_NAMES {
@@ -493,7 +506,7 @@ fn put_back(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
     Ok(halves.last().map_or(0, |half| half.generation))
 }
 
-/// Writes into one file, if it is there.
+/// Replays the pieces of one file, if it still exists.
 fn put_back_file(
     disk: &dyn Disk,
     root: &Path,
@@ -502,14 +515,14 @@ fn put_back_file(
 ) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
     let is_plain = path.components().all(|part| matches!(part, Component::Normal(_)));
     let path = root.join(path);
-    // A file that is gone was removed after its bytes had been synced.
+    // A missing file was removed after its bytes had been synced.
     if !is_plain || !disk.exists(&path) {
         return Ok(None);
     }
     let file = disk.open(&path, 0).io_context("open", &path)?;
     for piece in pieces {
         if piece.offset > file.len() {
-            // What stands before these bytes had been durable too, and is gone: the log's own check says so.
+            // Durable bytes before this piece are missing. Log recovery reports that.
             continue;
         }
         let end = piece.offset + piece.bytes.len() as u64;
@@ -533,7 +546,7 @@ impl Disk for JournaledDisk {
     }
 
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        // Only the names of mapped files are ever in the journal.
+        // Only mapped files are journaled.
         if mapped_len > 0 {
             self.free_name(path)?;
         }
@@ -545,7 +558,8 @@ impl Disk for JournaledDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        // After a crash the file may have both names: under the old one, too, nothing may be put back into it.
+        // After a crash the file may have both names, so replay must not reach it through the old
+        // one either.
         self.free_name(from)?;
         self.free_name(to)?;
         self.inner.rename(from, to)
@@ -580,7 +594,8 @@ impl Disk for JournaledDisk {
         let unsynced: Vec<&Unsynced> = files.iter().filter_map(|file| file.unsynced()).collect();
         let taken: Vec<Taken> = unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
         let outcome = self.shared.watch(self.inner.sync_many(files, dirs));
-        // A file system tells of an error once: if it told another thread meanwhile, nothing here is known to be durable.
+        // The kernel reports an error only once. If another thread got it, this sync proves
+        // nothing.
         let outcome = outcome.and_then(|()| self.shared.check());
         let taken = unsynced.iter().zip(taken);
         let spent = taken.filter_map(|(unsynced, taken)| unsynced.done(taken, outcome.is_ok()));
@@ -602,7 +617,7 @@ impl Disk for JournaledDisk {
 
     fn is_name_kept(&self, path: &Path) -> bool {
         let Ok(name) = path.strip_prefix(&self.root) else { return false };
-        // Whatever is below a directory begins with this.
+        // The prefix of all paths below the directory.
         let below = name.join("");
         let from = (Bound::Included(below.as_os_str()), Bound::Unbounded);
         self.shared.names.lock().iter().any(|names| {
@@ -613,11 +628,12 @@ impl Disk for JournaledDisk {
     }
 }
 
-/// A file whose unsynced bytes are known. It keeps the name that it was opened by: after a rename it is opened again.
+/// A file that tracks its unsynced writes. It keeps the path it was opened with, so it must be
+/// reopened after a rename.
 #[derive(Debug)]
 struct JournaledFile {
     inner: Arc<dyn DiskFile>,
-    /// `None` if it is always synced in its place.
+    /// `None` if the file is always synced in place.
     unsynced: Option<Unsynced>,
     shared: Arc<Shared>,
 }
@@ -640,7 +656,7 @@ impl DiskFile for JournaledFile {
     }
 
     fn fill(&self, offset: u64, bytes: u64) {
-        // What becomes durable by the journal is not synced in its place before long.
+        // A file that is synced through the journal is rarely synced in place, so it gains nothing.
         if self.unsynced.as_ref().is_none_or(|unsynced| unsynced.written.lock().alone) {
             self.inner.fill(offset, bytes);
         }

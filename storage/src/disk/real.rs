@@ -1,6 +1,7 @@
-//! Files of the operating system: appends by `pwritev`, reads through a mapping, space by `fallocate`.
+//! The real file system: writes with `pwritev`, reads through a mapping, preallocates with
+//! `fallocate`.
 //!
-//! Owns descriptors and mappings, and what is known of file systems. Never shortens a file.
+//! Files are never shortened.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -18,27 +19,28 @@ use rustix::io::retry_on_intr;
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::mapping::Mapping;
 
-/// The most slices the kernel takes in one `pwritev`.
+/// The maximum number of slices in one `pwritev`.
 const IO_SLICES_MAX: usize = 1024;
 
-/// From so many files on, one `syncfs` is cheaper than a sync for each (docs/adr/0001-group-sync-and-appends.md): it may also
-/// wait for what others wrote to the same file system, so a few files are not worth it.
+/// From this many files on, one `syncfs` is cheaper than an fsync each
+/// (docs/adr/0001-group-sync-and-appends.md). It also waits for unrelated writes to the file
+/// system, so it does not pay off for fewer.
 const SYNCFS_FILES_MIN: usize = 8;
 
-/// What is relied on of a kind of file system. Of one that is not known nothing is.
+/// The guarantees of a file system type. An unknown type has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileSystem {
     name: &'static str,
-    /// `syncfs` tells of every write that failed. Overlayfs does not hear of those of the file system beneath it, and most of FUSE does
-    /// nothing at all.
+    /// `syncfs` reports every failed write. Overlayfs misses errors of the underlying file system,
+    /// and on most FUSE file systems `syncfs` is a no-op.
     syncs_as_a_whole: bool,
-    /// Space that was reserved is there however often it is written. Where writing makes a copy, each time takes new room; ZFS reserves
-    /// nothing.
+    /// Preallocated space can be overwritten without using more. Copy-on-write file systems need
+    /// new space for each write, and ZFS preallocates nothing.
     keeps_space: bool,
 }
 
 impl FileSystem {
-    /// By the number that `statfs` gives it.
+    /// Looks up a file system by its `statfs` magic number.
     fn of(magic: i64) -> Self {
         let (name, syncs_as_a_whole, keeps_space) = match magic {
             0xEF53 => ("ext4", true, true),
@@ -56,16 +58,15 @@ impl FileSystem {
     }
 }
 
-/// The machine's file systems. Clones share what they know about them.
+/// The machine's file systems. Clones share their per-file-system state.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     syncfs: bool,
     anchors: Arc<Mutex<Vec<Arc<Anchor>>>>,
 }
 
-/// A descriptor on a file system that was opened before anything was written to it through this disk.
-/// `syncfs` reports the write errors since its descriptor was opened: one that is opened later than an
-/// error would miss it.
+/// A descriptor for `syncfs`, opened before this disk's first write to the file system. `syncfs`
+/// reports only errors that occurred after its descriptor was opened.
 #[derive(Debug)]
 struct Anchor {
     device: u64,
@@ -87,8 +88,10 @@ impl Anchor {
     }
 }
 
-/// The outcomes of syncs of one descriptor. The kernel tells of a failed write once for each: whoever syncs next is told that all is well. So
-/// nobody begins before the last outcome is known, and after a failure there is no success.
+/// Serializes the syncs of one descriptor and makes a failure permanent.
+///
+/// The kernel reports a write error once per descriptor, so a concurrent or later sync would
+/// falsely succeed.
 #[derive(Debug, Default)]
 struct Told(Mutex<bool>);
 
@@ -105,7 +108,7 @@ impl Told {
 }
 
 impl RealDisk {
-    /// The machine's file systems.
+    /// Creates a handle to the machine's file systems.
     pub fn new() -> Self {
         Self { syncfs: syncfs_reports_errors(), anchors: Arc::default() }
     }
@@ -136,7 +139,7 @@ impl RealDisk {
         self.syncfs && anchor.kind.syncs_as_a_whole
     }
 
-    /// The file systems that the files and directories are on, if each can be synced as a whole.
+    /// Returns the file systems of `files` and `dirs` if all of them support `syncfs`.
     fn wholes(
         &self,
         files: &[Arc<dyn DiskFile>],
@@ -209,8 +212,8 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         if mapped_len == 0 {
-            // Read as asked for and no further: what the read-ahead brings in stays in memory, and is mapped with
-            // the first page of the file that anybody reads. Only advice: an error changes nothing.
+            // Disable read-ahead: its pages would stay cached and be mapped on the first access to
+            // the file. This is only advice, so errors are ignored.
             let _ = rustix::fs::fadvise(&file, 0, None, Advice::Random);
         }
         self.file(file, path, mapped_len)
@@ -240,7 +243,7 @@ impl Disk for RealDisk {
         anchor.sync().map(|()| true)
     }
 
-    /// A few files one by one; many by `syncfs`, which makes the directories durable too.
+    /// Syncs a few files one by one, and many with `syncfs`, which also covers the directories.
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
         if files.len() + dirs.len() >= SYNCFS_FILES_MIN
             && let Some(wholes) = self.wholes(files, dirs)?
@@ -268,7 +271,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Invariant: `len` only grows, and is what the file has space for.
+/// Invariant: `len` only grows, and space is allocated up to it.
 #[derive(Debug)]
 struct RealFile {
     file: File,
@@ -334,10 +337,10 @@ impl DiskFile for RealFile {
 
     fn fill(&self, offset: u64, bytes: u64) {
         if !self.anchor.kind.keeps_space {
-            // The bytes to come take new room all the same.
+            // Later writes would need new blocks anyway.
             return;
         }
-        // What went wrong shows when it is synced.
+        // The next sync reports any error.
         let _ = write_zeroes(&self.file, offset, offset + bytes);
     }
 
@@ -361,7 +364,7 @@ impl DiskFile for RealFile {
         match rustix::fs::seek(&self.file, SeekFrom::Data(offset)) {
             Ok(written) => Ok(Some(written)),
             Err(rustix::io::Errno::NXIO) => Ok(None),
-            // Not every file system knows.
+            // Not every file system supports `SEEK_DATA`.
             Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => {
                 Ok((offset < self.len()).then_some(offset))
             }
@@ -378,7 +381,8 @@ impl DiskFile for RealFile {
     }
 
     fn start_sync(&self, offset: u64, bytes: u64) {
-        // `sync_file_range` would need unsafe code; this begins to write too, and keeps the pages that are on their way.
+        // `sync_file_range` would need unsafe code. `DontNeed` also starts writeback, and does not
+        // evict the pages being written.
         let bytes = NonZeroU64::new(bytes);
         let _ = rustix::fs::fadvise(&self.file, offset, bytes, Advice::DontNeed);
     }
@@ -400,13 +404,13 @@ fn write_zeroes(file: &File, from: u64, to: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// True from Linux 5.8 on: before, `syncfs` could swallow a failed write, and must not be relied on.
+/// Returns true on Linux 5.8 and later. Before that, `syncfs` could swallow write errors.
 fn syncfs_reports_errors() -> bool {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     kernel_version(&release).is_some_and(|version| version >= (5, 8))
 }
 
-/// The first two numbers of "6.1.0-18-amd64".
+/// Parses the major and minor version from a release such as "6.1.0-18-amd64".
 fn kernel_version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
@@ -449,7 +453,7 @@ mod tests {
         file.write_at((512 << 10) + 7, &[b"b"]).unwrap();
         file.sync().unwrap();
         assert_eq!(file.written_from(0).unwrap(), Some(0));
-        // Wherever the disk says, nothing that was written is left out.
+        // The granularity varies by file system, but written data is never skipped.
         let next = file.written_from(64 << 10).unwrap().unwrap();
         assert!((64 << 10..=(512 << 10) + 7).contains(&next), "{next}");
         assert_eq!(file.written_from(1 << 20).unwrap(), None);
@@ -499,7 +503,7 @@ mod tests {
     fn only_ext4_and_xfs_are_synced_as_a_whole_and_copies_on_write_keep_no_space() {
         let of = |magic| FileSystem::of(magic);
         assert!(of(0xEF53).syncs_as_a_whole && of(0x5846_5342).syncs_as_a_whole);
-        // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and one that nobody knows.
+        // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and an unknown type.
         let others = [0x0102_1994, 0x9123_683E, 0x2FC1_2FC1, 0x794C_7630, 0x6573_5546, 1];
         assert!(others.iter().all(|magic| !of(*magic).syncs_as_a_whole));
         assert!(others[1..].iter().all(|magic| !of(*magic).keeps_space));
@@ -508,7 +512,7 @@ mod tests {
 
     #[test]
     fn a_file_system_that_may_hide_errors_is_not_synced_as_a_whole() {
-        // Memory is mounted there on every Linux.
+        // On Linux this is normally a tmpfs.
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let disk = RealDisk::new();
         if disk.file_system_name(dir.path()) != Some("tmpfs") {
@@ -531,7 +535,8 @@ mod tests {
         std::thread::scope(|scope| {
             let first = scope.spawn(move || {
                 told.watch(|| {
-                    // The kernel has said it, and says it to nobody else; this thread is slow to pass it on.
+                    // The kernel has reported the error to this thread only, which is slow to
+                    // return it.
                     has_failed.send(()).unwrap();
                     may_go_on.recv().unwrap();
                     Err(io::ErrorKind::Other.into())

@@ -1,8 +1,8 @@
-//! A file system in memory that loses on a crash what a real one may lose, all drawn from one seed.
+//! A deterministic in-memory file system that simulates data loss on a crash.
 //!
-//! Every file has a volatile image (what reads see) and a durable one (what survives). A crash keeps any
-//! subset of the unsynced 4 KiB pages, some of them torn at 512 bytes and with garbage where nothing had been,
-//! and any subset of the unsynced changes to names. Knows nothing of what is stored; touches no real file and no clock.
+//! Every file has a volatile image (what reads see) and a durable one (what survives). A crash
+//! keeps any subset of the unsynced 4 KiB pages and of the unsynced directory changes. Pages may be
+//! torn at 512-byte sectors, with garbage in sectors that had never been written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,12 +26,12 @@ pub enum SimOp {
     Open,
     /// `DiskFile::allocate`.
     Allocate,
-    /// `DiskFile::write_at`; some or all of the bytes may be written all the same.
+    /// `DiskFile::write_at`. Some or all of the bytes may still be written.
     Write,
     /// `DiskFile::read`.
     Read,
-    /// `DiskFile::sync` and `Disk::sync_tree`. As with a kernel's page cache, some of what was not written may count as clean
-    /// afterwards: a later sync succeeds and leaves it out.
+    /// `DiskFile::sync` and `Disk::sync_tree`. As in the kernel's page cache, unwritten pages may
+    /// be marked clean, so that a later sync succeeds without them.
     Sync,
     /// `Disk::sync_dir`.
     SyncDir,
@@ -41,14 +41,14 @@ pub enum SimOp {
     Remove,
 }
 
-/// The simulated disk. Clones are the same disk. Files opened before a crash fail afterwards.
+/// A simulated disk. Clones share its state. Handles opened before a crash fail afterwards.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
 }
 
 impl SimDisk {
-    /// An empty disk whose every choice follows from `seed`.
+    /// Creates an empty disk whose random choices derive from `seed`.
     pub fn new(seed: u64) -> Self {
         Self {
             state: Arc::new(Mutex::new(State {
@@ -69,13 +69,13 @@ impl SimDisk {
         }
     }
 
-    /// Power loss: forgets what was not synced, except for a random part of it. Open files go stale. Returns how many
-    /// pages did not survive as they were last written.
+    /// Simulates a power loss: drops a random part of the unsynced data and invalidates open files.
+    /// Returns the number of pages that lost writes.
     pub fn crash(&self) -> u64 {
         self.state.lock().crash()
     }
 
-    /// Makes the next operation of this kind fail with `kind`. Calls add up.
+    /// Makes the next `op` fail with `kind`. Repeated calls queue further failures.
     pub fn fail_next(&self, op: SimOp, kind: io::ErrorKind) {
         self.fail_after(op, 0, kind);
     }
@@ -85,13 +85,14 @@ impl SimDisk {
         self.state.lock().failures.push((op, skip, kind));
     }
 
-    /// Forgets the failures that did not happen yet.
+    /// Cancels all pending failures.
     pub fn clear_failures(&self) {
         self.state.lock().failures.clear();
     }
 
-    /// The kernel writes everything back by itself, and fails: some of it counts as clean from now on without being durable. Who syncs such
-    /// a file is told so, once, unless nobody held it open for a moment: then that is forgotten.
+    /// Simulates a failed background writeback: some dirty pages are marked clean without being
+    /// durable. The next sync of an affected file reports the error once, unless all its handles
+    /// were closed in between.
     pub fn fail_write_back(&self) {
         let mut state = self.state.lock();
         let inodes: Vec<u64> = state.files.keys().copied().collect();
@@ -109,18 +110,18 @@ impl SimDisk {
         }
     }
 
-    /// Without this there is no `sync_tree`.
+    /// Enables or disables support for `sync_tree`.
     pub fn set_syncs_as_a_whole(&self, can: bool) {
         self.state.lock().syncs_as_a_whole = can;
     }
 
-    /// Without this, reserved space is none: each byte written takes room of its own, also where another was before, and a full disk shows in
-    /// `write_at`.
+    /// Sets whether preallocation is reliable. If not, every write uses new space, as with
+    /// copy-on-write, and a full disk fails `write_at`.
     pub fn set_keeps_space(&self, keeps: bool) {
         self.state.lock().keeps_space = keeps;
     }
 
-    /// Limits the sum of all files' lengths: growing beyond it is `StorageFull`.
+    /// Limits the total size of all files. Growing beyond it fails with `StorageFull`.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state.lock().capacity = bytes;
     }
@@ -130,7 +131,7 @@ impl SimDisk {
         self.state.lock().used_bytes()
     }
 
-    /// Rot: flips the bits of `mask` in one byte of a file, in the volatile and the durable image.
+    /// Simulates corruption: flips the bits of `mask` in one byte of both images of a file.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         let mut state = self.state.lock();
         let inode = state.file_at(path)?;
@@ -145,7 +146,8 @@ impl SimDisk {
     }
 }
 
-/// What every path means. Text, because comparing paths component by component costs most of a simulation's time.
+/// Maps paths to nodes. Keys are strings because comparing `Path`s would dominate a simulation's
+/// run time.
 type Names = BTreeMap<String, Node>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,7 +164,7 @@ struct State {
     next_inode: u64,
     volatile: Names,
     durable: Names,
-    /// Names that differ (or may) between the two.
+    /// Paths that may differ between `volatile` and `durable`.
     unsynced_names: BTreeSet<String>,
     files: BTreeMap<u64, FileState>,
     /// See [`State::free_removed_files`].
@@ -170,7 +172,7 @@ struct State {
     failures: Vec<(SimOp, u32, io::ErrorKind)>,
     capacity: Option<u64>,
     syncs_as_a_whole: bool,
-    /// Something could not be written back, and `sync_tree` has not told.
+    /// A writeback failed, and `sync_tree` has not reported it yet.
     has_failed: bool,
     keeps_space: bool,
 }
@@ -181,11 +183,11 @@ struct FileState {
     durable: Image,
     /// Pages that differ (or may) between the images.
     dirty: BTreeSet<u64>,
-    /// How often it is open.
+    /// Number of open handles.
     open: usize,
-    /// Some of it could not be written back, and nobody has been told.
+    /// A writeback failed, and no sync has reported it yet.
     has_failed: bool,
-    /// Bytes ever written, where that is what takes room.
+    /// Total bytes ever written: the space used when `keeps_space` is off.
     written: u64,
 }
 
@@ -195,7 +197,7 @@ struct Image {
     len: u64,
     /// Shared with the file's other image while the two are equal: syncs and crashes copy no bytes.
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
-    /// By page, a bit for each sector that somebody wrote: zeroes may be what it holds.
+    /// Per page, a bitmap of the written sectors, since a written sector may hold zeroes.
     written: BTreeMap<u64, u8>,
 }
 
@@ -270,7 +272,8 @@ impl State {
         Err(io::Error::new(kind, format!("simulated failure of {op:?}")))
     }
 
-    /// A sync of these files that fails: each stays dirty, or counts as clean from now on without being durable.
+    /// Applies a pending sync failure. Each file either stays dirty or is marked clean without
+    /// being durable.
     fn check_sync_failure(&mut self, inodes: &[u64]) -> io::Result<()> {
         let outcome = self.check_failure(SimOp::Sync);
         if outcome.is_err() {
@@ -310,7 +313,7 @@ impl State {
         is_root(dir) || self.volatile.get(text(dir)) == Some(&Node::Dir)
     }
 
-    /// Gives a path another meaning, or none; not durable yet.
+    /// Sets or removes a directory entry; not yet durable.
     fn name(&mut self, path: &Path, node: Option<Node>) {
         let path = text(path);
         match node {
@@ -334,8 +337,8 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Frees files that were removed for good, once they may be as many as the others. Those with unsynced changes stay until the next
-    /// crash, which draws random numbers for them.
+    /// Frees unreachable files whenever the number of files has doubled. Those with unsynced
+    /// changes stay until the next crash, which draws random numbers for them.
     fn free_removed_files(&mut self) {
         if self.files.len() < self.files_to_free_at {
             return;
@@ -359,7 +362,7 @@ impl State {
         lost
     }
 
-    /// Returns how many of its pages are not as they were last written.
+    /// Crashes one file and returns the number of its pages that lost writes.
     fn crash_file(&mut self, inode: u64) -> u64 {
         let Some(mut file) = self.files.remove(&inode) else { return 0 };
         (file.open, file.has_failed) = (0, false);
@@ -378,7 +381,8 @@ impl State {
                     for sector in 0..PAGE / SECTOR {
                         let range = sector * SECTOR..(sector + 1) * SECTOR;
                         let (old, new) = (&mut old[range.clone()], &new[range]);
-                        // Never written before: what the disk had there may show. Only the first sector is whole or not there.
+                        // A never-written sector may expose stale disk contents. Only a file's
+                        // first sector is written atomically.
                         let is_fresh = old != new
                             && written >> sector & 1 == 0
                             && old.iter().all(|byte| *byte == 0);
@@ -397,7 +401,7 @@ impl State {
                 file.durable.written.insert(page, written);
             }
         }
-        // What a lost growth leaves beyond the end is gone, and reads as zeroes if the file grows again.
+        // Bytes past the surviving length must read as zeroes if the file grows again.
         file.durable.pages.retain(|page, _| page * PAGE as u64 <= len);
         if let Some(bytes) = file.durable.pages.get_mut(&(len / PAGE as u64)) {
             #[expect(clippy::cast_possible_truncation, reason = "a remainder of PAGE")]
@@ -409,7 +413,7 @@ impl State {
         lost
     }
 
-    /// Every name that changed since its directory was synced takes the old or the new meaning.
+    /// Randomly keeps or reverts each unsynced directory change.
     fn crash_names(&mut self) {
         let unsynced = std::mem::take(&mut self.unsynced_names);
         let mut kept = std::mem::take(&mut self.durable);
@@ -423,7 +427,7 @@ impl State {
             }
         }
         let mut names = Names::new();
-        // A directory's name is the beginning of its children's, so it comes before them.
+        // A directory's path is a prefix of its children's, so it sorts before them.
         for (path, node) in kept {
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
             if parent.is_empty() || names.get(parent) == Some(&Node::Dir) {
@@ -449,7 +453,7 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap_or_default()
 }
 
-/// What the paths below `dir` begin with.
+/// Returns the common prefix of the paths below `dir`.
 fn prefix(dir: &Path) -> String {
     let mut prefix = text(dir).to_owned();
     if !prefix.is_empty() && !prefix.ends_with('/') {
@@ -458,7 +462,7 @@ fn prefix(dir: &Path) -> String {
     prefix
 }
 
-/// Whether a path that begins with `prefix` lies directly there.
+/// Returns whether `path`, which starts with `prefix`, is a direct child of that directory.
 fn is_child(path: &str, prefix: &str) -> bool {
     path.len() > prefix.len() && !path[prefix.len()..].contains('/')
 }
@@ -592,7 +596,7 @@ impl Disk for SimDisk {
         if std::mem::take(&mut state.has_failed) {
             return Err(io::Error::other("simulated failure to write back"));
         }
-        // As `syncfs` does, everything: names and files.
+        // Like `syncfs`, sync all files and directories.
         inodes.into_iter().for_each(|inode| state.sync_inode(inode));
         state.durable = state.volatile.clone();
         state.unsynced_names.clear();
@@ -658,7 +662,7 @@ impl Drop for SimFile {
     }
 }
 
-/// What was read, and a share in the file it is from.
+/// The result of a read, which keeps its file marked as in use.
 struct SimSlice {
     bytes: Vec<u8>,
     _held: Arc<()>,
@@ -699,7 +703,7 @@ impl DiskFile for SimFile {
         }
         state.handle(self.boot, self.inode)?.written += written;
         if failure.is_err() {
-            // The page cache takes what it takes in whole sectors, or everything before the error.
+            // A failed write keeps either a prefix that ends at a sector boundary, or all bytes.
             let end = (offset + state.next_random() % (bytes.len() as u64 + 1)) / SECTOR as u64;
             let some = (end * SECTOR as u64).saturating_sub(offset);
             let kept = if state.coin() { some } else { bytes.len() as u64 };

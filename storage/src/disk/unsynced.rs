@@ -1,7 +1,7 @@
-//! A disk that leaves every sync to whoever finishes the batch.
+//! A disk wrapper that skips syncs, for creating many directories in one batch.
 //!
-//! For making many directories at once: written here under names that count for nothing, made durable together by
-//! `SyncedTree::below`, and only then renamed. Never: for files that are in use; nothing written through it is durable.
+//! The caller writes them under temporary names, syncs them together with `SyncedTree::below`, and
+//! only then renames them. Do not use it for live files: it makes nothing durable.
 
 use std::io;
 use std::path::Path;
@@ -11,14 +11,14 @@ use bytes::Bytes;
 
 use super::{Disk, DiskFile};
 
-/// The disk beneath it, without its syncs.
+/// Wraps a disk and turns its syncs into no-ops.
 #[derive(Clone, Debug)]
 pub struct UnsyncedDisk {
     disk: Arc<dyn Disk>,
 }
 
 impl UnsyncedDisk {
-    /// Writes to `disk`.
+    /// Wraps `disk`.
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         Self { disk }
     }

@@ -1,4 +1,4 @@
-//! Fuzz target of the hard-state journal: two files of anything, with and without right checksums.
+//! Fuzz target for the hard-state journal: two arbitrary files, with valid and invalid checksums.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use super::{
 use crate::disk::{Disk, SimDisk};
 use crate::fuzzing::Input;
 
-/// The journal opens or is refused; what opens takes a state and gives the same states when opened again.
+/// Checks that opening either fails, or yields a journal that accepts a write and returns the same
+/// states when reopened.
 pub fn hard_state(data: &[u8]) {
     let mut input = Input::new(data);
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
@@ -41,8 +42,7 @@ fn file(input: &mut Input<'_>) -> Vec<u8> {
     };
     debug_assert_eq!(bytes.len() as u64, HEADER_BYTES);
     let mut sequence = input.number();
-    // Before a file's header is durable nothing is in it but the snapshot: that is what an interrupted
-    // compaction leaves.
+    // An interrupted compaction leaves a blank header and at most the snapshot.
     let records = if shape & 3 == 1 { (shape >> 4).min(1) } else { shape >> 4 };
     for at in 0..records {
         let what = input.byte();

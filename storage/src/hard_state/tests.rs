@@ -1,4 +1,4 @@
-//! The journal against a map, through crashes, damage and full disks.
+//! Tests of the hard-state journal under crashes, corruption and full disks.
 
 use super::*;
 use crate::disk::{SimDisk, SimOp};
@@ -82,7 +82,7 @@ fn what_was_noted_only_grows_leaves_votes_alone_and_goes_with_its_group() {
     drop(journal);
     let (mut journal, _) = open(&disk);
     assert_eq!(journal.saved(1), Saved::default());
-    // Somebody who has not heard that it is gone.
+    // A late update for the removed group is ignored.
     journal.note(&[(1, reached(50, 9, 90))]).unwrap();
     assert_eq!(journal.saved(1), Saved::default());
 }
@@ -106,7 +106,7 @@ fn synced_states_survive_every_crash_and_unsynced_ones_are_lost_in_order() {
             let expected = (group - 8 <= term).then(|| state(group - 8));
             assert_eq!(states.get(&group).copied(), expected, "seed {seed}");
         }
-        // What was read is durable, and the journal goes on.
+        // The recovered state is durable, and the journal accepts more writes.
         journal.put(&[(7, state(30))]).unwrap();
         journal.sync_point().sync().unwrap();
         sim.crash();
@@ -137,7 +137,7 @@ fn a_crash_at_any_point_of_a_compaction_loses_nothing() {
                 journal.put(&[(1, state(4))]).unwrap();
                 journal.sync_point().sync().unwrap();
                 sim.fail_after(op, skip, io::ErrorKind::Other);
-                // Opening compacts; with a larger skip it gets through, and the crash comes after.
+                // Opening compacts. With a larger `skip` it succeeds before the crash.
                 let _ = HardStateJournal::open(Arc::clone(&disk), Path::new("node"));
                 sim.crash();
                 assert_eq!(open(&disk).1[&1], state(4), "{op:?} {skip} {seed}");
@@ -179,7 +179,7 @@ fn any_flipped_bit_in_what_had_been_durable_is_reported() {
     journal.put(&[(1, state(1)), (2, state(2))]).unwrap();
     journal.sync_point().sync().unwrap();
     let end = journal.position;
-    // This one tells that everything before it had been durable.
+    // This record proves that the earlier ones had been durable.
     journal.put(&[(1, state(3))]).unwrap();
     let path = journal.path(journal.live);
     for offset in (0..20).chain(24..end) {

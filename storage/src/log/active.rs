@@ -1,6 +1,4 @@
-//! The segment that takes appends: its file, and where the next frame goes.
-//!
-//! Owns: beginning it in a new file or in one that is used again, and how far its blocks hold data. Knows nothing of the segments before.
+//! The active segment, which receives appends. It starts in a new or a recycled file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,20 +10,20 @@ use super::segment::{self, CreateFailure, Segment};
 use super::spare::Spare;
 use crate::disk::{Disk, DiskFile};
 
-/// Frames up to this size are worth writing zeroes ahead of them, so many at a time, once a segment holds a little. The small
-/// segments of the tests have their share of it.
+/// Tuning of `fill_ahead`: the largest frame that benefits, the bytes zeroed at a time, and the
+/// segment size at which it starts. Tests use smaller values to match their segments.
 const FILL_FOR_BYTES_MAX: u64 = 16 << 10;
 const FILL_BYTES: u64 = if cfg!(test) { 700 } else { 256 << 10 };
 const FILL_FROM_BYTES: u64 = if cfg!(test) { 300 } else { 16 << 10 };
 
-/// The segment that takes appends.
+/// The segment that receives appends.
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) segment: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
     /// Where the next frame goes.
     pub(super) position: u64,
-    /// Up to here there is data in the file's blocks, be it zeroes: see `fill_ahead`.
+    /// The file's blocks have been written up to here, if only with zeroes; see `fill_ahead`.
     pub(super) filled_to: u64,
     /// The size it may grow to.
     pub(super) bytes_max: u64,
@@ -79,10 +77,11 @@ impl Active {
         self.position == SEGMENT_HEADER_BYTES as u64
     }
 
-    /// Before a frame that ends at `end` is written. One small frame after the other, each synced, into space that was only reserved
-    /// makes the file system note with every sync which blocks hold data by now: two or three more writes that each wait for the one
-    /// before. With zeroes written ahead it has to once in a while. Large frames gain nothing by it, nor does a log with next to
-    /// nothing in it.
+    /// Writes zeroes ahead of a frame that will end at `end`.
+    ///
+    /// Syncing a write to preallocated space also updates the file system's extent metadata, which
+    /// costs two or three more sequential writes. Zeroing ahead pays that cost once for many small
+    /// frames. Large frames and nearly empty logs do not benefit.
     pub(super) fn fill_ahead(&mut self, end: u64) {
         if end <= self.filled_to
             || end - self.position > FILL_FOR_BYTES_MAX

@@ -1,6 +1,6 @@
-//! The file that says with which segment the log begins, once older ones were dropped.
+//! The `start` file, which records the log's first segment once older ones were dropped.
 //!
-//! What it says holds for good: segments of a lower sequence count for nothing, whatever a crash brings back.
+//! Segments with a lower sequence are ignored from then on, even if they reappear after a crash.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ pub(super) const FILE: &str = "start";
 const MAGIC: [u8; 8] = *b"HWSTART\0";
 const VERSION: u32 = 1;
 
-/// Writes it, for who makes it durable and puts it into place.
+/// Stages the file. The caller syncs and installs it.
 pub(super) fn stage(
     disk: &dyn Disk,
     dir: &Path,

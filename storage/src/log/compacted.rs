@@ -1,12 +1,13 @@
-//! The compacted part of a partition: immutable segments below the dense log, replaced all at once.
+//! The compacted part of a partition: immutable segments that precede the dense (uncompacted) log,
+//! and are replaced atomically.
 //!
-//! Owns the directory `compacted` beside the log: its segment files (frames as in the log, but with gaps in indexes and
-//! offsets) and the manifest that names them. What the manifest does not name does not count and is removed. Never
-//! looks into a payload, never decides what is dropped, and never touches the log.
+//! The `compacted` directory holds the segments and a manifest that lists them. Frames are as in
+//! the log, but indexes and offsets have gaps. Unlisted files are removed. The caller decides what
+//! to drop; this module never parses payloads or modifies the log.
 //!
-//! The order of a replacement: new files are written and synced, then their names, then the manifest; from there on they are
-//! the compacted part. The caller then drops the log's prefix. After a crash in between the caller finds that the log begins
-//! before `end` and drops the prefix then.
+//! A replacement syncs the new files, then the directory, and then commits by writing the manifest.
+//! The caller then drops the log's prefix. After a crash in between, the caller finds that the log
+//! starts before `end` and drops the prefix then.
 
 mod manifest;
 mod receive;
@@ -36,24 +37,24 @@ use super::types::{LogStart, StoredEntry};
 use crate::disk::Disk;
 use crate::error::{IoContext, StorageError};
 
-/// The directory beside a log's segments.
+/// Subdirectory of the log's directory.
 const DIR_NAME: &str = "compacted";
 const EXTENSION: &str = "log";
-/// A read that loses its files to a replacement looks again so many times.
+/// Maximum attempts of a read whose files are replaced concurrently.
 const LOOKS_MAX: usize = 10;
 
-/// The compacted part of one partition: its one owner, which replaces segments.
+/// The single writer of a partition's compacted part.
 ///
-/// Invariant: what `state` names is on disk and named by the manifest there, durably.
+/// Invariant: every segment in `state` is durable and listed in the durable manifest.
 #[derive(Debug)]
 pub struct Compacted {
     shared: Arc<Shared>,
 }
 
-/// Read at once when files are verified.
+/// Read size for verification.
 const VERIFY_BYTES: u64 = 1 << 20;
 
-/// Reads a compacted part. Cheap to clone; sees replacements at once.
+/// Reads a compacted part. Cheap to clone; sees replacements immediately.
 #[derive(Clone, Debug)]
 pub struct CompactedReader {
     shared: Arc<Shared>,
@@ -63,11 +64,11 @@ pub struct CompactedReader {
 struct Shared {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Numbers of files are given out once while the process lives.
+    /// The next file number. Numbers are not reused within a process.
     next_file: AtomicU64,
     state: RwLock<Arc<State>>,
     open: OpenSealed,
-    /// The part was closed: what is still being staged for it comes to nothing, and its files are no longer ours to touch.
+    /// Once set, staged replacements are void and must not touch the directory.
     is_closed: AtomicBool,
 }
 
@@ -77,7 +78,7 @@ struct State {
     version: u64,
     /// `None` before anything was compacted.
     manifest: Option<CompactedManifest>,
-    /// As the manifest names them.
+    /// In manifest order.
     segments: Vec<Arc<Segment>>,
 }
 
@@ -88,8 +89,9 @@ impl State {
 }
 
 impl Compacted {
-    /// Opens the compacted part beside the log in `log_dir`; there may be none yet. Removes files that do not count. `open`
-    /// bounds the files that are kept open, as `LogOptions::open_sealed` does.
+    /// Opens the compacted part of the log in `log_dir`, which may not exist yet, and removes files
+    /// that the manifest does not list. `open` limits the open files, like
+    /// `LogOptions::open_sealed`.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_dir: &Path,
@@ -125,8 +127,8 @@ impl Compacted {
             is_closed: AtomicBool::new(false),
         };
         if is_there {
-            // A process that ended in the middle may have left a manifest whose name is not durable yet, and what it
-            // stands for is about to be dropped from the log.
+            // A process crash may have left the manifest's directory entry unsynced, and the log is
+            // about to drop the entries that it covers.
             shared.sync_names()?;
         }
         Ok(Self { shared: Arc::new(shared) })
@@ -142,12 +144,13 @@ impl Compacted {
         self.shared.state().manifest.clone()
     }
 
-    /// Where the dense log goes on; `None` before anything was compacted.
+    /// Returns where the dense log starts, or `None` if nothing was compacted.
     pub fn end(&self) -> Option<LogStart> {
         self.shared.state().manifest.as_ref().map(|manifest| manifest.end)
     }
 
-    /// Reads every file and compares it with the manifest. `Corrupt` at the first that is not what was written.
+    /// Verifies every file against its checksum in the manifest. Returns `Corrupt` at the first
+    /// mismatch.
     pub fn verify(&self) -> Result<(), StorageError> {
         let shared = &self.shared;
         for info in shared.state().infos() {
@@ -169,13 +172,14 @@ impl Compacted {
         Ok(())
     }
 
-    /// Whether this was staged for this part as it is now: not for one that was opened before, nor before another replacement.
+    /// Returns whether `staged` belongs to this instance and no other replacement was installed
+    /// since.
     pub fn accepts(&self, staged: &StagedCompaction) -> bool {
         staged.is_of(&self.shared) && staged.is_current()
     }
 
-    /// Makes what was staged the compacted part; durable when it returns, and after a crash all or nothing of it has
-    /// happened. Readers keep what they hold. After an error it may be tried again; what was staged may count once the part is opened again.
+    /// Installs a staged replacement, atomically and durably. Data that readers hold stays valid.
+    /// After an error the call can be retried, and the replacement may take effect on reopening.
     pub fn install(&mut self, staged: &mut StagedCompaction) -> Result<(), StorageError> {
         let shared = &self.shared;
         assert!(staged.is_of(shared), "a replacement is installed where it was staged");
@@ -185,7 +189,7 @@ impl Compacted {
             .iter()
             .map(|info| open_segment(&*shared.disk, &shared.dir, info))
             .collect::<Result<Vec<_>, StorageError>>()?;
-        // Whatever comes of it, these files may be named by the manifest from here on.
+        // Even if the write fails, the manifest may list these files from here on.
         staged.keep();
         manifest.store(&*shared.disk, &shared.dir)?;
         let old = {
@@ -196,7 +200,7 @@ impl Compacted {
         shared.open.forget(old.segments.iter());
         for segment in &old.segments {
             segment.retire();
-            // Best effort: what stays behind is not named by the manifest.
+            // Best effort: the manifest no longer lists the file, so `open` removes it.
             let _ = shared.disk.remove_file(&segment.path);
         }
         Ok(())
@@ -209,7 +213,7 @@ impl Drop for Compacted {
     }
 }
 
-/// Checks that a file is what the manifest says, as far as that costs no reading of all of it.
+/// Opens a segment and checks its length and header, but not its checksum.
 fn open_segment(
     disk: &dyn Disk,
     dir: &Path,
@@ -253,7 +257,7 @@ impl Shared {
         Arc::clone(&self.state.read())
     }
 
-    /// A name for a new file, and the directory to hold it.
+    /// Allocates a file number and path, and creates the directory if needed.
     fn new_file(&self) -> Result<(u64, PathBuf), StorageError> {
         if self.is_closed.load(Ordering::Acquire) {
             return Err(io::Error::from(io::ErrorKind::NotFound)).io_context("add to", &self.dir);
@@ -265,7 +269,7 @@ impl Shared {
         Ok((file, self.dir.join(file_name(file))))
     }
 
-    /// Makes the names of new files durable, and that of the directory they are in.
+    /// Syncs the directory and its parent.
     fn sync_names(&self) -> Result<(), StorageError> {
         if !self.disk.exists(&self.dir) {
             self.disk.create_dir_all(&self.dir).io_context("create", &self.dir)?;
@@ -283,12 +287,12 @@ impl CompactedReader {
         self.shared.state().manifest.clone()
     }
 
-    /// The first offset that is not the compacted part's: 0 before anything was compacted.
+    /// Returns the offset at which the compacted part ends, or 0 if nothing was compacted.
     pub fn end_offset(&self) -> u64 {
         self.shared.state().manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset)
     }
 
-    /// Bytes of all files.
+    /// Total size of all files.
     pub fn size_bytes(&self) -> u64 {
         self.shared.state().manifest.as_ref().map_or(0, CompactedManifest::bytes)
     }
@@ -298,12 +302,13 @@ impl CompactedReader {
         CompactedWriter::new(Arc::clone(&self.shared), segment_bytes)
     }
 
-    /// Begins to take over the segments of another replica's manifest.
+    /// Starts receiving the segments in another replica's manifest.
     pub fn receiver(&self, theirs: CompactedManifest) -> CompactedReceiver {
         CompactedReceiver::new(Arc::clone(&self.shared), theirs)
     }
 
-    /// Part of a file, for another replica; `None` if the file is not (or no longer) part of it.
+    /// Reads a chunk of a file for another replica. Returns `None` if the manifest does not list
+    /// the file, or `from` is past its end.
     pub fn read_file(
         &self,
         file: u64,
@@ -326,8 +331,8 @@ impl CompactedReader {
         }
     }
 
-    /// The entries that hold offsets from `from` on, or the next ones behind a gap, and end at or below `to`: as many as
-    /// hold at most `bytes_max` bytes of payload together, and at least one if there is any.
+    /// Reads the entries that end after offset `from` and at or before `to`, up to `bytes_max`
+    /// payload bytes. Returns at least one entry if there is any.
     pub fn read_offsets(
         &self,
         from: u64,
@@ -364,7 +369,7 @@ impl CompactedReader {
         self.entry_at_time_from(timestamp_ms, 0)
     }
 
-    /// The same among those that end behind `from`.
+    /// Like `entry_at_time`, but considers only entries that end after offset `from`.
     pub fn entry_at_time_from(
         &self,
         timestamp_ms: i64,
@@ -389,7 +394,7 @@ impl CompactedReader {
         })
     }
 
-    /// Reads, and reads again if the segments were replaced meanwhile.
+    /// Runs `read`, and retries if it failed while the segments were being replaced.
     fn look<T>(&self, read: impl Fn(&State) -> Result<T, StorageError>) -> Result<T, StorageError> {
         let mut looks = 0;
         loop {
@@ -433,7 +438,8 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// The next frame; `None` at the end. Anything else in its place is damage: the whole file had been durable.
+    /// Returns the next frame, or `None` at the end. An invalid frame is corruption, because the
+    /// whole file had been durable.
     fn next(&mut self) -> Result<Option<Found>, StorageError> {
         if self.cursor.position() == self.info.bytes {
             return Ok(None);
@@ -453,7 +459,7 @@ impl Walk<'_> {
         Ok(StoredEntry { meta, base_offset: found.header.base_offset, payload: found.payload })
     }
 
-    /// The sparse index, from the frames.
+    /// Builds the sparse index from the frames.
     fn points(mut self) -> Result<Points, StorageError> {
         let interval = LogOptions::default().index_interval_bytes;
         let mut points = Points::default();

@@ -1,4 +1,4 @@
-//! Fuzz target of the journal: two halves of anything, with and without right checksums.
+//! Fuzz target for the append journal: two arbitrary halves, with valid and invalid checksums.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use crate::disk::SimDisk;
 use crate::fuzzing::Input;
 
 const ROOT: &str = "node/groups";
-/// What a record may name, and one that it must not reach.
+/// Paths for records, including one that escapes the root.
 const NAMES: [&str; 4] = ["1/log", "2/log", "gone", "../outside"];
 const OUTSIDE: &str = "node/outside";
 const FILE_BYTES: usize = 64;
 
-/// The journal opens or is refused. What opens changes no file outside its directory, makes none, leaves no hole in any, and has
-/// nothing left to put back.
+/// Checks that opening either fails or replays cleanly: no file outside the root changes, no file
+/// is created or gets a hole, and a second open changes nothing.
 pub fn append_journal(data: &[u8]) {
     let mut input = Input::new(data);
     let sim = SimDisk::new(1);
@@ -52,14 +52,14 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
     file.read(0, len).expect("its bytes").to_vec()
 }
 
-/// Plain bytes, or a header and records with some of their bytes changed.
+/// Writes raw bytes, or a header and records with some bytes corrupted.
 fn half(file: &dyn DiskFile, input: &mut Input<'_>) {
     let shape = input.byte();
     if shape & 1 == 0 {
         file.write_at(0, &[input.bytes(usize::from(shape))]).expect("a write");
         return;
     }
-    // The very last generations open once, and then no more.
+    // Avoid generations near the maximum, which open only once.
     let generation = Some(input.number()).filter(|n| n.abs_diff(GENERATION_MAX) > 8);
     let id = HalfId { generation: generation.unwrap_or(0), salt: 7 };
     record::begin(file, id).expect("a header");
@@ -81,7 +81,7 @@ fn half(file: &dyn DiskFile, input: &mut Input<'_>) {
             let old = file.read(at, 1).expect("a byte of the record")[0];
             file.write_at(at, &[&[old ^ input.byte()]]).expect("a write");
         }
-        // Also one that is left out, or stands behind a gap.
+        // Sometimes leave a gap or skip a sequence number.
         position += record_bytes + u64::from(what & 3 == 2) * 8;
         sequence += 1 + u64::from(names >> 7);
     }

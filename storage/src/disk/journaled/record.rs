@@ -1,12 +1,14 @@
-//! The bytes of the journal: a header that names the generation, then records of the pieces that were synced together: first which
-//! they are, then their bytes.
+//! The append journal's format: a header with the generation, then one record per group sync. A
+//! record holds a table of pieces followed by their bytes.
 //!
-//! Every record ends at a multiple of 8 bytes. A half is read up to its first record that is not valid; a valid one with the same salt
-//! behind that shows that the record had been durable, and is damaged. The salt is random and new for every generation, so
-//! that neither an older record nor what somebody published as the bytes of an event passes for one of ours.
+//! Records are aligned to 8 bytes. A half is read up to its first invalid record. A later valid
+//! record with the same salt proves that the invalid one had been durable and is corrupt. Each
+//! generation has a new random salt, so neither a stale record nor an event payload can pass for a
+//! current record.
 //!
-//! The header stands there twice, in blocks of its own. It is only written when all the bytes of older records are in their places: when
-//! neither of the two is valid, the power went while they were being written, and there is nothing to put back.
+//! The header is stored twice, in separate blocks, and is written only after all older records are
+//! synced in place. If neither copy is valid, power failed during that write and there is nothing
+//! to replay.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -16,30 +18,31 @@ use std::path::Path;
 use crate::disk::DiskFile;
 use crate::error::StorageError;
 
-/// Beyond what any node lives to see: the next ones must exist.
+/// Unreachable in practice, and low enough that incrementing cannot overflow.
 pub(super) const GENERATION_MAX: u64 = 1 << 62;
 /// magic 8, version 4, checksum 4, generation 8, salt 8.
 const HEADER_BYTES: usize = 32;
 const HEADERS_AT: [usize; 2] = [0, 4096];
-/// Where the first record stands.
+/// Position of the first record.
 pub(super) const FIRST_RECORD: usize = 8192;
 const MAGIC: [u8; 8] = *b"HWAPPEND";
 const VERSION: u32 = 1;
 const RECORD_MAGIC: [u8; 4] = *b"HWap";
-/// magic 4, checksum 4 (of all behind it), salt 8, sequence 8, count 4, zero 4, bytes 8 (of all behind them).
+/// magic 4, checksum 4 (of everything after it), salt 8, sequence 8, count 4, zero 4, body length
+/// 8.
 const RECORD_HEADER_BYTES: usize = 40;
 /// offset 8, length 4, length of the path 4; then the path.
 const PIECE_HEADER_BYTES: usize = 16;
 const ALIGNMENT: usize = 8;
-/// So much of a record is written at a time.
+/// Large records are written in chunks of about this size.
 const CHUNK_BYTES: u64 = 1 << 19;
-/// So much is read at a time; what cannot be read of it counts as zeroes.
+/// Read size. An unreadable window is treated as zeroes.
 const WINDOW_BYTES: usize = 64 << 10;
 
-/// Which contents of a half these are.
+/// Identifies one use of a half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HalfId {
-    /// The later half's is higher.
+    /// Higher in the newer half.
     pub(super) generation: u64,
     /// Random.
     pub(super) salt: u64,
@@ -47,21 +50,21 @@ pub(super) struct HalfId {
 
 impl HalfId {
     pub(super) fn new(generation: u64) -> Self {
-        // The standard library's only source of numbers that nobody can guess.
+        // The standard library's only source of unpredictable numbers.
         Self { generation, salt: RandomState::new().hash_one(generation) }
     }
 }
 
-/// Bytes of one file.
+/// A byte range of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Piece<'a> {
-    /// Below the journal's directory.
+    /// Relative to the journal's directory.
     pub(super) path: &'a Path,
     pub(super) offset: u64,
     pub(super) bytes: &'a [u8],
 }
 
-/// What a half holds.
+/// The valid records of a half.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub(super) generation: u64,
@@ -70,14 +73,14 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// In the order in which they were synced.
+    /// Returns the pieces in the order in which they were synced.
     pub(super) fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let of = |record: &Record| pieces_of(&self.bytes[record.body.clone()], record.count);
         self.records.iter().flat_map(of)
     }
 }
 
-/// Empties a half, durably: whatever is in it is an older one's from now on.
+/// Durably empties a half by writing a new header, which invalidates its records.
 pub(super) fn begin(file: &dyn DiskFile, id: HalfId) -> io::Result<()> {
     let mut header = [0; HEADER_BYTES];
     header[..8].copy_from_slice(&MAGIC);
@@ -100,7 +103,7 @@ fn header_checksum(header: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Length of the record of these pieces.
+/// Returns the size of a record that holds `pieces`.
 pub(super) fn bytes_of(pieces: &[Piece<'_>]) -> u64 {
     let len =
         |piece: &Piece<'_>| PIECE_HEADER_BYTES + piece.path.as_os_str().len() + piece.bytes.len();
@@ -142,7 +145,7 @@ pub(super) fn write(
         hasher.update(parts[end]);
         bytes += parts[end].len() as u64;
         if bytes >= CHUNK_BYTES {
-            // The disk may begin with these while the rest is gathered.
+            // Start writeback while the rest is checksummed.
             file.write_at(at, &parts[begin..=end])?;
             file.start_sync(at, bytes);
             (begin, bytes, at) = (end + 1, 0, at + bytes);
@@ -157,7 +160,7 @@ pub(super) fn write(
     file.write_at(position, &[&header])
 }
 
-/// Everything in a half. `Corrupt` if a record is damaged that had been durable.
+/// Reads a half. Returns `Corrupt` if a record that had been durable is damaged.
 pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, StorageError> {
     let (bytes, unreadable) = read_what_can_be(file);
     let Some(id) = id_of(&bytes, path)? else { return Ok(Contents::default()) };
@@ -184,7 +187,8 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
     Err(StorageError::corrupt(path, sequence, format!("{detail}. {mend}")))
 }
 
-/// The bytes of the file, and what could not be read: a bad sector in what is left of an older generation hurts nobody.
+/// Returns the file's bytes and its unreadable ranges. A bad sector among stale records is
+/// harmless.
 fn read_what_can_be(file: &dyn DiskFile) -> (Vec<u8>, Vec<Range<usize>>) {
     let len = usize::try_from(file.len()).unwrap_or(usize::MAX);
     let (mut bytes, mut unreadable) = (Vec::with_capacity(len), Vec::new());
@@ -201,7 +205,8 @@ fn read_what_can_be(file: &dyn DiskFile) -> (Vec<u8>, Vec<Range<usize>>) {
     (bytes, unreadable)
 }
 
-/// Which half it is; `None` if it was never used, or was being begun when the power went.
+/// Reads a half's ID. Returns `None` if the half is unused, or power failed while its header was
+/// written.
 fn id_of(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
     let mut found = None;
     for position in HEADERS_AT {
@@ -220,7 +225,8 @@ fn id_of(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
             let detail = format!("no journal reaches generation {}", id.generation);
             return Err(StorageError::corrupt(path, 0, detail));
         }
-        // Two that differ: the power went between them, when all that the older one has was in its place.
+        // If the copies differ, power failed between the two writes. The older generation was
+        // already settled.
         if found.is_none_or(|other: HalfId| other.generation < id.generation) {
             found = Some(id);
         }
@@ -235,7 +241,7 @@ struct Record {
     body: Range<usize>,
 }
 
-/// The record at `position`, if a valid one stands there.
+/// Decodes the record at `position`, if it is valid.
 fn record_at(bytes: &[u8], position: usize, salt: u64) -> Option<Record> {
     let header = bytes.get(position..)?.get(..RECORD_HEADER_BYTES)?;
     if header[..4] != RECORD_MAGIC || le_u64(&header[8..]) != salt {
@@ -253,7 +259,7 @@ fn record_at(bytes: &[u8], position: usize, salt: u64) -> Option<Record> {
     })
 }
 
-/// The pieces of a valid record; those that make no sense, which no release ever wrote, are left out.
+/// Decodes the pieces of a valid record. Malformed pieces, which no release writes, are omitted.
 fn pieces_of(body: &[u8], count: u32) -> Vec<Piece<'_>> {
     let mut rest = body;
     let mut table = Vec::new();

@@ -1,4 +1,4 @@
-//! Files behind the journal against what was synced of them, through crashes, removals and names that are used again.
+//! Tests that synced data survives crashes, removals and path reuse on a journaled disk.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ const MAPPED_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends so many bytes to a file.
+    /// Appends bytes to a file.
     Write {
         file: usize,
         bytes: usize,
@@ -21,15 +21,15 @@ enum Step {
     /// Syncs these files together.
     SyncMany(Vec<usize>),
     SyncOne(usize),
-    /// Takes a file away and puts another one in its place, under the same name.
+    /// Replaces a file with a new one of the same name.
     Replace {
         file: usize,
         rename: bool,
     },
     Settle,
-    /// Closes a file of which all is synced, and opens it again.
+    /// Closes and reopens a fully synced file.
     Close(usize),
-    /// The kernel cannot write back by itself.
+    /// Fails the kernel's background writeback.
     FailWriteBack,
     Fail(SimOp),
     Reopen,
@@ -54,7 +54,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A file, and how much of it must survive. Its bytes are of its own incarnation only.
+/// A file and how much of it must survive. Every byte equals its incarnation number.
 struct Model {
     file: Arc<dyn DiskFile>,
     incarnation: u8,
@@ -91,7 +91,7 @@ impl World {
         world
     }
 
-    /// A file of a new incarnation whose name is durable.
+    /// Creates a new incarnation of a file and syncs its directory.
     fn create(&mut self, path: &Path) -> Model {
         self.incarnations = self.incarnations.wrapping_add(1).max(1);
         let file = self.disk.create(path, MAPPED_BYTES).unwrap();
@@ -123,7 +123,7 @@ impl World {
         model.bytes.extend(bytes);
     }
 
-    /// False if the sync failed: then nothing is promised, and the process would end.
+    /// Returns false if the sync failed, in which case a real process would exit.
     fn sync(&mut self, files: &[usize]) -> bool {
         let handles: Vec<_> =
             files.iter().map(|file| Arc::clone(&self.files[*file].file)).collect();
@@ -148,7 +148,7 @@ impl World {
         }
         self.check();
         for model in &mut self.files {
-            // Whatever else survived is taken for what it is.
+            // Unsynced bytes may have survived too.
             model.file.sync().unwrap();
             model.bytes.truncate(model.synced);
         }
@@ -160,7 +160,7 @@ impl World {
             let bytes = model.file.read(0, len).unwrap();
             assert!(len >= model.synced, "file {number} lost its end");
             assert!(bytes[..model.synced] == model.bytes[..model.synced], "file {number}");
-            // What a crash left there that nobody wrote has no two bytes alike, or hardly ever so many.
+            // Crash garbage is random, so a run of equal bytes comes from another incarnation.
             let is_anothers = |run: &[u8]| {
                 ![0, model.incarnation].contains(&run[0]) && run.iter().all(|byte| *byte == run[0])
             };
@@ -210,14 +210,14 @@ proptest! {
                 }
                 Step::FailWriteBack => {
                     world.sim.fail_write_back();
-                    // Either this says so, or nothing is lost that only the journal had.
+                    // Either this fails, or nothing that only the journal held is lost.
                     let _ = world.disk.settle_all();
                     world.sim.crash();
                     world.reopen();
                 }
                 Step::Fail(op) => {
                     world.sim.clear_failures();
-                    // The next sync, with the write of its record.
+                    // Only sync failures are injected.
                     if op == SimOp::Sync {
                         world.sim.fail_next(op, io::ErrorKind::Other);
                     }
@@ -294,7 +294,7 @@ fn a_damaged_record_is_corrupt_if_a_later_one_shows_that_it_had_been_durable() {
     let reopened = JournaledDisk::open(Arc::new(world.sim.clone()), Path::new(ROOT));
     let error = reopened.unwrap_err();
     assert!(error.is_corrupt() && error.to_string().contains("appends-a"), "{error}");
-    // The last one may as well have been torn.
+    // A damaged last record is indistinguishable from a torn write.
     let mut world = journaled(2);
     world.sim.flip(&journal, second + 60, 1).unwrap();
     world.reopen();
@@ -332,7 +332,7 @@ fn after_any_sync_that_failed_no_half_is_used_again_and_the_next_start_puts_all_
             world.sim.fail_next(SimOp::SyncDir, io::ErrorKind::Other);
             world.disk.sync_dir(&root.join("group")).unwrap_err();
         } else {
-            // Of another file, which nobody else hears of. What was not written counts as clean from now on.
+            // Fail the sync of an unrelated file. Unwritten pages are now marked clean.
             let other = world.disk.create(&root.join("other"), 0).unwrap();
             world.sim.fail_next(SimOp::Sync, io::ErrorKind::Other);
             other.sync().unwrap_err();
@@ -356,7 +356,7 @@ fn a_file_that_was_closed_is_synced_by_what_it_was_written_through() {
     for records in 1..20 {
         let mut world = journaled(records);
         world.sim.set_syncs_as_a_whole(false);
-        // The log needs them no more.
+        // Close the files, as the log would.
         let nothing = world.sim.create(Path::new("nothing"), 0).unwrap();
         world.files.iter_mut().for_each(|model| model.file = Arc::clone(&nothing));
         world.sim.fail_write_back();
@@ -408,7 +408,7 @@ fn bytes_that_look_like_records_are_bytes() {
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let generation =
         record::read(&*world.sim.open(&journal, 0).unwrap(), &journal).unwrap().generation;
-    // A whole journal, as somebody would write it who knows everything but the salt.
+    // Forge a journal that is correct except for the salt.
     let forged = world.sim.create(Path::new("forged"), 0).unwrap();
     record::begin(&*forged, HalfId { generation, salt: 0 }).unwrap();
     for sequence in 0..20 {
@@ -431,7 +431,7 @@ fn bytes_that_look_like_records_are_bytes() {
     }
     let handles: Vec<_> = world.files.iter().map(|file| Arc::clone(&file.file)).collect();
     assert!(world.disk.sync_by_journal(&handles).unwrap());
-    // The record that holds them is damaged, or is left of an older generation.
+    // Invalidate the enclosing record, as corruption or a new generation would.
     world.sim.flip(&journal, FIRST_RECORD as u64 + 9, 1).unwrap();
     assert_eq!(
         record::read(&*world.sim.open(&journal, 0).unwrap(), &journal).unwrap().pieces().count(),
@@ -478,7 +478,7 @@ fn a_directory_has_the_names_of_what_is_below_it() {
     let is_kept = |name: &str| world.disk.is_name_kept(&Path::new(ROOT).join(name));
     assert!(is_kept("group") && is_kept("group/0.log") && !is_kept("group/2.log"));
     assert!(!is_kept("grou") && !is_kept("group2") && !is_kept("group/0.log.new"));
-    // As text, this name comes between that of the directory and what is below it.
+    // As a string, this name sorts between the directory and its children.
     let beside = Path::new(ROOT).join("group-2");
     world.sim.create_dir_all(&beside).unwrap();
     let created = world.create(&beside.join("0.log"));
@@ -495,7 +495,7 @@ fn a_long_record_is_written_in_parts_and_read_as_one() {
     let sim = SimDisk::new(1);
     let path = Path::new("journal");
     let bytes: Vec<u8> = (0..3_000_000_u32).map(|n| n.to_le_bytes()[n as usize % 3]).collect();
-    // The last part is short, or there is none behind the end of one.
+    // The last chunk is either short or empty.
     for len in [400_000, 1 << 20] {
         let file = sim.create(path, 0).unwrap();
         record::begin(&*file, HalfId { generation: 1, salt: 7 }).unwrap();

@@ -1,6 +1,6 @@
-//! The manifest: which files make up a compacted part, and where the dense log goes on.
+//! The manifest, which lists the files of a compacted part and where the dense log starts.
 //!
-//! Owns its format. Replacing the manifest is what replaces segments, all at once; knows nothing of what is in them.
+//! Replacing the manifest atomically replaces the segments.
 
 use std::path::Path;
 
@@ -36,26 +36,28 @@ pub struct CompactedSegment {
     pub max_timestamp_ms: i64,
 }
 
-/// What a compacted part is made of.
+/// The list of a compacted part's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactedManifest {
-    /// The files, in order. Between and within them indexes and offsets may be missing.
+    /// The files, in order. Indexes and offsets may have gaps within and between them.
     pub segments: Vec<CompactedSegment>,
-    /// Where the dense log goes on: everything before is the compacted part's.
+    /// Where the compacted part ends and the dense log starts.
     pub end: LogStart,
-    /// The caller's: up to this offset superseded entries have been dropped.
+    /// Set by the caller: superseded entries have been dropped up to this offset.
     pub cleaned_to: u64,
-    /// The caller's: when there is something more to drop even if nothing is appended; `i64::MAX` for never.
+    /// Set by the caller: when more can be dropped even without new appends, or `i64::MAX` for
+    /// never.
     pub next_horizon_ms: i64,
 }
 
 impl CompactedManifest {
-    /// Bytes of all files.
+    /// Total size of all files.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().fold(0, |sum, segment| sum.saturating_add(segment.bytes))
     }
 
-    /// True if the segments are in order and end where the manifest says. Manifests also come from other nodes.
+    /// Returns whether the segments are ordered and consistent with `end`. Manifests from other
+    /// nodes must be validated too.
     pub fn is_sound(&self) -> bool {
         let (mut index, mut offset) = (1, 0);
         for segment in &self.segments {
@@ -74,7 +76,7 @@ impl CompactedManifest {
             && self.cleaned_to <= self.end.next_offset
     }
 
-    /// Writes the manifest, durably and in one step.
+    /// Writes the manifest atomically and durably.
     pub(super) fn store(&self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         let mut words = vec![
             self.end.first_index,

@@ -1,7 +1,6 @@
-//! Taking over the segments of another replica's compacted part, chunk by chunk.
+//! Receives another replica's compacted segments chunk by chunk, and verifies their checksums.
 //!
-//! Owns the files being received, which no manifest names yet. Believes nothing that the checksums do not confirm; never
-//! speaks to anybody: the caller asks for what is wanted next.
+//! The caller does the networking: it fetches the chunks that the receiver requests.
 
 use std::sync::Arc;
 
@@ -9,22 +8,22 @@ use super::writer::{NewFile, StagedCompaction, Unnamed};
 use super::{CompactedManifest, Shared, open_segment};
 use crate::error::StorageError;
 
-/// Receives the files of a manifest in order. Dropped before `finish` it leaves nothing behind.
+/// Receives the files of a manifest in order. Dropping it before `finish` removes them.
 #[derive(Debug)]
 pub struct CompactedReceiver {
     files: Unnamed,
     theirs: CompactedManifest,
-    /// Segments that are complete.
+    /// Number of complete segments.
     done: usize,
     current: Option<NewFile>,
-    /// The manifest with the numbers that the files have here.
+    /// The manifest with local file numbers.
     ours: CompactedManifest,
 }
 
-/// The next bytes to ask for.
+/// The next byte range to fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// The number of the file at its owner.
+    /// The file's number on the sending replica.
     pub file: u64,
     /// The first byte.
     pub from: u64,
@@ -38,14 +37,14 @@ impl CompactedReceiver {
         Self { files: Unnamed::new(shared), theirs, done: 0, current: None, ours }
     }
 
-    /// What to ask for next; `None` once all is there.
+    /// Returns the range to fetch next, or `None` when the transfer is complete.
     pub fn wanted(&self) -> Option<Wanted> {
         let info = self.theirs.segments.get(self.done)?;
         let from = self.current.as_ref().map_or(0, |file| file.bytes);
         Some(Wanted { file: info.file, from, bytes: info.bytes - from })
     }
 
-    /// Takes the bytes that were wanted, or the first of them. An error means that the transfer has failed.
+    /// Writes the wanted range, or a prefix of it. An error fails the transfer.
     pub fn take(&mut self, data: &[u8]) -> Result<(), StorageError> {
         let Some(wanted) = self.wanted() else { return Ok(()) };
         let info = self.theirs.segments[self.done];
@@ -76,10 +75,10 @@ impl CompactedReceiver {
         Ok(())
     }
 
-    /// What was received, durable and complete.
+    /// Makes the received files durable and returns them as a staged replacement.
     ///
     /// # Panics
-    /// If something is still wanted: that is a mistake of the caller.
+    /// If the transfer is incomplete.
     pub fn finish(self) -> Result<StagedCompaction, StorageError> {
         assert!(self.wanted().is_none(), "a transfer is finished when nothing is wanted any more");
         self.files.shared().sync_names()?;

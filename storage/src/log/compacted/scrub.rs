@@ -1,4 +1,4 @@
-//! Looking for rot in a compacted part, as `log/scrub.rs` does in the log.
+//! Checks a compacted part for corruption, as `log/scrub.rs` does for the log.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use crate::log::segment::Segment;
 use crate::log::{Finding, ScrubStep};
 
 impl CompactedReader {
-    /// Checks the files from entry `from` on, until about `bytes_max` bytes were read: at least one frame, at most one frame
-    /// more. Begin with 0 and go on with `next_index`. Damage is a finding and not an error; an error means that
-    /// the disk would not read.
+    /// Checks about `bytes_max` bytes, starting at entry `from`: at least one frame, and at most
+    /// one frame over the limit. Start with 0 and continue with `next_index`. Corruption is
+    /// reported as a finding; an error means that a read failed.
     pub fn scrub(&self, from: u64, bytes_max: u64) -> Result<ScrubStep, StorageError> {
         self.look(|state| {
             let mut step = ScrubStep::default();

@@ -1,4 +1,4 @@
-//! A log with its compacted part against a map of live values, through replacements, failures and crashes.
+//! Model tests of a log and its compacted part under replacements, failures and crashes.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -21,14 +21,15 @@ enum Step {
     /// Entries with these keys.
     Append(Vec<u8>),
     Roll,
-    /// Compacts; `fails` makes the so-manieth operation of a kind fail, and `crash` lets the power go after that.
+    /// Compacts. `fails` fails the nth operation of a kind, and `crash` then simulates a power
+    /// loss.
     Compact {
         fails: Option<(SimOp, u32)>,
         crash: bool,
     },
     Crash,
     Reopen,
-    /// The part is received from another replica instead, as it stands.
+    /// Replaces the part with a copy of itself, received as if from another replica.
     Receive {
         chunk: usize,
     },
@@ -70,7 +71,7 @@ fn open(disk: &Arc<dyn Disk>) -> (Log, Compacted) {
     if let Some(end) = part.end() {
         assert!(log.first_index() <= end.first_index, "the log never begins behind the part");
         if log.last_index() + 1 == end.first_index {
-            // The segment behind it, still without entries, may have been lost.
+            // The empty segment after it may have been lost.
             log.roll().unwrap();
         }
         log.truncate_prefix(end.first_index).unwrap();
@@ -202,7 +203,7 @@ proptest! {
                     let outcome = world.compact();
                     prop_assert!(outcome.is_ok() || fails.is_some());
                     world.sim.clear_failures();
-                    // A sync that failed is the last: what it left out may count as clean.
+                    // A failed sync is fatal, because unwritten pages may be marked clean.
                     let crash = crash || fails.is_some_and(|(op, _)| op == SimOp::Sync);
                     if crash {
                         world.sim.crash();
@@ -255,7 +256,7 @@ fn a_manifest_whose_name_was_not_durable_yet_is_made_so_before_the_log_is_cut() 
         let mut world = World::new(seed);
         world.append(&(0..60).map(|n| n % 11).collect::<Vec<_>>());
         world.log.roll().unwrap();
-        // Two directories for the new files; the third time it is for the manifest.
+        // The first two directory syncs are for the new files, the third for the manifest.
         world.sim.fail_after(SimOp::SyncDir, 2, ErrorKind::Other);
         world.compact().unwrap_err();
         world.reopen();

@@ -61,8 +61,8 @@ use summary::Sealed;
 
 /// The single writer of one partition's directory.
 ///
-/// Invariants: `durable_index <= last_index`; bytes below a segment's published end never change; a file
-/// is never shortened.
+/// Invariants: `durable_index <= last_index`; bytes below a segment's published end never change; a
+/// file is never shortened.
 #[derive(Debug)]
 pub struct Log {
     shared: Arc<Shared>,
@@ -581,7 +581,8 @@ impl Log {
         self.summarize_if_due();
     }
 
-    /// Writes the summary of the sealed segments once it lags too far behind. Best effort, as with index files.
+    /// Writes the summary of the sealed segments once it lags too far behind. Best effort, as with
+    /// index files.
     fn summarize_if_due(&mut self) {
         let state = self.shared.state.read();
         let durable = state.segments.len() - 1 - self.sealed_unsynced.len();

@@ -1,8 +1,6 @@
-//! The read mapping of one file, what happens when a page of it cannot be read, and the only unsafe code in
-//! Highwater.
+//! Read-only file mappings and the SIGBUS handler: the only unsafe code in Highwater.
 //!
-//! Hands out `Bytes` that own the mapping. Never writes, never grows or shrinks the file, and does not
-//! know what the bytes mean.
+//! Reads return `Bytes` that keep the mapping alive. This module never writes or resizes a file.
 #![expect(unsafe_code, reason = "slices of a mapped file cannot be made otherwise; see `Slice`")]
 
 use std::fs::File;
@@ -33,7 +31,7 @@ impl Mapping {
         self.map.len()
     }
 
-    /// Held by this mapping and its slices.
+    /// Returns a tracker of references to this mapping and its slices.
     pub(crate) fn lease(&self) -> InUse {
         InUse::new(&self.map)
     }
@@ -56,39 +54,40 @@ struct Slice {
 
 impl AsRef<[u8]> for Slice {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: `Mapping::slice` checked that the range lies within the mapping, and `map` keeps it
-        // mapped for as long as `self` lives. The mapping is read-only and its address is fixed. The
-        // bytes are below the file's allocated length (the caller's promise, checked by `RealDisk`
-        // against a length that only grows), so that no page of it is missing. No reference to bytes
-        // that may still change is made: the log asks only for bytes below its published tail, which
-        // it never writes again (`DiskFile::read` states it) unless it is told by the file's lease that
-        // neither this slice nor any other of the file is left (`Segment::retire`).
-        // Weak points, all outside of the compiler's sight: another process that shortens the file
-        // makes an access fault (SIGBUS), one that writes to it changes bytes under a `&[u8]`, and a
-        // read error of the device is a fault too. The directory lock and the rule that a file is
-        // never shortened keep our own processes from it; a faulty device stops the node
-        // (`exit_on_read_fault`).
+        // SAFETY: `Mapping::slice` checked that the range lies within the mapping, and `map` keeps
+        // it mapped while `self` lives. The mapping is read-only and its address is fixed. The
+        // range is below the file's allocated length (`RealDisk` checks it against a length that
+        // only grows), so no page is missing. The bytes do not change: the log reads only below its
+        // published tail, and never rewrites those bytes (see `DiskFile::read`) unless the file's
+        // lease shows that no slice of it is left (`Segment::retire`).
+        //
+        // The compiler cannot rule out three hazards: another process that shortens the file causes
+        // SIGBUS, one that writes to it changes bytes under a `&[u8]`, and a device read error also
+        // causes SIGBUS. The directory lock and the rule that files are never shortened exclude our
+        // own processes. A faulty device stops the node (`exit_on_read_fault`).
         unsafe { std::slice::from_raw_parts(self.map.as_ptr().add(self.offset), self.len) }
     }
 }
 
-/// Exit code of a process that met a page it could not read: a fault of the machine, as every other.
+/// Exit code after an unreadable page, the same as for other machine faults.
 const EXIT_FAULT: i32 = 1;
 /// Longest line of `/proc/self/maps` that is understood.
 const MAPS_LINE_BYTES_MAX: usize = 512;
 
-/// From now on a mapped page that cannot be read ends the process with exit code 1 and a line on standard
-/// error that names the file. Without it the kernel ends the process all the same, and nobody learns why.
-/// For binaries: it is a setting of the whole process.
+/// Installs a SIGBUS handler that prints the name of the unreadable file to standard error and
+/// exits with code 1.
+///
+/// Without it the kernel kills the process with no explanation. The handler is process-wide, so
+/// only binaries should call this.
 pub fn exit_on_read_fault() -> io::Result<()> {
     // SAFETY: all zeroes is a valid `sigaction`: no flags, an empty mask, the default handler.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
     let handler: extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void) = on_bus_error;
     action.sa_sigaction = handler as libc::sighandler_t;
     action.sa_flags = libc::SA_SIGINFO;
-    // SAFETY: `action` is whole, and its handler has the signature that `SA_SIGINFO` asks for and does
-    // nothing that a signal handler may not. Weak point: it replaces whatever handler was there before,
-    // for example one of another library.
+    // SAFETY: `action` is initialized, and its handler has the signature that `SA_SIGINFO` requires
+    // and is async-signal-safe. Caveat: it replaces any previous handler, such as another
+    // library's.
     match unsafe { libc::sigaction(libc::SIGBUS, &raw const action, ptr::null_mut()) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
@@ -101,7 +100,8 @@ extern "C" fn on_bus_error(
     info: *mut libc::siginfo_t,
     _context: *mut libc::c_void,
 ) {
-    // SAFETY: with `SA_SIGINFO` the kernel passes a valid pointer, and SIGBUS comes with an address.
+    // SAFETY: with `SA_SIGINFO` the kernel passes a valid pointer, and SIGBUS comes with an
+    // address.
     let address = unsafe { (*info).si_addr() } as usize;
     let mut line = Line { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
     let file = line.about(address).unwrap_or(b"a mapped file");
@@ -115,18 +115,18 @@ extern "C" fn on_bus_error(
         // SAFETY: the pointer and the length are those of a slice.
         unsafe { libc::write(libc::STDERR_FILENO, part.as_ptr().cast(), part.len()) };
     }
-    // SAFETY: ends the process without running anything of it.
+    // SAFETY: `_exit` terminates the process without running any of its code.
     unsafe { libc::_exit(EXIT_FAULT) }
 }
 
-/// A line of `/proc/self/maps`, without its end if it is too long.
+/// A buffer for one line of `/proc/self/maps`. Longer lines are truncated.
 struct Line {
     bytes: [u8; MAPS_LINE_BYTES_MAX],
     len: usize,
 }
 
 impl Line {
-    /// Reads until the line about an address; the name of the file that is mapped there.
+    /// Returns the name of the file that is mapped at `address`.
     fn about(&mut self, address: usize) -> Option<&[u8]> {
         use rustix::fs::{Mode, OFlags};
         let maps = rustix::fs::open(c"/proc/self/maps", OFlags::RDONLY, Mode::empty()).ok()?;
@@ -150,7 +150,8 @@ impl Line {
     }
 }
 
-/// The name in a line of `/proc/self/maps`, `7f00-7f10 r--s 00000000 08:01 42   /path`, if it is about this address.
+/// Returns the path from a line of `/proc/self/maps` (`7f00-7f10 r--s 00000000 08:01 42 /path`) if
+/// its range contains `address`.
 fn name_at(line: &[u8], address: usize) -> Option<&[u8]> {
     let mut words = line.splitn(6, |byte| *byte == b' ');
     let mut ends = words.next()?.split(|byte| *byte == b'-').map(hexadecimal);

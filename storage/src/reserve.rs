@@ -1,7 +1,7 @@
-//! Disk space kept back for what must still be written when the disk is full.
+//! Disk space held back for writes that must succeed when the disk is full.
 //!
-//! Owns: one file of a fixed size that is removed when its room is needed, and made again when there is some. What
-//! may use that room is for the caller to say. Never: holds data.
+//! The reserve is a fixed-size file without data. It is removed when the space is needed and
+//! recreated when space is available. The caller decides what may use the space.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,16 @@ use crate::disk::Disk;
 use crate::error::{IoContext, StorageError};
 
 const FILE_NAME: &str = "reserve";
-/// Where reserved space can run out there is room only while so much more than the reserve is free: a segment's worth.
+/// Where preallocation is unreliable, this much (one segment) must be free on top of the reserve.
 const ROOM_MIN: u64 = 64 << 20;
 
-/// A node's reserve of disk space. Shared by all that may need it.
+/// A node's reserve of disk space, shared by all writers.
 #[derive(Debug)]
 pub struct DiskReserve {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     bytes: u64,
-    /// The file keeps nothing back: what is free has to be looked at again and again.
+    /// A file cannot reserve space on this file system, so free space is polled instead.
     is_watched: bool,
     state: Mutex<ReserveState>,
     requests: AtomicU64,
@@ -32,12 +32,13 @@ pub struct DiskReserve {
 #[derive(Debug)]
 struct ReserveState {
     is_whole: bool,
-    /// Bytes that were drawn since it was whole.
+    /// Bytes drawn since the reserve was last full.
     drawn: u64,
 }
 
 impl DiskReserve {
-    /// The reserve in `dir`, which must exist; 0 bytes means none. On a disk that is full already there is nothing in it yet.
+    /// Opens a reserve of `bytes` (0 for none) in `dir`, which must exist. If the disk is already
+    /// full, the reserve starts empty.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> Result<Self, StorageError> {
         let state = Mutex::new(ReserveState { is_whole: bytes == 0, drawn: 0 });
         let is_watched = bytes > 0 && disk.room(dir).io_context("look for room in", dir)?.is_some();
@@ -49,17 +50,18 @@ impl DiskReserve {
         }
     }
 
-    /// Whether [`Self::refill`] is to be called from time to time though it is whole.
+    /// Returns whether [`Self::refill`] must be called periodically even while the reserve is full.
     pub fn is_watched(&self) -> bool {
         self.is_watched
     }
 
-    /// False from the moment its room was given away until there is enough to take it back.
+    /// Returns false from the time the reserve is released until it is refilled.
     pub fn is_whole(&self) -> bool {
         self.state.lock().is_whole
     }
 
-    /// Whether so many bytes more may be written at its expense by what could also wait: half of it, until it is whole again.
+    /// Charges `bytes` of non-urgent writes to the reserve, and returns whether they are allowed.
+    /// They may use half of it between refills.
     pub fn draw(&self, bytes: u64) -> bool {
         let mut state = self.state.lock();
         let fits = state.drawn.saturating_add(bytes) <= self.bytes / 2;
@@ -74,19 +76,20 @@ impl DiskReserve {
         self.requests.load(Ordering::Relaxed)
     }
 
-    /// Gives its room away; false if there is nothing left to give.
+    /// Frees the reserved space. Returns false if there was none to free.
     pub fn release(&self) -> bool {
         self.requests.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
         if !state.is_whole || self.bytes == 0 {
             return false;
         }
-        // A file that cannot be removed takes room for nothing, and is no reserve.
+        // A file that cannot be removed is useless as a reserve, so mark it empty either way.
         state.is_whole = false;
         self.is_watched || self.disk.remove_file(&self.path).is_ok()
     }
 
-    /// Takes its room back if it was given away. `is_disk_full` while there is not enough.
+    /// Reserves the space again after a release. Fails with a disk-full error while there is not
+    /// enough.
     pub fn refill(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
         if self.is_watched {
@@ -141,7 +144,7 @@ mod tests {
         assert!(reserve.release() && !reserve.release());
         file.allocate(2_500).unwrap();
         assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_whole());
-        // Opened anew on the full disk it is not there either, and that is no error.
+        // Reopening on the full disk succeeds with an empty reserve.
         let reserve = DiskReserve::open(Arc::new(disk.clone()), dir, 1_000).unwrap();
         assert!(!reserve.is_whole() && !reserve.release());
         disk.set_capacity(Some(5_000));
@@ -162,7 +165,7 @@ mod tests {
         let file = disk.create(&dir.join("data"), 0).unwrap();
         file.write_at(0, &[&[1; 2_000]]).unwrap();
         reserve.refill().unwrap();
-        // The same bytes once more take room once more.
+        // Overwriting uses new space.
         file.write_at(0, &[&[2; 2_000]]).unwrap();
         assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_whole());
         disk.set_capacity(None);

@@ -1,7 +1,7 @@
 //! Small checksummed files that are replaced as a whole: identity, checkpoints, manifests.
 //!
-//! Owns their envelope (magic, version, length, checksum) and the durable replacement. Knows nothing of
-//! the bodies; never changes a file in place.
+//! This module defines their envelope (magic, version, length, checksum) and their atomic
+//! replacement. Bodies are opaque.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use crate::error::{IoContext, StorageError};
 /// magic 8, version 4, body length 4, checksum 4 (of all before it and of the body).
 const HEADER_BYTES: usize = 20;
 
-/// Replaces the file at `path` by one with `body` (less than 4 GiB), durably and in one step: after a
-/// crash the old or the new one is there, whole. Whatever is left of an interrupted write is replaced.
+/// Atomically and durably replaces the file at `path` with `body` (less than 4 GiB). Leftovers of
+/// an interrupted write are overwritten.
 pub fn write_small_file(
     disk: &dyn Disk,
     path: &Path,
@@ -28,8 +28,8 @@ pub fn write_small_file(
     StagedFile::write(disk, path, magic, version, body)?.store(disk)
 }
 
-/// A small file that is written, but neither durable nor in its place: so that many become durable together, first their bytes and then
-/// their names.
+/// A small file that is written under a temporary name and not yet synced. Staging lets many files
+/// share syncs: first of their contents, then of their directories.
 #[derive(Debug)]
 pub struct StagedFile {
     file: Arc<dyn DiskFile>,
@@ -38,7 +38,7 @@ pub struct StagedFile {
 }
 
 impl StagedFile {
-    /// Writes what is to replace the file at `path`, as [`write_small_file`] does.
+    /// Stages a replacement for the file at `path`, in the format of [`write_small_file`].
     pub fn write(
         disk: &dyn Disk,
         path: &Path,
@@ -51,18 +51,18 @@ impl StagedFile {
         Ok(Self { file, temporary, path: path.to_path_buf() })
     }
 
-    /// What to sync before it is put into place: the name must not point at bytes that a crash could still take away. Where one may be
-    /// missed, that is not needed: [`read_small_file`] says that a torn one is corrupt.
+    /// Returns the file to sync before [`Self::place`]. The sync may be skipped if losing the file
+    /// is acceptable: [`read_small_file`] reports a torn file as corrupt.
     pub fn file(&self) -> &Arc<dyn DiskFile> {
         &self.file
     }
 
-    /// Replaces what is at its path. Durable once the directory is synced.
+    /// Renames the file into place. Durable once the directory is synced.
     pub fn place(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         disk.rename(&self.temporary, &self.path).io_context("rename into place", &self.path)
     }
 
-    /// All of it at once: durable when it returns.
+    /// Syncs the file, renames it into place and syncs the directory.
     fn store(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.file.sync().io_context("sync", &self.temporary)?;
         self.place(disk)?;
@@ -71,13 +71,14 @@ impl StagedFile {
     }
 }
 
-/// The number of the newest contents that this process has stored in a small file: several threads write it, and older contents never
-/// replace newer ones.
+/// The latest version that this process has stored in a small file. It keeps concurrent writers
+/// from replacing newer contents with older ones.
 #[derive(Debug, Default)]
 pub struct Newest(Mutex<u64>);
 
 impl Newest {
-    /// Has `write` stage these contents, unless newer ones are stored. Nobody else stores any meanwhile.
+    /// Calls `write` to stage version `number`, unless a newer one is stored. Other writers block
+    /// until the result is dropped.
     pub fn stage(
         &self,
         number: u64,
@@ -89,27 +90,28 @@ impl Newest {
     }
 }
 
-/// The newest contents of a small file on their way to the disk.
+/// A staged version of a small file, which holds the lock of its [`Newest`].
 #[derive(Debug)]
 pub struct StagedNewest<'a> {
     stored: MutexGuard<'a, u64>,
     number: u64,
-    /// `None` if there is nothing to do.
+    /// `None` if a newer version is already stored.
     file: Option<StagedFile>,
 }
 
 impl StagedNewest<'_> {
-    /// What to sync before they are put into place.
+    /// Returns the file to sync before [`Self::place`].
     pub fn file(&self) -> Option<&Arc<dyn DiskFile>> {
         self.file.as_ref().map(StagedFile::file)
     }
 
-    /// Puts them into place. To be dropped once the directory is synced: others take them for durable then.
+    /// Renames the file into place. Drop `self` only after the directory is synced, because other
+    /// writers then assume that it is durable.
     pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.put(|file| file.place(disk))
     }
 
-    /// All of it at once: these contents are durable when it returns, or newer ones.
+    /// Runs all steps. On return, this version or a newer one is durable.
     pub fn store(mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.put(|file| file.store(disk))
     }
@@ -126,8 +128,8 @@ impl StagedNewest<'_> {
     }
 }
 
-/// Writes a file that may be lost or torn in a crash, because it can be built anew: `read_small_file`
-/// then says that it is missing or corrupt.
+/// Writes a rebuildable file without syncing it. After a crash, `read_small_file` may find it
+/// missing or corrupt.
 pub(crate) fn write_small_file_lazily(
     disk: &dyn Disk,
     path: &Path,
@@ -163,8 +165,9 @@ fn write_anew(
     Ok(file)
 }
 
-/// Reads a file that `write_small_file` wrote: its version and body; `None` if there is none. A wrong
-/// magic, length or checksum is `Corrupt`, a version above `version_max` is `UnsupportedVersion`.
+/// Reads a file that `write_small_file` wrote: its version and body; `None` if there is none. A
+/// wrong magic, length or checksum is `Corrupt`, a version above `version_max` is
+/// `UnsupportedVersion`.
 pub fn read_small_file(
     disk: &dyn Disk,
     path: &Path,

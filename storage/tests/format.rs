@@ -1,10 +1,13 @@
-//! The on-disk formats, held by a directory that the first release wrote and every later one must open.
+//! Compatibility tests: every release must open the on-disk formats of earlier ones.
 //!
-//! What is in `tests/fixtures` is never written again. It was made by the ignored tests below, which stay here to
-//! say what is in it: `cargo test -p highwater-storage --test format -- --ignored`. A new format gets a
-//! directory of its own beside the others. `v1` is one log and a node's small files; `v1-groups` came later in the first
-//! release: two logs behind a journal of appends, one of them with a compacted part and a summary of its segments. `v2` is what
-//! `v1` is, with frames of version 2, whose payloads have a CRC-32C.
+//! The files in `tests/fixtures` are never regenerated. The ignored tests below wrote them and
+//! document their contents: `cargo test -p highwater-storage --test format -- --ignored`. A new
+//! format gets a new directory.
+//!
+//! - `v1`: one log and a node's small files.
+//! - `v1-groups`, also from the first release: two logs on an append journal, with a compacted part
+//!   and segment summaries.
+//! - `v2`: like `v1`, but with version 2 frames, whose payloads have a CRC-32C.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
 
@@ -46,7 +49,7 @@ fn meta(index: u64, term: u64) -> EntryMeta {
         index,
         term,
         kind: u8::from(index.is_multiple_of(7)),
-        // Every seventh entry is none of the users'.
+        // Every seventh entry is internal.
         offset_span: if index.is_multiple_of(7) { 0 } else { 3 },
         append_time_ms: time,
         max_timestamp_ms: time - 250,
@@ -121,7 +124,8 @@ fn write_the_fixture() {
     }
 }
 
-/// The last entries of both logs of `v1-groups`: the bytes of the last three are in the journal only.
+/// The last entries of both logs of `v1-groups`: the bytes of the last three are in the journal
+/// only.
 const GROUPS_LAST: u64 = 140;
 const GROUPS_LOST: u64 = 3;
 /// The first log's entries before this one were compacted.
@@ -148,7 +152,7 @@ fn write_the_groups() {
         for log in &mut logs {
             log.append(&meta(index, term(index)), &[&groups_payload(index)]).unwrap();
         }
-        // A group of two is synced by way of the journal; a file that is new, in its place.
+        // A group of two is synced through the journal, except when a file is new.
         let points = [logs[0].sync_point(), logs[1].sync_point()];
         sync_group(&points).unwrap();
         for (log, point) in logs.iter_mut().zip(&points) {
@@ -163,7 +167,7 @@ fn write_the_groups() {
         }
     }
     drop(logs);
-    // As after a power loss that took what was in the page cache only.
+    // Simulate a power loss that dropped the page cache.
     for (group, end) in ["1", "2"].into_iter().zip(ends) {
         let newest = files(&dir.join(group), "log").pop().unwrap();
         let mut bytes = fs::read(&newest).unwrap();
@@ -192,7 +196,7 @@ fn compact(log: &mut Log, mut part: Compacted) {
     log.truncate_prefix(end.first_index).unwrap();
 }
 
-/// Cuts reserved space, zeroes which nothing reads, off a journal.
+/// Trims the unused preallocated zeroes from a journal.
 fn trim(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     while bytes.last() == Some(&0) {
@@ -266,7 +270,7 @@ fn holds_what_it_held(name: &str) {
         assert_eq!(epochs, [3, 4, 6]);
         let found = reader.entry_at_time(meta(40, 4).max_timestamp_ms, u64::MAX).unwrap().unwrap();
         assert_eq!(found.meta.index, 40);
-        // It also goes on from there, in frames of today.
+        // The log also accepts appends in the current frame format.
         log.append(&meta(71 + round, 6), &[&payload(71 + round)]).unwrap();
         sync(&mut log);
     }
@@ -284,7 +288,7 @@ fn the_groups_of_the_first_release_open_with_what_only_their_journal_holds() {
                 Log::open(Arc::clone(&disk), &dir.path().join(group), options(), GROUPS_LAST)
                     .unwrap();
             assert_eq!((report.cut_from, report.index_files_rebuilt), (None, 0), "{report:?}");
-            // The summary and the index files spoke for the others.
+            // The summary and the index files covered the other segments.
             let active = log.segments().pop().unwrap();
             assert_eq!(report.frames_checked, active.end_index - active.first_index);
             assert_eq!((log.first_index(), log.last_index()), (first, GROUPS_LAST));
@@ -321,7 +325,8 @@ fn the_hard_states_identity_and_small_file_of_the_first_release_open() {
     assert_eq!((version, &body[..]), (2, &b"a small body"[..]));
 }
 
-/// Changes one byte and puts the checksum at `crc_at` right, which covers all before it, and `after`.
+/// Changes one byte and fixes the checksum at `crc_at`, which covers the bytes from `covered_from`
+/// up to it and, if `after`, those after it.
 fn rewrite(path: &Path, at: usize, value: u8, covered_from: usize, crc_at: usize, after: bool) {
     let mut bytes = fs::read(path).unwrap();
     bytes[at] = value;
@@ -392,7 +397,7 @@ fn a_newer_version_of_a_groups_files_is_refused_too() {
     for name in ["appends-a.journal", "appends-b.journal"] {
         let path = dir.path().join(name);
         let whole = fs::read(&path).unwrap();
-        // Both copies of the header; their checksum covers what stands around it.
+        // Patch both copies of the header. The checksum covers the bytes on both sides of it.
         let mut newer = whole.clone();
         for at in [0, 4096] {
             newer[at + 8] = 2;
@@ -407,7 +412,7 @@ fn a_newer_version_of_a_groups_files_is_refused_too() {
     let manifest = walk(&group).into_iter().find(|path| path.ends_with("manifest")).unwrap();
     rewrite(&manifest, 8, 2, 0, 16, true);
     refused(Compacted::open(disk(), &group, OpenSealed::default()), &manifest, 2, 1);
-    // The summary can be done without: whatever it is, the segments themselves are looked at.
+    // The summary is optional: if it is unreadable, the segments are opened instead.
     let group = dir.path().join("2");
     rewrite(&group.join("sealed"), 8, 2, 0, 16, true);
     let journaled: Arc<dyn Disk> = Arc::new(JournaledDisk::open(disk(), dir.path()).unwrap());
@@ -426,7 +431,7 @@ fn an_index_file_of_another_version_is_built_anew() {
     for path in files(&dir.path().join("log"), "index") {
         let whole = fs::read(&path).unwrap();
         rewrite(&path, 8, 2, 0, 16, true);
-        // With it nobody would look at the index file before the first reader.
+        // With a summary, the index file would not be read until the first read of the log.
         let _ = fs::remove_file(dir.path().join("log/sealed"));
         let (_, report) = Log::open(disk(), &dir.path().join("log"), options(), 0).unwrap();
         assert_eq!(report.index_files_rebuilt, 1);

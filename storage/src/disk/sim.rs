@@ -232,7 +232,8 @@ impl Image {
     }
 }
 
-/// Calls `each(page number, offset in the page, range of the buffer)` for every page that is touched.
+/// Calls `each(page number, offset in the page, range of the buffer)` for every page that is
+/// touched.
 fn for_each_page(
     offset: u64,
     len: usize,

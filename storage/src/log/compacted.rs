@@ -364,7 +364,8 @@ impl CompactedReader {
         })
     }
 
-    /// The first entry whose greatest create time is at least `timestamp_ms`; `None` if there is none.
+    /// The first entry whose greatest create time is at least `timestamp_ms`; `None` if there is
+    /// none.
     pub fn entry_at_time(&self, timestamp_ms: i64) -> Result<Option<StoredEntry>, StorageError> {
         self.entry_at_time_from(timestamp_ms, 0)
     }

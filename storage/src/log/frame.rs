@@ -1,6 +1,6 @@
-//! The two fixed-size headers on disk: of a frame and of a segment. Little endian, checksummed.
+//! The fixed-size on-disk headers of frames and segments: little-endian and checksummed.
 //!
-//! Decoding accepts any bytes. Knows nothing of files.
+//! Decoding is safe on arbitrary bytes.
 
 use std::sync::LazyLock;
 
@@ -8,7 +8,7 @@ use super::types::{EntryMeta, LogStart};
 
 /// Bytes of a frame before its payload.
 pub(super) const FRAME_HEADER_BYTES: usize = 80;
-/// Bytes of a segment before its first frame. Below one sector, so that it is written whole or not at all.
+/// Bytes of a segment before its first frame. Fits in one sector, so it is written atomically.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 128;
 
 const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"HWfr");
@@ -20,14 +20,15 @@ const FLAG_RECYCLED: u32 = 2;
 const _: () = assert!(FRAME_HEADER_BYTES.is_multiple_of(8));
 const _: () = assert!(SEGMENT_HEADER_BYTES.is_multiple_of(8) && SEGMENT_HEADER_BYTES <= 512);
 
-/// The finishing function of SplitMix64: spreads the bits of `value` over the result.
+/// The SplitMix64 finalizer, used as an integer hash.
 pub(crate) fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     value ^ (value >> 31)
 }
 
-/// A header's checksum. What the processor can do is looked up once: for so few bytes that took as long as the sum.
+/// Computes a header's checksum. CPU feature detection is cached, because it costs as much as
+/// hashing so few bytes.
 fn crc32(bytes: &[u8]) -> u32 {
     static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
     let mut hasher = EMPTY.clone();
@@ -35,7 +36,8 @@ fn crc32(bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// What the frames of one segment carry, so that bytes of any other segment never pass for its own.
+/// Derives the identity stamped on a segment's frames, which distinguishes them from any other
+/// segment's.
 pub(super) fn segment_identity(log_identity: u64, sequence: u64) -> u64 {
     mix(log_identity ^ mix(sequence))
 }
@@ -50,12 +52,12 @@ pub(super) fn padding(payload_len: usize) -> &'static [u8] {
     &[0; 8][..payload_len.next_multiple_of(8) - payload_len]
 }
 
-/// The checksum of a frame's payload, of which there is one kind in each version of frames.
+/// The checksum of a frame's payload. The frame version determines the algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PayloadSum {
     /// Version 1, no longer written.
     Crc32(u32),
-    /// Version 2: what writes the payload may know it already, as batches carry theirs.
+    /// Version 2. Record batches carry a CRC-32C, so the writer may already know it.
     Crc32c(u32),
 }
 
@@ -130,8 +132,8 @@ impl FrameHeader {
     /// The newest format of frames that this release reads.
     pub(super) const VERSION_MAX: u32 = 2;
 
-    /// The version of the frame at the start of `bytes`, if it is one of this segment in a format that
-    /// this release does not know. Every format keeps magic, version, identity and checksum in place.
+    /// Returns the version of the frame at the start of `bytes` if it belongs to this segment but
+    /// has an unknown format. Every format keeps magic, version, identity and checksum in place.
     pub(super) fn unknown_version(bytes: &[u8], identity: u64) -> Option<u32> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         let is_known = PayloadSum::decode(bytes[4], 0).is_some();
@@ -159,7 +161,8 @@ impl FrameHeader {
         })
     }
 
-    /// The offset after the entry's last. Saturates: a checksum is no proof against an absurd header.
+    /// Returns the offset after the entry's last. Saturates, because a valid checksum does not rule
+    /// out absurd values.
     pub(super) fn end_offset(&self) -> u64 {
         self.base_offset.saturating_add(u64::from(self.meta.offset_span))
     }
@@ -170,7 +173,7 @@ impl FrameHeader {
     }
 }
 
-/// True of a frame's header, of whichever version, that belongs to the segment and is whole.
+/// Checks the magic, segment identity and checksum of a frame header of any version.
 fn is_sealed(bytes: &[u8; FRAME_HEADER_BYTES], identity: u64) -> bool {
     u32_at(bytes, 0) == FRAME_MAGIC
         && u64_at(bytes, 8) == identity
@@ -187,25 +190,25 @@ fn is_sealed(bytes: &[u8; FRAME_HEADER_BYTES], identity: u64) -> bool {
 pub(super) struct SegmentHeader {
     /// The same in all segments of a log.
     pub(super) log_identity: u64,
-    /// Grows from segment to segment, and is never used twice.
+    /// Increases from segment to segment, and is never reused.
     pub(super) sequence: u64,
     /// The state of the log before its first entry.
     pub(super) start: LogStart,
     /// Everything up to this index was durable when the segment was created.
     pub(super) durable_index: u64,
-    /// The log begins here: segments with a lower sequence have no part in it.
+    /// The log starts here: segments with a lower sequence are ignored.
     pub(super) resets: bool,
-    /// The file held another segment before: what stands behind the last frame may be that one's.
+    /// The file was recycled, so stale data may follow the last frame.
     pub(super) recycled: bool,
 }
 
-/// What a segment file begins with.
+/// The result of decoding a segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DecodedSegmentHeader {
     Valid(SegmentHeader),
     /// Zeroes, or nothing: the header was never written, or not durably.
     Blank,
-    /// Anything else cannot come from a lost write, because the header lies in one sector.
+    /// Invalid. This cannot be a torn write, because the header fits in one sector.
     Damaged,
     /// Written by a newer release.
     Newer(u32),

@@ -1,7 +1,7 @@
-//! Fuzz targets of the log: headers, whole directories of segments, index files.
+//! Fuzz targets for the log: headers, directories of segments, and index files.
 //!
-//! A checksum stops a fuzzer at the door, so every input is tried as it is and also with its checksums put
-//! right. Never touches a real disk.
+//! A fuzzer cannot guess checksums, so inputs are also tried with corrected ones. All I/O is
+//! simulated.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ fn options() -> LogOptions {
     }
 }
 
-/// Decoding takes any bytes, and what it accepts survives encoding.
+/// Checks that decoding accepts arbitrary bytes without panicking, and that valid headers
+/// round-trip.
 pub fn frame_decode(data: &[u8]) {
     let mut input = Input::new(data);
     let identity = input.number();
@@ -75,7 +76,7 @@ fn create(disk: &SimDisk, path: &Path) -> Option<Arc<dyn DiskFile>> {
     disk.create(path, 0).ok()
 }
 
-/// A file of a segment as the input wants it: a header (mostly whole), then frames and rubbish.
+/// Builds a segment file from the input: a header (usually valid), then frames and garbage.
 fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
     let shape = input.byte();
     let mut next = FrameHeader {
@@ -122,7 +123,7 @@ fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
     let _ = file.allocate(input.number().min(8192));
 }
 
-/// The next frame, with the fields of `next` changed as the input wants, or something else.
+/// Appends garbage, or the frame `next` with fields mutated by the input.
 fn write_piece(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_>) {
     let what = input.byte();
     match what & 15 {
@@ -145,7 +146,7 @@ fn write_piece(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_
         _ => PayloadSum::of(&[payload]),
     };
     if what & 15 == 10 {
-        // A length that lies.
+        // A bogus length.
         next.payload_len = u32::MAX - u32::from(input.byte());
     }
     bytes.extend_from_slice(&next.encode());
@@ -159,8 +160,8 @@ fn read_all(log: &Log) -> Result<Vec<StoredEntry>, StorageError> {
     log.reader().entries(log.first_index(), log.last_index() + 1, u64::MAX)
 }
 
-/// A directory of segment files opens or is refused; what opens can be read, appended to and opened again,
-/// with the same entries.
+/// Checks that a directory of segments either fails to open, or can be read, appended to and
+/// reopened with the same entries.
 pub fn segment_recovery(data: &[u8]) {
     let mut input = Input::new(data);
     let sim = SimDisk::new(1);
@@ -197,7 +198,8 @@ pub fn segment_recovery(data: &[u8]) {
     }
 }
 
-/// The log's answers with an index file that is not its own: the right ones, or none.
+/// Checks that with an arbitrary index file, the log returns either the correct entries or an
+/// error.
 pub fn index_load(data: &[u8]) {
     let mut input = Input::new(data);
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
@@ -251,7 +253,7 @@ fn assert_index_answers(disk: &Arc<dyn Disk>, dir: &Path, sealed: bool, entries:
     let (log, _) = match Log::open(Arc::clone(disk), dir, options(), 0) {
         Ok(opened) => opened,
         Err(error) => {
-            // Only an index file with the right checksum is believed.
+            // Only an index file with a valid checksum is trusted.
             assert!(sealed, "{error}");
             return;
         }

@@ -1,8 +1,7 @@
-//! The file that holds the sparse index of a sealed segment, beside it.
+//! The index file, which stores a sealed segment's sparse index.
 //!
-//! Derived state: everything in it can be built from the frames, and is whenever the file is missing,
-//! damaged or does not fit. The file is written only once its segment is durable to the end, so that
-//! its existence proves as much.
+//! It is derived state, rebuilt from the frames if it is missing, damaged or stale. It is written
+//! only once the segment is fully durable, so its existence proves that.
 
 use std::path::Path;
 
@@ -33,9 +32,9 @@ pub(super) fn write(
     write_small_file_lazily(disk, path, MAGIC, VERSION, &bytes_of(&words))
 }
 
-/// Reads the index file of a segment; `None` if there is none, it is damaged, or another segment's.
+/// Reads a segment's index file. Returns `None` if it is missing, damaged or for another segment.
 pub(super) fn read(disk: &dyn Disk, path: &Path, header: &SegmentHeader) -> Option<Scan> {
-    // Any trouble with this file means the same: build it from the frames.
+    // On any error, the caller rebuilds the index from the frames.
     let (_, body) = read_small_file(disk, path, MAGIC, VERSION).ok()??;
     let words = words_of(&body);
     let mut rest = &words[..];
@@ -52,13 +51,13 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, header: &SegmentHeader) -> Opti
             max_timestamp_before_ms: words[3].cast_signed(),
         })
         .collect();
-    // Written by ourselves and checksummed; still, nothing here may lead a walk astray.
+    // Validate the positions despite the checksum, so that they cannot misdirect a read.
     let last_position = scan.points.points.last().map_or(0, |point| point.position);
     let ascends = scan.points.points.is_sorted_by(|a, b| a.position < b.position);
     (ascends && last_position < scan.info.bytes).then_some(scan)
 }
 
-/// Adds what a walk over a segment found, less the sparse index, of which only the size is told.
+/// Encodes a scan. Of the sparse index, only the number of points is included.
 pub(super) fn push_scan(
     words: &mut Vec<u64>,
     header: &SegmentHeader,
@@ -85,8 +84,8 @@ pub(super) fn push_scan(
     }
 }
 
-/// Takes what `push_scan` added off the front, and how many points there were; `None` if it is not this
-/// segment's.
+/// Consumes what `push_scan` wrote, and returns the scan and the number of points. Returns `None`
+/// if it is for another segment.
 pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(Scan, u64)> {
     let (fixed, rest) = words.split_first_chunk::<WORDS_FIXED>()?;
     let is_of_segment = fixed[0] == header.identity()
@@ -102,7 +101,7 @@ pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(S
     scan.info.last_append_time_ms = fixed[6].cast_signed();
     scan.info.max_timestamp_ms = fixed[7].cast_signed();
     scan.last_term = fixed[8];
-    // It is written once all of the segment is durable.
+    // The file is written only once the whole segment is durable.
     scan.claim = scan.info.end_index.saturating_sub(1);
     scan.epochs = epochs
         .chunks_exact(3)
@@ -111,12 +110,12 @@ pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(S
     is_of_segment.then_some((scan, fixed[10]))
 }
 
-/// The body of a file of words.
+/// Encodes words as little-endian bytes.
 pub(super) fn bytes_of(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()
 }
 
-/// The words of a body.
+/// Decodes little-endian words.
 pub(super) fn words_of(body: &[u8]) -> Vec<u64> {
     body.chunks_exact(8).map(word).collect()
 }

@@ -1,4 +1,4 @@
-//! Which sealed segments stay open.
+//! Limits the number of open sealed segments.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use parking_lot::Mutex;
 
 use super::segment::Segment;
 
-/// Sealed segments that logs keep open together, unless they are told otherwise.
+/// The default limit.
 const OPEN_SEALED_MAX: usize = 4;
 
-/// The sealed segments that are open, of all the logs that share it: each costs a descriptor and a mapping, and a process
-/// has only so many of either. The one that was opened first is closed when there are too many.
+/// A bounded set of open sealed segments, shared by logs. Each costs a descriptor and a mapping, so
+/// the oldest is closed when the limit is exceeded.
 #[derive(Clone, Debug)]
 pub struct OpenSealed {
     segments_max: usize,
@@ -24,7 +24,7 @@ impl OpenSealed {
         Self { segments_max, segments: Arc::default() }
     }
 
-    /// Remembers that a segment is open, and closes the one that has been open longest if it is one too many.
+    /// Registers an open segment, and closes the oldest if the limit is exceeded.
     pub(super) fn note(&self, segment: &Arc<Segment>) {
         let mut open = self.segments.lock();
         open.retain(|other| !Arc::ptr_eq(other, segment));
@@ -36,7 +36,7 @@ impl OpenSealed {
         }
     }
 
-    /// Lets go of segments; the caller retires them.
+    /// Unregisters segments; the caller retires them.
     pub(super) fn forget<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) {
         let gone: HashSet<*const Segment> = segments.map(Arc::as_ptr).collect();
         self.segments.lock().retain(|segment| !gone.contains(&Arc::as_ptr(segment)));

@@ -1,21 +1,21 @@
-//! The sizes of a log, and what it shares with others.
+//! A log's size limits and shared resources.
 
 use super::open_sealed::OpenSealed;
 use super::spare::RecycledFiles;
 
-/// Sizes of a log. Bytes throughout.
+/// Options of a log. All sizes are in bytes.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
-    /// A segment takes no further entry that would make it larger than this.
+    /// The segment rolls before an entry would make it exceed this size.
     pub segment_bytes: u64,
-    /// The largest payload that is taken.
+    /// The maximum payload size.
     pub payload_bytes_max: u32,
-    /// One point of the sparse index for so many bytes of frames.
+    /// Distance between points of the sparse index.
     pub index_interval_bytes: u32,
-    /// The most by which a file grows at once. The first step is small, and steps double up to this.
+    /// The maximum preallocation step. Steps start small and double up to this.
     pub allocate_step_bytes: u64,
-    /// From where the log may keep the file of one dropped segment for its next one; `None`: every file
-    /// is removed. All logs of a node share one pool.
+    /// The pool for recycling the files of dropped segments, shared by all logs of a node. With
+    /// `None`, the files are removed.
     pub spares: Option<RecycledFiles>,
     /// Bounds the sealed segments that are kept open. All logs of a node share one.
     pub open_sealed: OpenSealed,

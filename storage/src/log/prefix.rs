@@ -1,8 +1,8 @@
-//! Dropping the oldest segments, in steps: what must be durable first takes its time, on a thread that may wait for the disk, while the
-//! log takes appends.
+//! Drops a log's oldest segments in steps, so that the syncs can run on another thread while
+//! appends continue.
 //!
-//! Owns: the order. First the file that says where the log begins, then the segments leave the log, then their files go. Never:
-//! decides what may go.
+//! The order is fixed: store the start file, remove the segments from the log, then remove their
+//! files.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 use crate::small_file::StagedNewest;
 
-/// Where a log is to begin: with a later segment than now.
+/// A pending move of a log's start to a later segment.
 #[derive(Clone, Debug)]
 pub struct NewStart {
     shared: Arc<Shared>,
     dir: PathBuf,
     first: SegmentEntry,
-    /// That segment is known to be durable: the log will insist on it.
+    /// Whether the new first segment is known to be durable. Recovery requires it to exist.
     is_durable: bool,
 }
 
@@ -30,7 +30,7 @@ impl NewStart {
         self.first.info.first_index
     }
 
-    /// All steps of [`Self::stage`] at once.
+    /// Runs all steps of [`Self::stage`] synchronously.
     fn store(&self) -> Result<(), StorageError> {
         let StagedStart { segment, start } = self.stage()?;
         if let Some(segment) = segment {
@@ -39,8 +39,10 @@ impl NewStart {
         start.store(&*self.shared.disk)
     }
 
-    /// Begins to make it durable, from any thread, in steps that many logs can take together: what [`StagedStart::files`] says is synced, then it
-    /// is put into place, then the directory is synced. From then on the segments before it count for nothing, whatever a crash brings back.
+    /// Stages the new start, on any thread, so that many logs can share the syncs.
+    ///
+    /// The caller syncs [`StagedStart::files`], calls [`StagedStart::place`], and syncs the
+    /// directory. Earlier segments are then ignored, even if they reappear after a crash.
     pub fn stage(&self) -> Result<StagedStart<'_>, StorageError> {
         let open = || self.first.segment.file(&*self.shared.disk);
         let segment = (!self.is_durable).then(open).transpose()?;
@@ -49,47 +51,47 @@ impl NewStart {
     }
 }
 
-/// A start of a log on its way to the disk.
+/// A new log start that is written but not yet durable.
 #[derive(Debug)]
 pub struct StagedStart<'a> {
-    /// The segment that is to be the first, unless it is known to be durable: the log will insist on it.
+    /// The new first segment, if it still needs a sync. Recovery requires it to exist.
     segment: Option<Arc<dyn DiskFile>>,
     start: StagedNewest<'a>,
 }
 
 impl StagedStart<'_> {
-    /// What must be durable before it is put into place.
+    /// Returns the files to sync before [`Self::place`].
     pub fn files(&self) -> impl Iterator<Item = &Arc<dyn DiskFile>> {
         self.segment.iter().chain(self.start.file())
     }
 
-    /// Puts it into place. To be dropped once the directory is synced.
+    /// Renames the start file into place. Drop `self` only after the directory is synced.
     pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.start.place(disk)
     }
 }
 
-/// Segments that have left the log. Their files are still there.
+/// Segments that were dropped from the log, but whose files still exist.
 #[derive(Debug)]
 pub struct Dropped {
     shared: Arc<Shared>,
     gone: Vec<SegmentEntry>,
     spares: Option<RecycledFiles>,
-    /// A smaller file is not worth using again.
+    /// Smaller files are not worth recycling.
     spare_bytes_min: u64,
 }
 
 impl Dropped {
-    /// How many bytes were in them.
+    /// Returns their total size.
     pub fn bytes(&self) -> u64 {
         self.gone.iter().map(|entry| entry.info.bytes).sum()
     }
 
-    /// Removes the files, from any thread, or keeps some for the log's next segments if nobody holds any of them. Best effort: what
-    /// stays behind is removed when the log is opened again.
+    /// Removes the files, on any thread, or recycles some that no reader holds. Best effort: the
+    /// next `open` removes leftovers.
     pub fn remove_files(self) {
-        // Only here: the start file says for good that these files count for nothing. What a truncation
-        // or reset drops might count again if its new segment were lost.
+        // Recycle only here, where the start file permanently excludes these files. Segments
+        // dropped by a truncation or reset could become valid again if the new segment were lost.
         if let Some(pool) = &self.spares {
             self.shared.keep_spares(&self.gone, pool, self.spare_bytes_min);
         }
@@ -98,9 +100,11 @@ impl Dropped {
 }
 
 impl Log {
-    /// The start that leaves out the segments wholly below `first_index`, never the active one; `None` if that is none. To be
-    /// stored and then given to [`Self::drop_before`]. Meanwhile the log may be appended to, rolled and reset, but not truncated
-    /// at [`NewStart::first_index`] or before.
+    /// Returns the start that drops all sealed segments entirely below `first_index`, or `None` if
+    /// there are none.
+    ///
+    /// Store it, then pass it to [`Self::drop_before`]. Meanwhile the log may be appended to,
+    /// rolled and reset, but not truncated at or before [`NewStart::first_index`].
     pub fn new_start(&self, first_index: u64) -> Option<NewStart> {
         let first = {
             let state = self.shared.state.read();
@@ -109,7 +113,7 @@ impl Log {
             let count = passed.min(state.segments.len() - 1);
             state.segments.get(count).filter(|_| count > 0)?.clone()
         };
-        // One with an entry that is durable is durable itself.
+        // A segment with a durable entry is itself durable.
         let is_durable = self.durable_index >= first.info.first_index;
         Some(NewStart {
             shared: Arc::clone(&self.shared),
@@ -119,7 +123,8 @@ impl Log {
         })
     }
 
-    /// Lets the log begin at a start that was stored. Readers keep what they hold. Of a log that was reset meanwhile nothing is dropped.
+    /// Moves the log's start to a stored `NewStart`. Data that readers hold stays valid. Drops
+    /// nothing if the log was reset in the meantime.
     pub fn drop_before(&mut self, start: &NewStart) -> Dropped {
         let sequence = start.first.segment.header.sequence;
         let gone = {
@@ -142,9 +147,11 @@ impl Log {
         }
     }
 
-    /// Drops the segments that lie wholly below `first_index`, never the active one, and returns how many
-    /// bytes were in them. The log then begins with the first segment that is left: `first_index()` may be
-    /// lower than asked for. All steps at once: waits for the disk.
+    /// Drops the sealed segments entirely below `first_index`, and returns their size. Blocks on
+    /// syncs.
+    ///
+    /// The log then starts at the first remaining segment, so `first_index()` may be lower than
+    /// requested.
     pub fn truncate_prefix(&mut self, first_index: u64) -> Result<u64, StorageError> {
         self.check_not_interrupted()?;
         let Some(start) = self.new_start(first_index) else { return Ok(0) };

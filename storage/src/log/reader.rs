@@ -1,8 +1,8 @@
-//! Reading a log from any thread: by index, by offset, by time.
+//! Reads a log from any thread: by index, offset or time.
 //!
-//! A reader takes what it needs from the shared state and lets the lock go before it touches a segment.
-//! Every frame that is handed out has passed its checksums. Never writes, and never sees an entry before
-//! its bytes are in place.
+//! A reader copies what it needs from the shared state and releases the lock before it touches a
+//! segment. Entries are visible only once fully written, and are verified against their checksums
+//! unless the caller opts out.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::types::{EntryMeta, Epoch, LogStart, SegmentInfo, StoredEntry};
 use crate::disk::DiskFile;
 use crate::error::{IoContext, StorageError};
 
-/// Reads one log. Cheap to clone; sees appends at once, and may outlive the `Log`.
+/// Reads one log. Cheap to clone; sees appends immediately, and may outlive the `Log`.
 #[derive(Clone, Debug)]
 pub struct LogReader {
     shared: Arc<Shared>,
@@ -41,7 +41,7 @@ impl LogReader {
         self.shared.state.read().next_index - 1
     }
 
-    /// The offset that the next entry will begin with.
+    /// The base offset of the next entry.
     #[inline]
     pub fn next_offset(&self) -> u64 {
         self.shared.state.read().next_offset
@@ -57,12 +57,13 @@ impl LogReader {
         self.shared.state.read().segments.iter().map(|entry| entry.info).collect()
     }
 
-    /// Where the kept log begins.
+    /// The position of the first retained entry.
     pub fn start(&self) -> LogStart {
         self.shared.state.read().start
     }
 
-    /// The term of an entry, also of the one before the first; `None` outside of the log. From memory.
+    /// Returns the term of an entry, including the one just before the first, or `None` outside the
+    /// log. Does no I/O.
     pub fn term(&self, index: u64) -> Option<u64> {
         self.shared.state.read().term(index)
     }
@@ -72,9 +73,9 @@ impl LogReader {
         self.shared.state.read().epochs.clone()
     }
 
-    /// The offset after entry `index`, also for the one before the first; `None` outside of the log, and
-    /// if its frame cannot be read. Finds the ends of segments in memory; others cost a walk of up to
-    /// one index interval.
+    /// Returns the offset after entry `index`, which may be the one just before the first. Returns
+    /// `None` outside the log or if the frame is unreadable. Segment ends are in memory; other
+    /// entries cost a scan of up to one index interval.
     pub fn end_offset(&self, index: u64) -> Option<u64> {
         let entry = {
             let state = self.shared.state.read();
@@ -93,9 +94,9 @@ impl LogReader {
         Some(found.header.end_offset())
     }
 
-    /// The entries from index `from` up to `to` (not included): as many as hold at most `bytes_max` bytes
-    /// of payload together (or fewer), and at least one if there is any. `Compacted` if `from` is no longer kept,
-    /// `Unavailable` if `to` is beyond the last entry + 1.
+    /// Reads entries in `from..to`, up to `bytes_max` payload bytes, but at least one if there is
+    /// any. Returns `Compacted` if `from` was dropped, and `Unavailable` if `to` exceeds the last
+    /// index + 1.
     pub fn entries(
         &self,
         from: u64,
@@ -105,8 +106,8 @@ impl LogReader {
         self.entries_verified_if(from, to, bytes_max, |_| true)
     }
 
-    /// The same, but only the payloads of entries for which `verify` holds are read and checked. The others are as they stand there:
-    /// for a caller that needs to know of them, and not what is in them.
+    /// Like `entries`, but reads and verifies a payload only if `verify` returns true. This serves
+    /// callers that need only the metadata of the other entries.
     pub fn entries_verified_if(
         &self,
         from: u64,
@@ -152,9 +153,11 @@ impl LogReader {
         Ok(out)
     }
 
-    /// The entries with a span that hold offsets in `from..to` and end at or below `to`: as many as hold at
-    /// most `bytes_max` bytes of payload together, and at least one if there is any. The first one contains
-    /// `from`. Empty if `from` is at or beyond the end; `Compacted` if it is no longer kept.
+    /// Reads the entries that hold offsets in `from..to` and end at or before `to`, up to
+    /// `bytes_max` payload bytes, but at least one if there is any.
+    ///
+    /// The first entry contains `from`. The result is empty if `from` is at or past the end, and
+    /// `Compacted` if it was dropped.
     pub fn read_offsets(
         &self,
         from: u64,
@@ -192,8 +195,8 @@ impl LogReader {
         Ok(out)
     }
 
-    /// The first entry with a span whose greatest create time is at least `timestamp_ms` and that ends at
-    /// or below `to_offset`; `None` if there is none.
+    /// The first entry with a span whose greatest create time is at least `timestamp_ms` and that
+    /// ends at or below `to_offset`; `None` if there is none.
     pub fn entry_at_time(
         &self,
         timestamp_ms: i64,
@@ -202,7 +205,7 @@ impl LogReader {
         self.entry_at_time_from(timestamp_ms, 0, to_offset)
     }
 
-    /// The same among those that end behind `from_offset`.
+    /// Like `entry_at_time`, but considers only entries that end after `from_offset`.
     pub fn entry_at_time_from(
         &self,
         timestamp_ms: i64,
@@ -216,7 +219,7 @@ impl LogReader {
                     && entry.info.end_offset > from_offset
                     && entry.info.base_offset < entry.info.end_offset.min(to_offset)
             };
-            // A segment with such a time holds such an entry, which may lie before `from`: then the next one has it.
+            // The first candidate's match may lie before `from_offset`; the second then has one.
             state.segments.iter().filter(late).take(2).cloned().collect()
         };
         for entry in &candidates {
@@ -256,7 +259,7 @@ impl LogReader {
         &self.shared
     }
 
-    /// A walk over a segment from where its sparse index says.
+    /// Starts reading a segment at the position that `seek` picks from its sparse index.
     pub(super) fn walk<'a>(
         &self,
         entry: &'a SegmentEntry,
@@ -275,7 +278,7 @@ impl LogReader {
     /// The file of a segment; `Compacted` if it left the log meanwhile.
     pub(super) fn file_of(&self, entry: &SegmentEntry) -> Result<Arc<dyn DiskFile>, StorageError> {
         match entry.segment.file(&*self.shared.disk) {
-            // Retention was faster than this reader.
+            // Retention removed the segment concurrently.
             Err(_)
                 if entry.segment.is_retired() || !self.shared.disk.exists(&entry.segment.path) =>
             {
@@ -302,7 +305,8 @@ impl LogReader {
                 let (end, end_index) = (entry.info.bytes, entry.info.end_index);
                 let scan = segment::scan(file, &segment.header, end, end_index, u64::MAX, interval)
                     .io_context("read", &segment.path)?;
-                // Only sealed and durable segments were ever closed. Best effort: the next reader would walk again.
+                // Only sealed, durable segments are ever closed, so the index file may be written.
+                // Best effort: on failure the next reader scans again.
                 if scan.info.end_index == end_index && !segment.is_retired() {
                     let path = segment.index_path();
                     let _ = index::write(&*self.shared.disk, &path, &segment.header, &scan);
@@ -314,7 +318,8 @@ impl LogReader {
     }
 }
 
-/// The segments that a bounded read can reach: as long as `wanted` holds, and no more than fill it.
+/// Collects segments while `wanted` holds, until they are certain to hold more than `bytes_max`
+/// payload bytes.
 fn collect<'a>(
     segments: impl Iterator<Item = &'a SegmentEntry>,
     wanted: impl Fn(&SegmentEntry) -> bool,
@@ -323,12 +328,12 @@ fn collect<'a>(
     let mut out: Vec<SegmentEntry> = Vec::new();
     let mut whole = 0_u64;
     for entry in segments {
-        // The read may begin at the end of the first one, so that one does not count.
+        // The read may start at the end of the first segment, so its size is not counted.
         if !wanted(entry) || (out.len() > 1 && whole > bytes_max) {
             break;
         }
         if !out.is_empty() {
-            // No less payload than this is in it.
+            // A lower bound on its payload bytes.
             let frames = entry.info.end_index - entry.info.first_index;
             let headers = SEGMENT_HEADER_BYTES as u64 + frames * (FRAME_HEADER_BYTES as u64 + 8);
             whole += entry.info.bytes.saturating_sub(headers);
@@ -358,7 +363,7 @@ impl Budget {
     }
 }
 
-/// A walk over the frames of one segment that knows whom to blame.
+/// Iterates over a segment's frames, and reports errors with the segment's path.
 pub(super) struct Walk<'a> {
     entry: &'a SegmentEntry,
     cursor: Cursor,
@@ -367,7 +372,7 @@ pub(super) struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// The next frame; `None` where there should be one but is not.
+    /// Returns the next frame, or `None` if it is missing or invalid.
     pub(super) fn next(&mut self) -> Result<Option<Found>, StorageError> {
         let found = match self.cursor.next() {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
@@ -381,7 +386,7 @@ impl Walk<'_> {
         Ok(found)
     }
 
-    /// An entry whose payload passed its checksum.
+    /// Verifies a frame's payload checksum and returns its entry.
     pub(super) fn verified(&self, found: Found) -> Result<StoredEntry, StorageError> {
         if !found.payload_is_intact() {
             return Err(StorageError::corrupt(

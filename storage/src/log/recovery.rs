@@ -1,11 +1,13 @@
-//! Opening a log: which segments count, what of them is whole, and whether what is not may be cut.
+//! Log recovery: finds the live segments, verifies them, and distinguishes a torn tail from
+//! corruption.
 //!
-//! Pages reach the disk in any order, so a bad frame alone says nothing. It is a torn tail, and cut, unless
-//! something shows that its entry had been durable: the caller's floor, or a later frame or segment header
-//! that claims it. Then it is corruption, and nothing is changed. The window that remains: an entry that was
-//! durable, but after which nothing was ever written that says so, here or in what the caller noted, and that
-//! rots before the next start.
-//! Knows nothing of appending; runs before there is a writer or a reader.
+//! Pages reach the disk in any order, so a bad frame alone proves nothing. It is truncated as a
+//! torn tail unless there is evidence that its entry had been durable: the caller's floor, or the
+//! durable index (the *claim*) in a later frame or segment header. In that case it is corruption,
+//! and nothing is changed.
+//!
+//! One case goes undetected: a durable entry that is corrupted before anything, in the log or in
+//! the caller's floor, has recorded its durability.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io;
@@ -28,10 +30,10 @@ use super::{Active, Log, begin};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
-/// So much of a tail is written again at a time.
+/// Chunk size for rewriting the tail.
 const COPY_BYTES: u64 = 1 << 20;
 
-/// Makes room for a new log in `dir` and returns the sequence of its first segment.
+/// Clears leftovers from `dir` for a new log, and returns the sequence of its first segment.
 pub(super) fn prepare_creation(disk: &dyn Disk, dir: &Path) -> Result<u64, StorageError> {
     let mut next_sequence = 1;
     let mut leftovers = Vec::new();
@@ -58,7 +60,7 @@ pub(super) fn prepare_creation(disk: &dyn Disk, dir: &Path) -> Result<u64, Stora
     Ok(next_sequence)
 }
 
-/// Makes the names in `dir` durable, and that of `dir` itself and of the directory it is in.
+/// Syncs `dir`, its parent and its grandparent.
 pub(super) fn sync_dir_and_parents(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     // Two levels up: a log's directory is commonly created together with its topic's.
     for dir in dir.ancestors().take(3) {
@@ -67,7 +69,7 @@ pub(super) fn sync_dir_and_parents(disk: &dyn Disk, dir: &Path) -> Result<(), St
     Ok(())
 }
 
-/// See `Log::open`.
+/// Implements `Log::open`.
 pub(super) fn open(
     disk: Arc<dyn Disk>,
     dir: &Path,
@@ -101,7 +103,7 @@ pub(super) fn open(
     Ok((log, report))
 }
 
-/// See `Log::look`.
+/// Implements `Log::look`.
 pub(super) fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
     let found = find_segments(disk, dir)?;
     let options = LogOptions::default();
@@ -114,13 +116,13 @@ pub(super) fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError
 struct Candidate {
     path: PathBuf,
     sequence: u64,
-    /// From the name; the header, if there is one, says the same.
+    /// From the file name; matches the header, if there is one.
     first_index: u64,
-    /// Not opened where the summary says all there is to know.
+    /// `None` if the summary covers the segment.
     file: Option<Arc<dyn DiskFile>>,
     /// `None` if it was never written, or not durably.
     header: Option<SegmentHeader>,
-    /// What the summary says was in it, without the sparse index.
+    /// The segment's entry in the summary, without the sparse index.
     summary: Option<Scan>,
 }
 
@@ -133,8 +135,8 @@ impl Candidate {
     }
 }
 
-/// Not mapped: a page that is looked at once, in each of thousands of logs, need not stay mapped; and one that cannot be
-/// read is an error here, and no fault.
+/// Opens a file without mapping it. Pages read once in each of thousands of logs need not stay
+/// mapped, and an unreadable page becomes an error instead of SIGBUS.
 fn open_to_check(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskFile>, StorageError> {
     disk.open(path, 0).io_context("open", path)
 }
@@ -208,7 +210,8 @@ fn open_candidate(
             Some(header)
         }
         DecodedSegmentHeader::Blank => None,
-        // A file that was used again, and lost what it was to hold. Had any of that been durable, so had its header.
+        // A recycled file whose new header was lost. If any new frame had been durable, the header
+        // would have been too.
         DecodedSegmentHeader::Valid(header) if header.sequence < sequence => None,
         DecodedSegmentHeader::Newer(version) => {
             let version_max = SegmentHeader::VERSION_MAX;
@@ -230,8 +233,9 @@ pub(super) fn read_header(
     Ok(SegmentHeader::decode(&bytes))
 }
 
-/// A later segment hides everything at or after its first index in earlier ones; one that resets hides
-/// all. One without a header hides nothing: nobody can say what it was meant to be.
+/// Filters out hidden segments. A segment hides all earlier entries at or after its first index, or
+/// all of them if it resets the log. A file without a header hides nothing, since its purpose is
+/// unknown.
 fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, StorageError> {
     let mut visible: Vec<Candidate> = Vec::new();
     for candidate in all {
@@ -250,7 +254,7 @@ fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, Sto
     Ok(visible)
 }
 
-/// A segment of which some frames are part of the log.
+/// A segment and its intact frames.
 struct Whole<'a> {
     candidate: &'a Candidate,
     header: SegmentHeader,
@@ -258,7 +262,8 @@ struct Whole<'a> {
 }
 
 impl Whole<'_> {
-    /// Where the entries after `index` begin; at the segment's header, which is no more durable than its first entry.
+    /// Returns the position of the entries after `index`. If that is all of them, returns 0,
+    /// because the header is no more durable than the first entry.
     fn position_after(&self, file: &Arc<dyn DiskFile>, index: u64) -> io::Result<u64> {
         if index < self.header.start.first_index {
             return Ok(0);
@@ -275,7 +280,7 @@ impl Whole<'_> {
     }
 }
 
-/// Where the whole part of the log ends, if not at the end of its last segment.
+/// The first index of a torn tail.
 #[derive(Clone, Copy)]
 struct Broken {
     index: u64,
@@ -290,7 +295,7 @@ struct Recovery<'a> {
     whole: Vec<Whole<'a>>,
     /// Positions in `whole` of the segments that need an index file.
     rebuilt: Vec<usize>,
-    /// Segments that the summary spoke for.
+    /// Number of segments that the summary covered.
     summarized: usize,
 }
 
@@ -308,7 +313,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Checks the segments one after the other, up to the first break.
+    /// Checks the segments in order, up to the first invalid entry.
     fn check_all(&mut self, candidates: &'a [Candidate]) -> Result<Option<Broken>, StorageError> {
         for (at, candidate) in candidates.iter().enumerate() {
             let later = &candidates[at + 1..];
@@ -319,9 +324,10 @@ impl<'a> Recovery<'a> {
                 }
             };
             if at > 0 && header.start != self.end() {
-                // The segment before ends too early, or it is not what this one was built upon.
+                // The previous segment ends too early, or is not this one's predecessor.
                 let end = self.end().first_index;
-                // A segment that was lost in between may have hidden what stands here now: an entry whose append failed.
+                // A lost segment in between may have hidden an entry whose append failed, which is
+                // now visible.
                 let last = self.whole.last().map_or(0, |last| last.header.sequence);
                 if header.start.first_index == end && candidate.sequence == last + 1 {
                     let detail = "does not continue the segment before it";
@@ -337,7 +343,8 @@ impl<'a> Recovery<'a> {
         Ok(None)
     }
 
-    /// A file without a header is a segment whose creation was lost, unless something in it was durable.
+    /// Checks a file without a header. Its creation was lost in a crash, unless it held durable
+    /// entries.
     fn check_headless(
         &mut self,
         candidate: &Candidate,
@@ -349,8 +356,8 @@ impl<'a> Recovery<'a> {
         let identity = segment_identity(log_identity, candidate.sequence);
         let claim = segment::greatest_claim(&*candidate.file(self.disk)?, identity, 0)
             .io_context("read", &candidate.path)?;
-        // Frames behind the end of a roll may have outlived its header. Those of a truncation cannot: its
-        // header was durable before there were any.
+        // After a roll, frames may survive without their header. After a truncation they cannot,
+        // because the header was synced before any were written.
         if claim >= Some(first_index) || (claim.is_some() && first_index < end) {
             let detail = "the segment header is missing";
             return Err(StorageError::corrupt(&candidate.path, first_index, detail));
@@ -369,7 +376,8 @@ impl<'a> Recovery<'a> {
         later: &[Candidate],
     ) -> Result<Option<Broken>, StorageError> {
         let limit = successor.map_or(u64::MAX, |successor| successor.start.first_index);
-        // As with an index file: that it is in the summary says that it is durable, up to the end that stands there.
+        // Like an index file, a summary entry proves that the segment is durable up to the recorded
+        // end.
         if let Some(scan) = &candidate.summary
             && scan.info.end_index == limit
         {
@@ -406,8 +414,8 @@ impl<'a> Recovery<'a> {
         }
         refuse_unknown_frame(&*file, candidate, &header, end_position)?;
         let blank = if header.recycled {
-            // Behind the end stands what an earlier segment left. Without a frame of this one nothing is
-            // torn off that could come back.
+            // Stale data follows the end. The tail is torn only if a frame of this segment is among
+            // it.
             segment::greatest_claim(&*file, header.identity(), end_position)
                 .map(|claim| claim.is_none())
         } else {
@@ -434,8 +442,8 @@ impl<'a> Recovery<'a> {
             .io_context("read", &candidate.path)
     }
 
-    /// Makes durable what nothing shows to be. A sync is not enough for that: after one that failed, pages that are in memory
-    /// only count as clean, also for the process that was started next.
+    /// Rewrites and syncs the entries that are not known to be durable. A sync alone is not enough:
+    /// after a failed sync, unwritten pages stay marked clean, even for the next process.
     fn write_tail_again(&self) -> Result<(), StorageError> {
         let claims =
             self.whole.iter().map(|whole| whole.scan.claim.max(whole.header.durable_index));
@@ -456,7 +464,8 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// There is no whole entry `index`. Corruption if anything shows that there had been one.
+    /// Classifies a missing or invalid entry `index`: corruption if there is evidence that it had
+    /// been durable, otherwise a torn tail.
     fn judge(
         &self,
         index: u64,
@@ -498,7 +507,7 @@ impl<'a> Recovery<'a> {
         Ok(Broken { index })
     }
 
-    /// The end of what is whole so far: what the next segment begins with.
+    /// Returns the end of the intact entries found so far.
     fn end(&self) -> LogStart {
         match self.whole.last() {
             None => LogStart { first_index: 1, prev_term: 0, next_offset: 0 },
@@ -510,8 +519,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Builds the log's state. Where a tail was cut, a new segment takes over: the old bytes are hidden
-    /// for good before anything is written in their place.
+    /// Builds the log's state. After a torn tail it starts a new segment, which durably hides the
+    /// old bytes before anything replaces them.
     fn settle(
         &mut self,
         broken: Option<Broken>,
@@ -522,7 +531,7 @@ impl<'a> Recovery<'a> {
         let mut cut = None;
         if let Some(Broken { index }) = broken {
             self.report.cut_from = Some(index);
-            // A segment of which nothing is left is hidden altogether.
+            // A segment without intact entries is hidden entirely.
             self.whole.retain(|whole| whole.scan.info.first_index < start.first_index);
             self.rebuilt.retain(|at| *at + 1 < self.whole.len());
             let resets = self.whole.is_empty();
@@ -565,11 +574,11 @@ impl<'a> Recovery<'a> {
         Ok((state, active.ok_or_else(missing)?))
     }
 
-    /// The last segment goes on taking appends.
+    /// Reopens the last segment for appending.
     fn activate(&self, whole: &Whole<'_>) -> Result<Active, StorageError> {
         let path = whole.candidate.path.clone();
         let position = whole.scan.info.bytes;
-        // Mapped anew: it may grow beyond the length it has now.
+        // Map it at full capacity, since it will grow.
         let file =
             self.disk.open(&path, segment::capacity(self.options)).io_context("open", &path)?;
         let opened = Some((Arc::clone(&file), whole.scan.points.clone()));
@@ -583,7 +592,8 @@ impl<'a> Recovery<'a> {
         })
     }
 
-    /// Everything is durable by now. Best effort: what fails is built again next time.
+    /// Writes the missing index files, now that everything is durable. Best effort: the next `open`
+    /// retries.
     fn write_rebuilt_indexes(&mut self) {
         for at in &self.rebuilt {
             let Some(whole) = self.whole.get(*at) else { continue };
@@ -595,7 +605,8 @@ impl<'a> Recovery<'a> {
     }
 }
 
-/// A frame that a newer release wrote is neither torn nor rotten: nothing may be cut there.
+/// Fails if a newer release wrote the frame at `position`. Such a frame is not damaged and must not
+/// be truncated.
 fn refuse_unknown_frame(
     file: &dyn DiskFile,
     candidate: &Candidate,
@@ -615,7 +626,7 @@ fn refuse_unknown_frame(
     }
 }
 
-/// Removes what is hidden, and index files without a segment. Best effort: it stays hidden.
+/// Removes hidden segments, orphaned index files and spares. Best effort: leftovers are ignored.
 fn remove_strays(disk: &dyn Disk, dir: &Path, names: &[String], state: &State) {
     let kept: HashSet<u64> = state.segments.iter().map(|e| e.segment.header.sequence).collect();
     for name in names {

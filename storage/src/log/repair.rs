@@ -1,12 +1,14 @@
-//! Making a log whole again that holds damage, with entries of another replica.
+//! Repairs a closed, corrupt log with entries from another replica.
 //!
-//! Works on the closed log. A damaged segment is written anew beside the old file: what is intact is copied, what is not
-//! is a [`Gap`] that the caller fills. Owns: which entries are needed, and the proof that those supplied are the ones that were lost.
-//! Never: cuts anything that had been durable, changes a file in place, or throws a damaged file away.
+//! A damaged segment is rebuilt beside the old file. Intact frames are copied, and the rest become
+//! [`Gap`]s that the caller fills. Repair never truncates durable entries or modifies a file in
+//! place, and it keeps a copy of each damaged file.
 //!
-//! The proof is Raft's log matching property: two logs that hold an entry of the same index and term are equal up to
-//! there. A gap with an intact entry behind it therefore takes only entries from a log that holds that entry too. A log whose
-//! end is lost is not repaired: nobody knows how much more this node had acknowledged. Its replica is replaced by a new one.
+//! Supplied entries are validated with Raft's log matching property: two logs with an entry of the
+//! same index and term are identical up to that entry. A gap followed by an intact entry therefore
+//! accepts entries only from a log that also has that entry. A log whose tail is lost cannot be
+//! repaired, because it is unknown how much more this node had acknowledged; the replica must be
+//! replaced.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,9 +26,9 @@ use super::{begin, index, recovery, summary};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
-/// Where the damaged files of a log are kept, below its directory.
+/// The subdirectory that keeps copies of damaged files.
 const DAMAGED_DIR: &str = "damaged";
-/// Bytes that are copied at once.
+/// Chunk size for copying.
 const COPY_BYTES: u64 = 1 << 20;
 
 /// Entries that are damaged or missing: `first_index..end_index`.
@@ -38,29 +40,30 @@ pub struct Gap {
     pub end_index: u64,
 }
 
-/// What the log that entries come from says of the gap that they were asked for.
+/// Evidence from the source log, used to validate the entries supplied for a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Term of its entry right before the gap's end.
+    /// The source's term at `end_index - 1`.
     pub last_term: Option<u64>,
-    /// Term of its entry at the gap's end: the first one behind it.
+    /// The source's term at `end_index`, the first entry after the gap.
     pub end_term: Option<u64>,
-    /// The last entry known there to be committed.
+    /// The source's commit index.
     pub committed: u64,
 }
 
-/// What stands behind a gap, and proves that the entries supplied for it are the right ones.
+/// What follows a gap. The supplied entries are validated against it.
 #[derive(Clone, Copy, Debug)]
 enum Anchor {
     /// An intact entry of this log, of this term and base offset.
     Entry { term: u64, base_offset: u64 },
-    /// A segment that says what was before it.
+    /// A segment whose header records the preceding term and offset.
     Segment(LogStart),
-    /// A segment that does not: its header is damaged too. Only committed entries are taken.
+    /// A segment with a damaged header. Only committed entries are accepted.
     Unknown,
 }
 
-/// A repair under way. Dropping it leaves the log as damaged as it was, less the segments that are whole by then.
+/// A repair in progress. If it is dropped, finished segments stay repaired and the rest are
+/// unchanged.
 #[derive(Debug)]
 pub struct Repair {
     disk: Arc<dyn Disk>,
@@ -68,9 +71,9 @@ pub struct Repair {
     options: LogOptions,
     log_identity: u64,
     segments: Vec<Piece>,
-    /// The segment that is looked at.
+    /// Position of the current segment in `segments`.
     at: usize,
-    /// What the segments before it end with.
+    /// The end of the segments before it.
     end: LogStart,
     /// Entries up to here had been durable.
     durable_index: u64,
@@ -79,7 +82,7 @@ pub struct Repair {
     repaired: u64,
 }
 
-/// A segment file, or the place of one that is gone.
+/// A segment file, or a placeholder for a lost one.
 #[derive(Debug)]
 struct Piece {
     path: PathBuf,
@@ -89,7 +92,7 @@ struct Piece {
     is_lost: bool,
 }
 
-/// A segment that is being written anew.
+/// A segment that is being rebuilt.
 #[derive(Debug)]
 struct Rebuild {
     path: PathBuf,
@@ -103,8 +106,8 @@ struct Rebuild {
 }
 
 impl Repair {
-    /// Looks through a log that does not open, or in which damage was found; `durable_floor` as for `Log::open`. Reads all of it.
-    /// `Corrupt` if what is left does not say enough to repair it.
+    /// Starts repairing a log that fails to open or contains damage. Reads the whole log.
+    /// `durable_floor` is as for `Log::open`. Returns `Corrupt` if too little is left to repair it.
     pub fn begin(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -149,19 +152,21 @@ impl Repair {
         Ok(repair)
     }
 
-    /// The entries that are needed next; `None` once the log is whole and can be opened.
+    /// Returns the entries needed next, or `None` once the log is repaired and can be opened.
     pub fn gap(&self) -> Option<Gap> {
         self.gap.map(|(gap, _)| gap)
     }
 
-    /// Segments that were written anew so far.
+    /// Returns the number of segments rebuilt so far.
     pub fn segments_repaired(&self) -> u64 {
         self.repaired
     }
 
-    /// Takes entries for the gap, from its first on and in order; they need not fill it. `origin` was read from the log that they
-    /// come from after they were, while they were still in it.
-    /// `Corrupt` if they are not the ones that were lost: the segment begins anew, and another replica should be asked.
+    /// Supplies entries for the gap, in order from its start; they need not fill it.
+    ///
+    /// `origin` must be read from the source log after the entries, while it still holds them.
+    /// Returns `Corrupt` if they are not the lost entries: the segment's rebuild restarts, and the
+    /// caller should try another replica.
     pub fn supply(&mut self, entries: &[StoredEntry], origin: Origin) -> Result<(), StorageError> {
         let Some((gap, anchor)) = self.gap else { return Ok(()) };
         let outcome = self.try_supply(gap, anchor, entries, origin);
@@ -185,7 +190,7 @@ impl Repair {
         let mismatch = |index: u64, detail: &str| {
             Err(StorageError::corrupt(&path, index, format!("the supplied entry {detail}")))
         };
-        // Each part has to prove itself, since the next may come from another log.
+        // Validate every batch, since each may come from a different replica.
         let proven = match anchor {
             Anchor::Entry { term, .. } => origin.end_term == Some(term),
             Anchor::Segment(start) => origin.last_term == Some(start.prev_term),
@@ -229,7 +234,7 @@ impl Repair {
         self.advance()
     }
 
-    /// Goes on to the next gap, or to the end.
+    /// Advances to the next gap, or to the end of the log.
     fn advance(&mut self) -> Result<(), StorageError> {
         while self.gap.is_none() && self.at < self.segments.len() {
             if self.rebuild.is_none() && self.is_whole()? {
@@ -248,12 +253,12 @@ impl Repair {
         Ok(())
     }
 
-    /// The segment after the one that is looked at.
+    /// Returns the segment after the current one.
     fn successor(&self) -> Option<&Piece> {
         self.segments.get(self.at + 1)
     }
 
-    /// True, and the end moved on, if the segment has all its entries.
+    /// Returns whether the current segment has all its entries, and advances `end` if so.
     fn is_whole(&mut self) -> Result<bool, StorageError> {
         let piece = &self.segments[self.at];
         let (Some(header), Some(file)) = (&piece.header, piece.open(&*self.disk)?) else {
@@ -277,7 +282,7 @@ impl Repair {
             && has_room_for_lost
             && segment::is_blank_from(&*file, scan.info.bytes).io_context("read", &piece.path)?
         {
-            // The file of the segment behind it is gone.
+            // The next segment's file is missing.
             let sequence = piece.sequence + 1;
             let name = segment::file_name(sequence, end.first_index);
             let lost = Piece {
@@ -345,7 +350,7 @@ impl Repair {
         })
     }
 
-    /// Copies intact frames of the old file as long as they continue the new one. The gap, where one is met.
+    /// Copies consecutive intact frames from the old file. Returns the first gap, if any.
     fn copy_intact(&mut self) -> Result<Option<(Gap, Anchor)>, StorageError> {
         let piece = &self.segments[self.at];
         let next = self.segments.get(self.at + 1);
@@ -366,7 +371,7 @@ impl Repair {
                     rebuild.append_frame(&found)?;
                     rebuild.source_position = found.end_position();
                 }
-                // Behind what had been durable stands a torn tail: it may be cut there.
+                // Damage past the durable index is a torn tail, which needs no repair.
                 Some(found) if next.is_some() || wanted <= self.durable_index => {
                     let (term, base_offset) = (found.header.meta.term, found.header.base_offset);
                     rebuild.source_position = found.position;
@@ -396,7 +401,7 @@ impl Repair {
         }
     }
 
-    /// The new file takes the place of the old one, of which a copy is kept.
+    /// Replaces the old file with the rebuilt one, and keeps a copy of the old one.
     fn finish_rebuild(&mut self) -> Result<(), StorageError> {
         let Some(rebuild) = self.rebuild.take() else { return Ok(()) };
         let piece = &self.segments[self.at];
@@ -409,7 +414,7 @@ impl Repair {
         if let Some(old) = &rebuild.source {
             self.keep_damaged(old, &piece.path)?;
         }
-        // Both say that the segment is durable to its end, and how it begins: they must be gone before the old bytes are.
+        // Both files describe the old segment and vouch for its durability, so remove them first.
         for derived in [piece.path.with_extension("index"), self.dir.join(summary::FILE)] {
             if self.disk.exists(&derived) {
                 self.disk.remove_file(&derived).io_context("remove", &derived)?;
@@ -463,7 +468,7 @@ impl Rebuild {
             base_offset: entry.base_offset,
             payload_len,
             payload_sum: PayloadSum::of(&[&entry.payload]),
-            // May only claim too little.
+            // A lower bound is always safe.
             durable_index: self.header.durable_index,
         };
         self.append(&header, &entry.payload)
@@ -559,8 +564,8 @@ fn read_piece(
     Ok(Piece { path, sequence, first_index, header, is_lost: false })
 }
 
-/// The segments that are part of the log. As in recovery, a later segment hides what earlier ones hold at or after its
-/// first index; here one with a damaged header does so too.
+/// The segments that are part of the log. As in recovery, a later segment hides what earlier ones
+/// hold at or after its first index; here one with a damaged header does so too.
 fn visible(
     disk: &dyn Disk,
     pieces: Vec<Piece>,
@@ -580,7 +585,7 @@ fn visible(
     Ok(visible)
 }
 
-/// True of a file that a crash left without anything in it.
+/// Returns whether a crash left this file blank.
 fn was_never_created(
     disk: &dyn Disk,
     piece: &Piece,
@@ -593,7 +598,7 @@ fn was_never_created(
     Ok(frames.is_none() && blank)
 }
 
-/// The last entry of which anything says that it had been durable.
+/// Returns the highest index that any evidence shows to have been durable.
 fn durable_index(
     disk: &dyn Disk,
     segments: &[Piece],
@@ -605,7 +610,7 @@ fn durable_index(
         let Some(header) = &piece.header else { continue };
         durable = durable.max(header.durable_index);
         if let Some(scan) = index::read(disk, &piece.path.with_extension("index"), header) {
-            // It may be from before a truncation, which the segment behind it shows.
+            // The index file may predate a truncation; the next segment shows the real end.
             let end = segments.get(at + 1).map_or(u64::MAX, |next| next.first_index);
             durable = durable.max(scan.info.end_index.min(end) - 1);
         }

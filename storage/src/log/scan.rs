@@ -1,11 +1,12 @@
-//! What a walk over a segment finds: its frames, and the sparse index (offset, index, time -> position).
+//! The result of scanning a segment: its frames and its sparse index (offset, index, time ->
+//! position).
 
 use bytes::Bytes;
 
 use super::frame::{FrameHeader, SEGMENT_HEADER_BYTES};
 use super::types::{Epoch, LogStart, SegmentInfo, StoredEntry};
 
-/// A frame that was found.
+/// A frame read from a segment.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) position: u64,
@@ -28,7 +29,7 @@ impl Found {
     }
 }
 
-/// A frame that is found without walking.
+/// An entry of the sparse index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SparsePoint {
     pub(super) position: u64,
@@ -82,7 +83,7 @@ impl Points {
     }
 }
 
-/// What a walk over a whole segment found.
+/// The result of scanning a whole segment.
 #[derive(Clone, Debug)]
 pub(super) struct Scan {
     pub(super) info: SegmentInfo,
@@ -90,9 +91,9 @@ pub(super) struct Scan {
     pub(super) epochs: Vec<Epoch>,
     pub(super) points: Points,
     pub(super) frames: u64,
-    /// The greatest durable index that any of these frames claims, or the index file that speaks for them; 0 if none does.
+    /// The highest durable index recorded in these frames or implied by their index file, or 0.
     pub(super) claim: u64,
-    /// Append time of the first record, if its frame was looked at.
+    /// Append time of the first record, if its frame was scanned.
     pub(super) first_append_time_ms: Option<i64>,
 }
 
@@ -119,7 +120,8 @@ impl Scan {
         }
     }
 
-    /// Takes in the next frame. False, and nothing taken, if it does not continue the segment.
+    /// Adds the next frame. Returns false, and changes nothing, if it does not continue the
+    /// segment.
     pub(super) fn push(&mut self, found: &Found, interval: u32) -> bool {
         let meta = &found.header.meta;
         let follows = meta.index == self.info.end_index

@@ -1,7 +1,7 @@
-//! Looking for rot in sealed segments before somebody reads them or a restart trips over it.
+//! Scrubbing: finds corruption in sealed segments before a read or a restart does.
 //!
-//! Reads, and says what it found; what to do about it is the caller's. So is the pace: a step reads no more
-//! than it was allowed. Reads through the page cache: rot beneath a cached page shows once the page is gone.
+//! The caller sets the pace and acts on the findings. Reads go through the page cache, so
+//! corruption under a cached page shows only after eviction.
 
 use std::path::PathBuf;
 
@@ -10,32 +10,32 @@ use super::reader::LogReader;
 use super::state::SegmentEntry;
 use crate::error::{IoContext, StorageError};
 
-/// Damage in a sealed segment, which had been durable: quarantine and repair, never cut.
+/// Corruption in a sealed, durable segment. Quarantine and repair it; never truncate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The damaged file.
     pub path: PathBuf,
-    /// The first entry in it that is damaged. Later ones of the same segment were not looked at.
+    /// The first damaged entry. The rest of the segment was not checked.
     pub index: u64,
     /// What is wrong.
     pub detail: String,
 }
 
-/// What one step of a scrub did.
+/// The result of one scrub step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubStep {
-    /// Where the next step goes on; `None` once all sealed segments have been looked at.
+    /// Where the next step starts, or `None` once all sealed segments are checked.
     pub next_index: Option<u64>,
     /// Bytes that were read, headers included.
     pub bytes: u64,
-    /// What is damaged.
+    /// The corruption found.
     pub findings: Vec<Finding>,
 }
 
 impl LogReader {
-    /// Checks the sealed segments from entry `from` on, until about `bytes_max` bytes were read: at least
-    /// one frame, at most one frame more. Begin with 0 and go on with `next_index`. Damage is a finding
-    /// and not an error; an error means that the disk would not read.
+    /// Checks about `bytes_max` bytes of sealed segments, starting at entry `from`: at least one
+    /// frame, and at most one frame over the limit. Start with 0 and continue with `next_index`.
+    /// Corruption is reported as a finding; an error means that a read failed.
     pub fn scrub(&self, from: u64, bytes_max: u64) -> Result<ScrubStep, StorageError> {
         let mut step = ScrubStep::default();
         let mut next = from;
@@ -47,7 +47,7 @@ impl LogReader {
             }
             next = match self.scrub_segment(&entry, next, bytes_max, &mut step) {
                 Ok(next) => next,
-                // Retention was faster.
+                // Retention removed the segment concurrently.
                 Err(StorageError::Compacted { .. }) => entry.info.end_index,
                 Err(StorageError::Corrupt { path, index, detail }) => {
                     step.findings.push(Finding { path, index, detail });

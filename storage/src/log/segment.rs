@@ -1,6 +1,4 @@
-//! One segment file: creating it, finding it again, walking its frames.
-//!
-//! Knows bytes and checksums; knows nothing of what makes a log out of several segments.
+//! A single segment file: creating and opening it, and iterating over its frames.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,15 +15,15 @@ use super::scan::{Found, Points, Scan};
 use crate::disk::{Disk, DiskFile, InUse};
 use crate::error::{IoContext, StorageError};
 
-/// A new file gets so much space at first: an empty partition costs little.
+/// The first preallocation is small, so that an empty partition is cheap.
 const FIRST_STEP_BYTES: u64 = 32 << 10;
-/// How much of a file is looked at at once; a slice of a mapping, so the size costs nothing there.
+/// Size of a read window. For a mapped file it is a slice, so the size costs nothing.
 const WINDOW_BYTES: u64 = 256 << 10;
-/// The first window where a whole segment is walked, to the end of a page: of one with next to nothing in it, what is only
-/// reserved is not read, nor kept in memory as zeroes from then on.
+/// The first window of a scan is one page, so that the preallocated space of a nearly empty segment
+/// is not read into the page cache.
 const FIRST_WINDOW_BYTES: u64 = 4 << 10;
 
-/// A segment of a log. What is in it stands in the log's state; this is how to get at it.
+/// Access to a segment's file and sparse index. The log's state describes its contents.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) path: PathBuf,
@@ -35,12 +33,13 @@ pub(super) struct Segment {
     points: RwLock<Option<Arc<RwLock<Points>>>>,
 }
 
-/// A segment's way to its file.
+/// A segment's lazily opened file.
 #[derive(Debug, Default)]
 struct Handle {
-    /// Open while the segment is active or was read lately.
+    /// Open while the segment is active or was read recently.
     file: Option<Arc<dyn DiskFile>>,
-    /// Of every time the file was opened, as far as somebody may still hold it; `None`: nobody can tell.
+    /// One tracker for each handle that may still be referenced; `None` if the disk cannot track
+    /// it.
     leases: Vec<Option<InUse>>,
     /// The segment left the log: its file is not opened again.
     retired: bool,
@@ -73,7 +72,7 @@ impl Segment {
         self.header.identity()
     }
 
-    /// The file, opened now if it is not.
+    /// Returns the file, opening it if necessary.
     pub(super) fn file(&self, disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StorageError> {
         let mut handle = self.handle.lock();
         if let Some(file) = &handle.file {
@@ -82,14 +81,14 @@ impl Segment {
         if handle.retired {
             return Err(io::Error::from(io::ErrorKind::NotFound)).io_context("open", &self.path);
         }
-        // A sealed segment never grows: the length it has is all that needs mapping, and 1 asks for it.
+        // A sealed segment never grows. A `mapped_len` of 1 maps its current length.
         let opened = disk.open(&self.path, 1).io_context("open", &self.path)?;
         handle.open(&opened);
         Ok(opened)
     }
 
-    /// Closes the file for good. True if nobody holds it or a slice of it, nor ever will: then, and only
-    /// then, it may be written over.
+    /// Closes the file permanently. Returns true if no handle or slice refers to it; only then may
+    /// it be overwritten.
     pub(super) fn retire(&self) -> bool {
         let mut handle = self.handle.lock();
         handle.retired = true;
@@ -113,7 +112,7 @@ impl Segment {
         points
     }
 
-    /// Lets the file and the sparse index go; both come back when they are needed.
+    /// Releases the file and the sparse index. Both are reloaded on demand.
     pub(super) fn close(&self) {
         self.handle.lock().file = None;
         *self.points.write() = None;
@@ -140,7 +139,7 @@ pub(super) fn parse_file_name(name: &str, extension: &str) -> Option<(u64, u64)>
     Some((sequence.parse().ok()?, first_index.parse().ok()?))
 }
 
-/// The most a segment file may come to hold: one large frame may exceed `segment_bytes`.
+/// Returns a segment file's maximum size. A single large frame may exceed `segment_bytes`.
 pub(super) fn capacity(options: &LogOptions) -> u64 {
     let one_frame = frame_bytes(u64::from(options.payload_bytes_max));
     options.segment_bytes.max(SEGMENT_HEADER_BYTES as u64 + one_frame)
@@ -153,7 +152,7 @@ pub(super) fn reserve(file: &dyn DiskFile, end: u64, options: &LogOptions) -> io
         return Ok(());
     }
     let step = len.clamp(FIRST_STEP_BYTES, options.allocate_step_bytes.max(FIRST_STEP_BYTES));
-    // No further than a full segment, unless this very frame needs it.
+    // Do not exceed the segment size, unless this frame requires it.
     file.allocate((len + step).min(options.segment_bytes).max(end))
 }
 
@@ -161,12 +160,12 @@ pub(super) fn reserve(file: &dyn DiskFile, end: u64, options: &LogOptions) -> io
 #[derive(Debug)]
 pub(super) struct CreateFailure {
     pub(super) error: StorageError,
-    /// The header may be on disk: the file may count when the log is opened again.
+    /// The header may be on disk, so recovery may treat the file as a segment.
     pub(super) header_written: bool,
 }
 
-/// Creates the file of a segment and writes its header; not yet durable. After a failure the file is
-/// removed, as far as that is possible.
+/// Creates the file of a segment and writes its header; not yet durable. After a failure the file
+/// is removed, as far as that is possible.
 pub(super) fn create_file(
     disk: &dyn Disk,
     path: &Path,
@@ -186,15 +185,14 @@ pub(super) fn create_file(
     match result {
         Ok(()) => Ok(file),
         Err(failure) => {
-            // Best effort: a file that stays behind has no header, or is hidden by the next one.
+            // Best effort: a leftover file has no header, or is hidden by the next segment.
             let _ = disk.remove_file(path);
             Err(failure)
         }
     }
 }
 
-/// Makes a file that held another segment the file of a new one. After a failure neither is left, as far as
-/// that is possible.
+/// Recycles a spare file as a new segment. After a failure it removes the file, if possible.
 pub(super) fn reuse_file(
     disk: &dyn Disk,
     spare: &Path,
@@ -202,7 +200,8 @@ pub(super) fn reuse_file(
     header: &SegmentHeader,
     options: &LogOptions,
 ) -> Result<Arc<dyn DiskFile>, CreateFailure> {
-    // The header of a spare is that of an older segment: under its new name the file counts for nothing before it has another.
+    // The spare has an older segment's header, so recovery ignores it until the new header is
+    // written.
     let opened = disk
         .rename(spare, path)
         .io_context("rename into place", path)
@@ -252,8 +251,8 @@ impl Cursor {
         self.position
     }
 
-    /// The next frame with a valid header that fits; `None` at the end and at anything else. The payload
-    /// is not checked, nor looked at.
+    /// Returns the next frame, or `None` at the end or at an invalid or incomplete frame. The
+    /// payload is not verified.
     pub(super) fn next(&mut self) -> io::Result<Option<Found>> {
         let header_end = self.position + FRAME_HEADER_BYTES as u64;
         if header_end > self.end {
@@ -289,7 +288,7 @@ impl Cursor {
     }
 }
 
-/// Where a window that begins at `from` ends: with a page.
+/// Returns the page-aligned end of a window that starts at `from`.
 fn page_end(from: u64, bytes: u64) -> u64 {
     (from + bytes) / FIRST_WINDOW_BYTES * FIRST_WINDOW_BYTES
 }
@@ -299,8 +298,9 @@ fn wider(bytes: u64) -> u64 {
     (bytes * 4).min(WINDOW_BYTES)
 }
 
-/// Walks the frames of a segment up to `end` (a position) and `end_index`, whichever comes first, and
-/// stops early at whatever is not the next valid frame. Payloads are checked from `verify_from` on.
+/// Walks the frames of a segment up to `end` (a position) and `end_index`, whichever comes first,
+/// and stops early at whatever is not the next valid frame. Payloads are checked from `verify_from`
+/// on.
 pub(super) fn scan(
     file: &Arc<dyn DiskFile>,
     header: &SegmentHeader,
@@ -325,8 +325,8 @@ pub(super) fn scan(
     Ok(scan)
 }
 
-/// True if nothing but zeroes stands from `position` to the end of the file. Space that was reserved and never written is not
-/// read, where the disk can tell: thousands of empty logs would otherwise each hold theirs in memory.
+/// Returns whether the file is all zeroes from `position` on. Skips unwritten preallocated space
+/// where possible, which would otherwise fill the page cache for thousands of empty logs.
 pub(super) fn is_blank_from(file: &dyn DiskFile, position: u64) -> io::Result<bool> {
     let (mut from, mut window) = (position, FIRST_WINDOW_BYTES);
     while let Some(written) = file.written_from(from)?.filter(|at| *at < file.len()) {
@@ -341,7 +341,8 @@ pub(super) fn is_blank_from(file: &dyn DiskFile, position: u64) -> io::Result<bo
     Ok(true)
 }
 
-/// The greatest durable index that any frame at or after `position` claims, whatever stands between.
+/// Returns the highest durable index in any frame header at or after `position`, skipping invalid
+/// bytes.
 pub(super) fn greatest_claim(
     file: &dyn DiskFile,
     identity: u64,
@@ -356,7 +357,7 @@ pub(super) fn greatest_claim(
     Ok(greatest)
 }
 
-/// The next valid frame header at or after `position`, whatever stands between, and where it is.
+/// Finds the next valid frame header at or after `position`, skipping invalid bytes.
 pub(super) fn next_header(
     file: &dyn DiskFile,
     identity: u64,

@@ -1,7 +1,8 @@
-//! Files of dropped segments that wait to hold the next one: syncing blocks that already hold data is cheaper.
+//! Recycles the files of dropped segments, because already written blocks are cheaper to sync.
 //!
-//! A node bounds how many there are. A spare's name is none of a segment's, so that nothing in it counts; under the name of the next
-//! segment, too, its old header and frames count for nothing, for they say whose they are. Spares are not kept over a restart.
+//! Recovery ignores a spare because of its name. Once it is renamed to a new segment, its old
+//! header and frames are ignored because they carry the old segment's identity. Spares do not
+//! survive a restart.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,14 +12,15 @@ use crate::disk::Disk;
 
 const EXTENSION: &str = "spare";
 
-/// How much space the spare files of all the logs that share it may take; each log keeps no more than it soon needs.
+/// A disk space budget for spare segment files, shared by logs. Each log keeps only what it will
+/// soon need.
 #[derive(Clone, Debug)]
 pub struct RecycledFiles {
     free_bytes: Arc<AtomicU64>,
 }
 
 impl RecycledFiles {
-    /// A pool of files that take `bytes_max` together.
+    /// Creates a pool limited to `bytes_max` in total.
     pub fn new(bytes_max: u64) -> Self {
         Self { free_bytes: Arc::new(AtomicU64::new(bytes_max)) }
     }
@@ -30,7 +32,7 @@ impl RecycledFiles {
     }
 }
 
-/// A place in the pool; given back when dropped.
+/// A share of the budget; returned on drop.
 #[derive(Debug)]
 struct Permit {
     free_bytes: Arc<AtomicU64>,
@@ -43,7 +45,7 @@ impl Drop for Permit {
     }
 }
 
-/// A file that waits.
+/// A file waiting to be reused.
 #[derive(Debug)]
 pub(super) struct Spare {
     path: PathBuf,
@@ -51,11 +53,11 @@ pub(super) struct Spare {
 }
 
 impl Spare {
-    /// Makes the file of a dropped segment a spare; `None` if the pool is full, or the disk refuses or would make us wait: then
-    /// the file is the caller's to remove.
+    /// Turns a dropped segment's file into a spare. Returns `None` if the pool is full, or the
+    /// rename fails or would block; the caller then removes the file.
     pub(super) fn make(disk: &dyn Disk, pool: &RecycledFiles, path: &Path) -> Option<Self> {
         let to = path.with_extension(EXTENSION);
-        // Where writing again takes new room, a file that was used before has nothing to give.
+        // Recycling gains nothing where overwriting allocates new blocks.
         if disk.is_name_kept(path) || disk.room(path.parent()?).ok()?.is_some() {
             return None;
         }
@@ -73,7 +75,7 @@ impl Spare {
     }
 }
 
-/// True of the name of a spare file.
+/// Returns whether `name` is a spare file's name.
 pub(super) fn is_spare(name: &str) -> bool {
     Path::new(name).extension().is_some_and(|extension| extension == EXTENSION)
 }

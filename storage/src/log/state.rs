@@ -1,7 +1,7 @@
-//! What a log's writer publishes and its readers see: the segments, the epochs, the tail.
+//! The in-memory state that a log's writer publishes to readers: segments, epochs and tail.
 //!
-//! In memory only. The writer changes it under a lock held for a few stores, after the bytes are in
-//! place: whoever sees an entry here can read it.
+//! The writer updates it under a brief lock after writing the bytes, so every visible entry is
+//! readable.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -20,9 +20,9 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::small_file::{Newest, StagedNewest};
 
-/// A busy log drops two segments at once now and then.
+/// Keep at least this many spares: a busy log sometimes drops two segments together.
 const SPARES_ENOUGH: usize = 2;
-/// And more if they are small, which it needs again as soon.
+/// Keep more spares up to this size, because small segments are used up quickly.
 const SPARE_BYTES_ENOUGH: u64 = 32 << 20;
 
 /// Shared by a log and its readers.
@@ -32,9 +32,9 @@ pub(super) struct Shared {
     pub(super) index_interval_bytes: u32,
     pub(super) state: RwLock<State>,
     open_sealed: OpenSealed,
-    /// Files of segments that were dropped, for the next ones.
+    /// Recycled files for future segments.
     pub(super) spares: Mutex<Vec<Spare>>,
-    /// Which segment the start file says is the first.
+    /// The first segment's sequence, as stored in the start file.
     start: Newest,
 }
 
@@ -50,7 +50,7 @@ impl Shared {
         })
     }
 
-    /// That the log begins with the segment of this sequence, unless it is known to begin later: to be made durable.
+    /// Stages a start file for `sequence`, unless a later one is already stored.
     pub(super) fn stage_start(
         &self,
         dir: &Path,
@@ -59,8 +59,8 @@ impl Shared {
         self.start.stage(sequence, || begin::stage(&*self.disk, dir, sequence))
     }
 
-    /// Removes the files of segments that left the log. Best effort: what stays behind is hidden, and is
-    /// removed when the log is opened again.
+    /// Removes the files of dropped segments. Best effort: leftovers are hidden, and the next
+    /// `open` removes them.
     pub(super) fn remove_files(&self, gone: &[SegmentEntry]) {
         self.forget(gone);
         for entry in gone {
@@ -70,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Keeps files of segments that left the log, if there are few yet and nobody holds any of them.
+    /// Recycles unreferenced files of dropped segments until there are enough spares.
     pub(super) fn keep_spares(&self, gone: &[SegmentEntry], pool: &RecycledFiles, bytes_min: u64) {
         self.forget(gone);
         for entry in gone {
@@ -78,7 +78,7 @@ impl Shared {
                 return;
             }
             if entry.info.bytes >= bytes_min && entry.segment.retire() {
-                // Whoever rolls the log meanwhile does not wait for this.
+                // Do not hold the lock here, or a concurrent roll would wait.
                 let made = Spare::make(&*self.disk, pool, &entry.segment.path);
                 let Some(spare) = made else { return };
                 self.spares.lock().push(spare);
@@ -91,7 +91,7 @@ impl Shared {
         self.open_sealed.note(segment);
     }
 
-    /// Lets go of segments that left the log; the caller retires them.
+    /// Unregisters dropped segments; the caller retires them.
     fn forget(&self, segments: &[SegmentEntry]) {
         self.open_sealed.forget(segments.iter().map(|entry| &entry.segment));
     }
@@ -99,7 +99,7 @@ impl Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        // Nobody can read these any more: their files need not stay open on behalf of other logs' room.
+        // No reader is left, so free these slots for other logs.
         let segments = &self.state.get_mut().segments;
         self.open_sealed.forget(segments.iter().map(|entry| &entry.segment));
     }
@@ -117,8 +117,8 @@ pub(super) struct SegmentEntry {
     pub(super) segment: Arc<Segment>,
 }
 
-/// Invariants: at least one segment, the last one is active; each begins where the one before it ends;
-/// `epochs` ascend in term and index; `next_index - 1` is the last entry.
+/// Invariants: at least one segment, the last one is active; each begins where the one before it
+/// ends; `epochs` ascend in term and index; `next_index - 1` is the last entry.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) start: LogStart,
@@ -192,8 +192,8 @@ impl State {
         self.epochs[..count].last().map(|epoch| epoch.term)
     }
 
-    /// Cuts everything at or after `from`. `cut` says what is left of the segment that holds `from`.
-    /// Returns the segments that are gone. The caller adds a new active segment.
+    /// Cuts everything at or after `from`. `cut` says what is left of the segment that holds
+    /// `from`. Returns the segments that are gone. The caller adds a new active segment.
     pub(super) fn cut_suffix(&mut self, from: u64, cut: Option<SegmentInfo>) -> Vec<SegmentEntry> {
         let kept = self.segments.partition_point(|entry| entry.info.first_index < from);
         let gone: Vec<SegmentEntry> = self.segments.drain(kept..).collect();
@@ -205,7 +205,7 @@ impl State {
         gone
     }
 
-    /// Drops the first `count` segments, which are not all, and returns them.
+    /// Removes and returns the first `count` segments. At least one must remain.
     pub(super) fn cut_prefix(&mut self, count: usize) -> Vec<SegmentEntry> {
         let gone: Vec<SegmentEntry> = self.segments.drain(..count).collect();
         if let Some(first) = self.segments.front() {
@@ -215,7 +215,7 @@ impl State {
         let passed = self.epochs.partition_point(|epoch| epoch.first_index < first_index);
         let begins_here = self.epochs.get(passed).is_some_and(|e| e.first_index == first_index);
         if passed > 0 && !begins_here && first_index < self.next_index {
-            // The epoch that the first kept entry is in goes on; its older entries are gone.
+            // The first retained entry is in the middle of an epoch, so move that epoch's start.
             self.epochs[passed - 1].first_index = first_index;
             self.epochs[passed - 1].base_offset = self.start.next_offset;
             self.epochs.drain(..passed - 1);

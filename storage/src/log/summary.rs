@@ -1,8 +1,8 @@
-//! What all sealed segments of a log hold, in one file: a log with thousands of them opens as fast as one with a few.
+//! A summary of all sealed segments in one file, so that opening a log need not open each of them.
 //!
-//! Derived state, as the index files are: written without a sync, only of segments that are durable to their ends, and
-//! ignored where it is missing, damaged or does not fit. It lags behind by a few segments, so that a roll seldom
-//! pays for it; those are opened one by one.
+//! Like index files it is derived state: it is not synced, covers only fully durable segments, and
+//! is ignored if missing, damaged or stale. It lags by a few segments, so that most rolls do not
+//! rewrite it. Those segments are opened individually.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,15 +19,16 @@ use crate::small_file::{read_small_file, write_small_file_lazily};
 pub(super) const FILE: &str = "sealed";
 const MAGIC: [u8; 8] = *b"HWSEALED";
 const VERSION: u32 = 1;
-/// Of each segment, before what the index file says too.
+/// Words per segment before the part that is shared with the index file.
 const WORDS_HEADER: usize = 7;
 
-/// So many segments may be missing in the file before it is written again: a log with few segments has none.
+/// The summary may lag by this many segments, so a short log has none.
 const LAG_MIN: usize = 4;
-/// Or this part of those that are in it, so that each roll of a long log pays for a handful of them.
+/// It may also lag by this fraction (1/n) of the segments, which keeps the amortized cost per roll
+/// constant.
 const LAG_PART: usize = 16;
 
-/// True if `missing` sealed segments of `sealed` are too many.
+/// Returns whether the summary lags enough to be rewritten.
 pub(super) fn is_due(missing: usize, sealed: usize) -> bool {
     missing > LAG_MIN.max(sealed / LAG_PART)
 }
@@ -40,7 +41,7 @@ pub(super) struct Sealed {
     pub(super) scan: Scan,
 }
 
-/// Writes the file anew. Every segment in it is durable to its end.
+/// Rewrites the summary. Every segment in it must be fully durable.
 pub(super) fn write(
     disk: &dyn Disk,
     dir: &Path,
@@ -63,7 +64,7 @@ pub(super) fn write(
     write_small_file_lazily(disk, &dir.join(FILE), MAGIC, VERSION, &bytes_of(&words))
 }
 
-/// The segments in the file, by sequence; none if there is anything wrong with it.
+/// Reads the summary, keyed by sequence. Returns an empty map on any error.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> BTreeMap<u64, Sealed> {
     let body = read_small_file(disk, &dir.join(FILE), MAGIC, VERSION);
     let Ok(Some((_, body))) = body else { return BTreeMap::new() };

@@ -1,7 +1,7 @@
-//! Making appends durable, apart from the thread that appends.
+//! Syncs appends off the appending thread.
 //!
-//! A sync point is taken by the writer, synced anywhere, and handed back. Owns no file for longer than
-//! that; never retries.
+//! The writer takes a sync point, any thread syncs it, and the writer marks it durable. A failed
+//! sync is never retried.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,19 +10,19 @@ use std::sync::Arc;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
-/// What must be synced for everything appended so far to be durable.
+/// The files to sync so that everything appended so far is durable.
 #[derive(Clone, Debug)]
 pub struct SyncPoint {
     pub(super) disk: Arc<dyn Disk>,
-    /// Of the segments that were sealed meanwhile. Nearly always there is none, and then nothing is allocated.
+    /// Unsynced sealed segments. Almost always empty, so it does not allocate.
     pub(super) sealed: Vec<Arc<dyn DiskFile>>,
-    /// Of the active segment, if it holds anything.
+    /// The active segment, unless it is empty.
     pub(super) active: Option<Arc<dyn DiskFile>>,
     /// The log's directory, if a segment was added to it.
     pub(super) dir: Option<PathBuf>,
-    /// Which of the log's changes of names this covers.
+    /// The directory version that this point covers.
     pub(super) dir_version: u64,
-    /// Counts truncations and resets: a point of before one says nothing about after.
+    /// The log's generation. A truncation or reset invalidates earlier points.
     pub(super) generation: u64,
     pub(super) last_index: u64,
 }
@@ -48,30 +48,31 @@ impl SyncPoint {
     }
 }
 
-/// Proof that all names below a directory were made durable at once, and by whom it may be relied on: nobody
-/// may have written there since. Of bytes that an earlier process wrote it proves nothing: a sync of its own may have failed.
+/// Proof that all directory entries below a root were synced together.
+///
+/// It holds only while nothing has been written there since. It proves nothing about file contents
+/// from an earlier process, whose sync may have failed.
 #[derive(Debug)]
 pub struct SyncedTree {
     root: Option<PathBuf>,
 }
 
 impl SyncedTree {
-    /// Makes durable whatever the operating system holds for files below `root`, which are not in use, in
-    /// one step if the disk can; if not, this covers nothing, and every log syncs by itself.
+    /// Syncs everything below `root`, which must not be in use, in one step. If the disk does not
+    /// support that, the result covers nothing and each log syncs individually.
     pub fn below(disk: &dyn Disk, root: &Path) -> Result<Self, StorageError> {
         let done = disk.sync_tree(root).io_context("sync the file system of", root)?;
         Ok(Self { root: done.then(|| root.to_path_buf()) })
     }
 
-    /// True if it holds for what is in `dir`.
+    /// Returns whether the proof applies to `dir`.
     pub fn covers(&self, dir: &Path) -> bool {
         self.root.as_ref().is_some_and(|root| dir.starts_with(root))
     }
 }
 
-/// Makes all the points durable together; blocks until they are. How is the disk's choice
-/// (`Disk::sync_many`). After an error nothing is known about any of them, and trying again proves
-/// nothing: the caller stops acknowledging.
+/// Blocks until all points are durable, using `Disk::sync_many`. After an error their durability is
+/// unknown and a retry proves nothing: the caller must stop acknowledging.
 pub fn sync_group(points: &[SyncPoint]) -> io::Result<()> {
     let Some(first) = points.first() else { return Ok(()) };
     if points.iter().all(|point| Arc::ptr_eq(&point.disk, &first.disk)) {

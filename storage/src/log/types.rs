@@ -1,4 +1,4 @@
-//! What callers of the log see: entries, positions, reports. Plain data; no files.
+//! The log's plain data types: entries, positions and reports.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ pub struct EntryMeta {
     pub term: u64,
     /// What the entry is, in the caller's numbering.
     pub kind: u8,
-    /// How many offsets the entry takes; 0 for what users never see.
+    /// How many offsets the entry occupies; 0 for internal entries.
     pub offset_span: u32,
     /// When the leader appended it, milliseconds since 1970.
     pub append_time_ms: i64,
@@ -53,22 +53,24 @@ pub struct LogStart {
     pub next_offset: u64,
 }
 
-/// How far a log had been durable, noted outside of it: the last such entry, and the segment that it was in. Whoever promised these entries
-/// to others finds out by it that the log has lost some. Later ones are greater.
+/// A log's last durable entry and its segment, recorded outside the log.
+///
+/// It lets a replica detect the loss of entries that it has acknowledged. Later positions compare
+/// greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Promised {
     /// The sequence of the segment.
     pub sequence: u64,
-    /// The entry.
+    /// The entry's index.
     pub index: u64,
 }
 
-/// What is known beside a log of how far it had been durable.
+/// External evidence of how far a log had been durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DurableFloor {
-    /// An entry that is never cut; 0 if none is known.
+    /// A committed index, which is never truncated; 0 if none is known.
     pub committed: u64,
-    /// An entry that may have been cut since, in order.
+    /// A durable position, which a deliberate truncation may have invalidated since.
     pub promised: Option<Promised>,
 }
 
@@ -79,8 +81,8 @@ impl From<u64> for DurableFloor {
 }
 
 impl DurableFloor {
-    /// The last entry that a log in `dir` with these segments must have. Where entries were cut, or all of them dropped, a later segment
-    /// begins at or before them: then what was promised of them is void.
+    /// Returns the last index that a log with these segments must contain. `promised` is void if a
+    /// later segment shows a reset, or a truncation at or before it.
     pub(super) fn within(
         &self,
         dir: &Path,
@@ -112,14 +114,14 @@ pub struct Epoch {
     pub base_offset: u64,
 }
 
-/// What opening a log found and did.
+/// The outcome of opening a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The first index that was cut off as a torn tail, if one was.
     pub cut_from: Option<u64>,
-    /// Index files that were missing or wrong and were built anew.
+    /// Number of missing or invalid index files that were rebuilt.
     pub index_files_rebuilt: u64,
-    /// Frames that were looked at.
+    /// Number of frames scanned.
     pub frames_checked: u64,
 }
 
@@ -140,6 +142,6 @@ pub struct SegmentInfo {
     pub last_append_time_ms: i64,
     /// Greatest create time in it; `i64::MIN` if no entry has a span.
     pub max_timestamp_ms: i64,
-    /// What `Log::start` says once the log begins with this segment.
+    /// The value of `Log::start` once this is the first segment.
     pub start: LogStart,
 }

@@ -1,6 +1,7 @@
-//! Writing the files of a replacement, before it counts.
+//! Writes the files of a replacement for a compacted part.
 //!
-//! Owns files that no manifest names yet, and removes them if nothing comes of them. Never changes what readers see.
+//! Readers do not see them until they are installed. They are removed if the replacement is
+//! abandoned.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use crate::log::frame::{
 };
 use crate::log::types::{LogStart, StoredEntry};
 
-/// Written at once.
+/// Size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Files that count for nothing yet; removed when this is dropped.
+/// Files that no manifest lists yet; removed on drop.
 #[derive(Debug)]
 pub(super) struct Unnamed {
     shared: Arc<Shared>,
@@ -45,17 +46,17 @@ impl Unnamed {
 impl Drop for Unnamed {
     fn drop(&mut self) {
         if self.shared.is_closed.load(Ordering::Acquire) {
-            // Whoever opens the part again removes what does not count, and may have files of these names by now.
+            // The next `open` removes these files, and may already have reused their names.
             return;
         }
         for path in &self.paths {
-            // Best effort: what stays behind is removed when the part is opened again.
+            // Best effort: the next `open` removes leftovers.
             let _ = self.shared.disk.remove_file(path);
         }
     }
 }
 
-/// A file that grows by appending, no further than what is in it.
+/// An append-only file without preallocation, and its running checksum.
 #[derive(Debug)]
 pub(super) struct NewFile {
     pub(super) number: u64,
@@ -75,20 +76,20 @@ impl NewFile {
         Ok(())
     }
 
-    /// Makes it durable; returns its checksum.
+    /// Syncs the file and returns its checksum.
     pub(super) fn finish(self) -> Result<u32, StorageError> {
         self.file.sync().io_context("sync", &self.path)?;
         Ok(self.hasher.finalize())
     }
 }
 
-/// Writes a new compacted part, entry by entry. Holds no more than a buffer and one entry in memory. Dropped before
-/// `finish` it leaves nothing behind.
+/// Writes a new compacted part entry by entry, holding only a buffer and one entry in memory.
+/// Dropping it before `finish` removes its files.
 #[derive(Debug)]
 pub struct CompactedWriter {
     files: Unnamed,
     segment_bytes: u64,
-    /// The state that the new one is made from.
+    /// The version of the state that is being replaced.
     version: u64,
     done: Vec<CompactedSegment>,
     current: Option<NewSegment>,
@@ -99,7 +100,7 @@ struct NewSegment {
     file: NewFile,
     identity: u64,
     buffer: Vec<u8>,
-    /// Bytes and checksum are not known before the end.
+    /// `bytes` and `checksum` are set when the segment is sealed.
     info: CompactedSegment,
 }
 
@@ -124,7 +125,7 @@ impl CompactedWriter {
         Self { files, segment_bytes, version, done: Vec::new(), current: None }
     }
 
-    /// Adds an entry, which must have a span and lie behind the one before it.
+    /// Appends an entry, which must span offsets and come after the previous one.
     pub fn append(&mut self, entry: &StoredEntry) -> Result<(), StorageError> {
         let payload = &entry.payload;
         let payload_len = u32::try_from(payload.len()).map_err(|_| {
@@ -168,7 +169,8 @@ impl CompactedWriter {
     fn begin(&mut self, first: &StoredEntry) -> Result<NewSegment, StorageError> {
         let file = self.files.create()?;
         let (first_index, base_offset) = (first.meta.index, first.base_offset);
-        // Frames carry the identity of their segment. No two files of a node share path and first entry at once.
+        // Frames carry their segment's identity. Path and first offset together are unique on a
+        // node.
         let path = file.path.as_os_str().as_encoded_bytes();
         let log_identity = path.iter().fold(base_offset, |hash, byte| mix(hash ^ u64::from(*byte)));
         let header = SegmentHeader {
@@ -205,7 +207,8 @@ impl CompactedWriter {
         Ok(())
     }
 
-    /// Makes the files durable. Everything before `end` that was not appended is dropped once this is installed.
+    /// Makes the files durable. Everything before `end` that was not appended is dropped once this
+    /// is installed.
     pub fn finish(
         mut self,
         end: LogStart,
@@ -221,7 +224,7 @@ impl CompactedWriter {
     }
 }
 
-/// A compacted part that is on disk, durably, and does not count yet. Dropped, its files are removed.
+/// A durable replacement that is not installed yet. Dropping it removes its files.
 #[derive(Debug)]
 pub struct StagedCompaction {
     files: Unnamed,
@@ -235,12 +238,13 @@ impl StagedCompaction {
         Self { files, version, manifest }
     }
 
-    /// What it will be.
+    /// Returns the manifest that will be installed.
     pub fn manifest(&self) -> &CompactedManifest {
         &self.manifest
     }
 
-    /// False if the segments were replaced since this was begun: then it may lack what they hold.
+    /// Returns false if another replacement was installed since this one started, in which case
+    /// this one may lack entries.
     pub fn is_current(&self) -> bool {
         self.files.shared().state().version == self.version
     }
@@ -249,7 +253,7 @@ impl StagedCompaction {
         Arc::ptr_eq(self.files.shared(), shared)
     }
 
-    /// Leaves the files to the manifest.
+    /// Keeps the files on drop, because the manifest now owns them.
     pub(super) fn keep(&mut self) {
         self.files.paths.clear();
     }

@@ -1,11 +1,11 @@
-//! The log against a plain vector, through random operations and crashes.
+//! Model tests: the log must match a vector under random operations and crashes.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::disk::{JournaledDisk, SimOp};
 
-/// What happens to a log.
+/// An operation or fault.
 #[derive(Clone, Debug)]
 enum Step {
     Append {
@@ -17,18 +17,18 @@ enum Step {
     /// A sync point that is marked only some steps later.
     TakePoint,
     MarkPoint,
-    /// How far it is durable is noted elsewhere, and known at every start from then on.
+    /// Records the durable position outside the log, for all later startups.
     Note,
     Roll,
-    /// Cuts so many entries, as far as they are above the last durable one that the model committed.
+    /// Truncates up to this many entries from the end.
     TruncateSuffix(u64),
-    /// Drops so many entries from the front.
+    /// Drops up to this many entries from the front.
     TruncatePrefix(u64),
     Reset,
     Reopen,
-    /// The same behind one sync of everything.
+    /// Reopens after syncing the whole tree.
     ReopenSettled,
-    /// Opened again with or without knowing from elsewhere what had been durable.
+    /// Loses power and reopens, with or without a known durable floor.
     Crash {
         floor_known: bool,
     },
@@ -37,7 +37,7 @@ enum Step {
     FailRoll(SimOp),
     /// A sync fails; the next process finds what the page cache holds.
     FailSync,
-    /// A truncation fails; then it is repeated, or the power goes.
+    /// A truncation fails, and is followed by a retry or a power loss.
     FailTruncate {
         op: SimOp,
         count: u64,
@@ -90,7 +90,7 @@ struct Model {
     durable: u64,
     point: Option<SyncPoint>,
     noted: Option<Promised>,
-    /// Entries whose append failed: until something durable stands in their place, they may come back.
+    /// Entries whose append failed. They may reappear until something durable replaces them.
     maybe: Vec<StoredEntry>,
 }
 
@@ -147,7 +147,7 @@ impl Model {
         }
     }
 
-    /// What is known at a start: what was noted, and perhaps more.
+    /// Returns the durable floor for a startup.
     fn floor(&self, committed: u64) -> DurableFloor {
         DurableFloor { committed, promised: self.noted }
     }
@@ -176,7 +176,7 @@ impl Model {
     }
 }
 
-/// Another log behind the same journal, so that syncs go by way of that.
+/// A second log on the same journal, so that group syncs go through the journal.
 struct Companion {
     log: Log,
     durable: u64,
@@ -190,7 +190,7 @@ impl Companion {
         Self { log: Log::create(Arc::clone(disk), dir, START, options()).unwrap(), durable: 0 }
     }
 
-    /// Syncs the log together with something of its own.
+    /// Appends to the companion and syncs both logs together.
     fn sync_with(&mut self, log: &mut Log) {
         fill(&mut self.log, 1, 1);
         let points = [log.sync_point(), self.log.sync_point()];
@@ -209,7 +209,7 @@ impl Companion {
     }
 }
 
-/// The disk as a process finds it at its start.
+/// Opens the disk as a starting process would.
 fn start_of(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     if !journaled {
@@ -219,7 +219,7 @@ fn start_of(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
     Arc::new(JournaledDisk::open_with(disk, Path::new("data"), 8192).unwrap())
 }
 
-/// The log as the next process finds it, after a power loss or not. `durable` is known from elsewhere.
+/// Reopens the log as a new process would, optionally after a power loss. `durable` is the floor.
 fn restart(
     log: Log,
     sim: &SimDisk,
@@ -254,7 +254,7 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
         noted: None,
         maybe: Vec::new(),
     };
-    // A sync that failed is the last: what it left out may count as clean, and only a power loss shows that.
+    // A failed sync is fatal: unwritten pages may be marked clean, which only a power loss reveals.
     let ends_the_process = |op| matches!(op, SimOp::Sync | SimOp::SyncDir);
     for step in steps {
         match step {
@@ -392,7 +392,7 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
     }
 }
 
-/// Of each property, unless PROPTEST_CASES says otherwise.
+/// Cases per property, unless PROPTEST_CASES is set.
 const CASES: u32 = 4_000;
 
 fn config() -> ProptestConfig {

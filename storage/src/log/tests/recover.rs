@@ -33,7 +33,7 @@ fn synced_entries_survive_every_crash_and_the_rest_is_a_prefix() {
         assert_eq!(all(&log), entries[..usize::try_from(last).unwrap()], "seed {seed}");
         cut += u64::from(report.cut_from.is_some());
         kept += last - durable;
-        // It goes on, and the second crash finds what the first left.
+        // The recovered log accepts appends and survives a second crash.
         fill(&mut log, 3, 3);
         sync(&mut log);
         let entries = all(&log);
@@ -59,7 +59,7 @@ fn a_log_that_was_shortened_is_corrupt_if_it_was_noted_how_far_it_had_been_durab
         file.write_at(0, &[&whole[..to]]).unwrap();
         file.sync().unwrap();
     };
-    // Three frames of 184 bytes are left behind the header.
+    // Keep the header and three frames of 184 bytes.
     shorten(128 + 3 * 184);
     assert_eq!(open(&disk).0.last_index(), 3, "by itself it looks whole");
     expect_corrupt(try_open(&disk, floor), 4);
@@ -67,7 +67,7 @@ fn a_log_that_was_shortened_is_corrupt_if_it_was_noted_how_far_it_had_been_durab
         Repair::begin(Arc::clone(&disk), Path::new(DIR), options(), floor).map(|_| unreachable!()),
         4,
     );
-    // What was cut on purpose is not missed, whatever was noted before.
+    // A deliberate truncation voids the recorded position.
     shorten(whole.len());
     let mut log = try_open(&disk, floor).unwrap().0;
     log.truncate_suffix(3).unwrap();
@@ -79,7 +79,7 @@ fn a_log_that_was_shortened_is_corrupt_if_it_was_noted_how_far_it_had_been_durab
     sync(&mut log);
     let floor = noted(&log);
     drop(log);
-    // The file behind the cut is gone, and what it hid would be back.
+    // Without the segment that follows the truncation, the truncated entries would reappear.
     disk.remove_file(&files(&disk, "log").pop().unwrap()).unwrap();
     assert!(try_open(&disk, floor).is_err_and(|error| error.is_corrupt()));
 }
@@ -230,7 +230,7 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
         assert!((1..=2).contains(&report.index_files_rebuilt), "{report:?}");
         assert_eq!(all(&log), entries);
         assert_eq!(files(&disk, "index"), indexes);
-        // With the summary nobody asks for the index file before the first reader.
+        // With a summary, the index file is not needed until the first read.
         break_it(&indexes[1]);
         let (log, report) = open(&disk);
         assert_eq!(report.index_files_rebuilt, 0);
@@ -260,7 +260,7 @@ fn sealed_segments_in_the_summary_are_not_opened() {
     let entries = all(&log);
     drop(log);
     for path in files(&disk, "log").iter().take(26) {
-        // Nobody looks at it: a scrub will, and does.
+        // Opening does not read this header; a scrub does.
         sim.flip(path, 9, 1).unwrap();
     }
     let (log, _) = open(&disk);
@@ -279,7 +279,7 @@ fn a_log_opens_the_same_with_any_summary() {
         let mut log = summarized(&disk);
         let stale = disk.open(&path, 0).unwrap();
         let stale = stale.read(0, usize::try_from(stale.len()).unwrap()).unwrap();
-        // What the summary says of these segments is no longer so.
+        // Make the summary stale.
         if seed % 2 == 0 {
             log.truncate_suffix(log.last_index() - seed).unwrap();
         }

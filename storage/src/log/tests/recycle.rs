@@ -1,4 +1,4 @@
-//! Files of dropped segments that hold the next ones: who may still see what, and what a crash makes of it.
+//! Tests of segment file recycling with concurrent readers and crashes.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -13,7 +13,7 @@ fn fill_until_roll(log: &mut Log) {
     }
 }
 
-/// A log whose active segment, with one entry, stands in the file of an earlier one.
+/// Returns a log whose active segment has one entry and uses a recycled file.
 fn recycled(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     fill_until_roll(&mut log);
@@ -42,7 +42,7 @@ fn what_stands_behind_the_end_of_a_recycled_segment_is_no_torn_tail() {
     let mut log = recycled(&disk);
     sync(&mut log);
     let entries = all(&log);
-    // The old frames have the size of the new ones, so they stand exactly where the next would.
+    // Old and new frames have the same size, so a stale frame lies exactly at the tail.
     let (active, position) = (Arc::clone(&log.active.file), log.active.position);
     assert!(active.read(position, 4).unwrap()[..] == *b"HWfr");
     drop((log, active));
@@ -78,7 +78,7 @@ fn old_frames_are_never_accepted_whatever_a_crash_leaves_of_the_new_ones() {
         (lost, kept) = (lost + entries.len() - found.len(), kept + log.last_index() - durable);
         cut += u64::from(report.cut_from.is_some());
         assert!(files(&disk, "spare").is_empty(), "spares do not outlive a restart");
-        // On it goes, over another drop, another roll and another crash.
+        // Continue through another drop, roll and crash.
         fill_until_roll(&mut log);
         sync(&mut log);
         log.truncate_prefix(log.last_index()).unwrap();
@@ -129,7 +129,7 @@ fn a_file_is_written_over_only_when_nobody_holds_a_slice_of_it() {
         sync(&mut log);
         let slices = reader.entries(index, log.last_index(), u64::MAX).unwrap();
         assert!(slices.len() > 10);
-        // The segment is closed and opened again: the first mapping's slices count as well.
+        // Close and reopen the segment: slices of the first mapping must still be tracked.
         log.shared.state.read().segments[0].segment.close();
         let again = reader.entries(index, log.last_index(), u64::MAX).unwrap();
         drop(again);

@@ -1,4 +1,4 @@
-//! Making damaged logs whole with the entries of an intact one.
+//! Tests of repairing a damaged log from an intact one.
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -25,7 +25,7 @@ fn begin(disk: &Arc<dyn Disk>, floor: u64) -> Result<Repair, StorageError> {
     Repair::begin(Arc::clone(disk), Path::new(DIR), options(), floor)
 }
 
-/// Fills every gap from `donor`, a few entries at a time; the indexes that were asked for.
+/// Fills every gap from `donor`, a few entries at a time, and returns the requested indexes.
 fn heal(repair: &mut Repair, donor: &Log, committed: u64) -> Result<Vec<u64>, StorageError> {
     let mut asked = Vec::new();
     let reader = donor.reader();
@@ -90,7 +90,7 @@ fn behind_a_damaged_header_only_committed_entries_are_taken() {
     let (sim, disk, donor) = twins(3);
     let segments = files(&disk, "log");
     let first = donor.segments()[2].first_index;
-    // The last frame of one segment, and the header of the next, which says what was before it.
+    // Damage the last frame of one segment and the header of the next.
     let frames = donor.segments()[1].end_index - donor.segments()[1].first_index;
     damage(&sim, &segments[1], 128 + (frames - 1) * 184 + 20);
     damage(&sim, &segments[2], 20);
@@ -121,7 +121,7 @@ fn entries_of_another_history_are_refused() {
     assert_eq!(all(&open(&disk).0), all(&donor));
 }
 
-/// The first part of a gap from a log that has other entries there, and nothing behind them.
+/// The source log has different entries at the start of the gap, and nothing after them.
 #[test]
 fn a_part_of_a_gap_from_another_history_is_refused() {
     let (sim, disk, donor) = twins(6);
@@ -129,7 +129,8 @@ fn a_part_of_a_gap_from_another_history_is_refused() {
     let mut other = create(&other_disk);
     let at = donor.segments().iter().position(|s| s.first_index > 20).unwrap();
     let first = donor.segments()[at].first_index;
-    // Entries of the same sizes and terms as the lost ones, of which the first two were never committed.
+    // Entries of the same sizes and terms as the lost ones, of which the first two were never
+    // committed.
     fill(&mut other, first - 1, 1);
     for index in [first, first + 1] {
         other.append(&meta(index, 2, 2), &[&[9; 100]]).unwrap();
@@ -156,11 +157,11 @@ fn a_torn_tail_is_no_damage() {
     let first = log.segments().last().unwrap().first_index;
     let position = 128 + (42 - first) * 184;
     drop(log);
-    // Entry 42 of 44; nothing says that more than 40 had been durable.
+    // Damage entry 42 of 44. Only 40 are known to have been durable.
     damage(&sim, &newest, position + 100);
     assert_eq!(begin(&disk, 40).unwrap().gap(), None);
     assert_eq!(try_open(&disk, 40).unwrap().0.last_index(), 41);
-    // With the saved commit at 43 it is: what stands intact behind it, 43 and 44, is kept.
+    // With a saved commit of 43 it is corruption, and the intact entries 43 and 44 are kept.
     let (sim, disk, _) = twins(5);
     let mut log = open(&disk).0;
     fill(&mut log, 4, 2);
@@ -174,7 +175,7 @@ fn a_torn_tail_is_no_damage() {
     assert_eq!(all(&try_open(&disk, 43).unwrap().0), whole);
 }
 
-/// Damages anything anywhere, and repairs it through crashes.
+/// Applies random damage and repairs it, with crashes during the repair.
 #[test]
 fn whatever_is_damaged_is_whole_after_repair_and_a_crash_in_it() {
     let (mut repaired, mut refused, mut crashed) = (0, 0, 0);
@@ -202,7 +203,7 @@ fn whatever_is_damaged_is_whole_after_repair_and_a_crash_in_it() {
         }
         let healed = begin(&disk, 40).and_then(|mut repair| {
             if random.random_bool(0.3) {
-                // The power goes while it is repaired; it begins again.
+                // Lose power during the repair and start over.
                 let gap = repair.gap();
                 if let Some(gap) = gap {
                     let entries =
@@ -223,7 +224,7 @@ fn whatever_is_damaged_is_whole_after_repair_and_a_crash_in_it() {
                 log.reader().scrub(0, u64::MAX).unwrap();
                 repaired += 1;
             }
-            // The first segment's header is gone and nothing says what was before it, or the end is lost.
+            // The first segment's header or the log's tail is lost, which cannot be repaired.
             Err(StorageError::Corrupt { .. }) => refused += 1,
             Err(other) => panic!("seed {seed}: {other}"),
         }

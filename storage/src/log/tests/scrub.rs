@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::*;
 use crate::disk::RealDisk;
 
-/// Scrubs all there is in steps of `bytes_max`; what was found, and how many steps and bytes it took.
+/// Scrubs the log in steps of `bytes_max`. Returns the findings, the steps and the bytes read.
 fn scrub_all(log: &Log, bytes_max: u64) -> (Vec<Finding>, usize, u64) {
     let reader = log.reader();
     let (mut findings, mut steps, mut bytes, mut next) = (Vec::new(), 0, 0, Some(0));
@@ -48,7 +48,7 @@ fn every_flipped_bit_of_a_sealed_segment_is_a_finding_and_the_other_segments_are
     let (first, third) = (&paths[0], &paths[2]);
     let info = log.segments()[2];
     for offset in (0..info.bytes).filter(|offset| {
-        // Padding is covered by nothing, and means nothing.
+        // No checksum covers padding.
         *offset < 128 || (offset - 128) % 184 < 180
     }) {
         sim.flip(first, 140, 2).unwrap();
@@ -92,7 +92,7 @@ fn readers_and_a_scrub_see_whole_entries_while_segments_retire_ends_are_cut_and_
             while held.len() > 8 {
                 held.pop_front();
             }
-            // What is held says the same, long after its segment retired or its entries were cut.
+            // Held entries must not change after their segment is retired or truncated.
             for entry in held.iter().flatten() {
                 assert_eq!(entry.payload, payload_of(entry.meta.index, entry.meta.term));
             }
@@ -119,7 +119,7 @@ fn readers_and_a_scrub_see_whole_entries_while_segments_retire_ends_are_cut_and_
             log.truncate_prefix(keep).unwrap();
             recycled += u32::from(log.active.segment.header.recycled);
         }
-        // Nobody reads any more: the next files are reused for certain.
+        // Without readers, the next files are certain to be recycled.
         done.store(true, Ordering::Release);
     });
     for term in 301..=310 {
@@ -149,9 +149,10 @@ fn logs_open_without_a_sync_of_their_own_behind_one_for_all() {
     let (log, _) = open_settled(9).unwrap();
     assert_eq!(all(&log), entries);
     drop(log);
-    // Not known to be durable: the sync of everything may have left out what an earlier, failed one took for clean.
+    // Without a floor the log must sync: the tree sync may have skipped pages that an earlier
+    // failed sync marked clean.
     open_settled(0).unwrap_err();
-    // Without that proof the names are synced too.
+    // Without the proof, the directory is synced too.
     try_open(&disk, 9).unwrap_err();
     sim.crash();
     assert_eq!(all(&open(&disk).0), entries, "it was durable");
@@ -168,7 +169,7 @@ fn what_a_failed_sync_left_in_memory_only_is_durable_once_the_next_process_has_o
         sim.fail_next(crate::disk::SimOp::Sync, std::io::ErrorKind::Other);
         log.sync_point().sync().unwrap_err();
         drop(log);
-        // The machine did not lose power: the page cache still has it all, and may call it clean.
+        // No power loss yet: the page cache still has everything, possibly marked clean.
         let entries = all(&open(&disk).0);
         sim.crash();
         assert_eq!(all(&open(&disk).0), entries, "seed {seed}");

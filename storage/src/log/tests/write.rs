@@ -275,7 +275,7 @@ fn what_a_reset_dropped_does_not_come_back_when_the_new_header_rots() {
         .collect();
     log.reset(LogStart { first_index: 500, prev_term: 3, next_offset: 900 }).unwrap();
     drop(log);
-    // As after a crash that took back the removal, and a disk that zeroed a sector.
+    // Simulate a crash that undid the removal, and a zeroed sector.
     let new: Vec<String> = disk
         .list(Path::new(DIR))
         .unwrap()
@@ -504,8 +504,8 @@ fn payloads_that_are_not_to_be_verified_are_not() {
     assert!(reader.entries_verified_if(1, 3, u64::MAX, |meta| meta.offset_span == 0).is_err());
 }
 
-/// A write that fails may have written everything. Were its frame still part of the log, the next segment would be taken for one
-/// whose header had been durable, and is missing.
+/// A failed write may have written the whole frame. If that frame stayed in the log, recovery would
+/// conclude that the next segment had lost a durable header.
 #[test]
 fn what_a_failed_write_left_is_hidden_before_anything_stands_in_its_place() {
     for seed in 0..1_000 {

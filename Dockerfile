@@ -1,12 +1,12 @@
-# Highwater's image: broker, broker-cli and bench on a small Debian. `docker compose up` builds it.
+# Highwater's image: broker, broker-cli and bench on Debian slim. `docker compose up` builds it.
 #
-# Both base images are arguments, for machines that have their own copies of them. Without any registry at all,
-# scripts/offline-image makes the same image from locally built binaries.
+# Both base images are build arguments, so that you can use a mirror. Without a registry,
+# scripts/offline-image builds the same image from locally built binaries.
 ARG BUILDER_IMAGE=rust:1.95.0-bookworm
 ARG RUNTIME_IMAGE=debian:bookworm-slim
 
 FROM ${BUILDER_IMAGE} AS builder
-# The image has this toolchain; without the variable rustup would fetch what rust-toolchain.toml lists for development.
+# Use the image's toolchain. Otherwise rustup downloads the development components in rust-toolchain.toml.
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
 COPY . .
@@ -17,14 +17,14 @@ RUN cargo build --release --locked --bin broker --bin broker-cli --bin bench \
 FROM ${RUNTIME_IMAGE}
 COPY --from=builder /out/usr/local/bin/ /usr/local/bin/
 COPY --from=builder --chown=10001:10001 /out/var/lib/highwater /var/lib/highwater
-# The small Debian has no authorities of its own, and without any broker-cli cannot ask an https:// address.
+# Debian slim has no CA certificates, which broker-cli needs for https:// addresses.
 COPY --from=builder /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 
 # Settings of the image; scripts/offline-image reads every line from here on.
 USER 10001:10001
 WORKDIR /var/lib/highwater
 ENV HIGHWATER__NODE__DATA_DIR=/var/lib/highwater
-# A container is reached through ports that are published on purpose, so it listens on all of its own addresses.
+# Listen on all of the container's interfaces; only explicitly published ports are exposed on the host.
 ENV HIGHWATER__LISTEN__CLIENT=0.0.0.0:7420
 ENV HIGHWATER__LISTEN__ADVERTISE=localhost:7420
 ENV HIGHWATER__LISTEN__HTTP=0.0.0.0:7422

@@ -1,4 +1,4 @@
-# Closes the cluster of docker-compose.yml: TLS on every port for clients and among the nodes, and nobody may do what was not allowed
+# Secures the cluster in docker-compose.yml: TLS on all client and inter-node ports, and authorization
 # (docs/security.md).
 #
 #   scripts/dev-certs certs --for-containers --host node1 --host node2 --host node3
@@ -8,7 +8,7 @@
 #   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
 #
 # ada.key is an administrator's credential: only you can read it, and .gitignore keeps it out of commits.
-# The file has its own volumes, because `auth.initial` applies only to a new cluster.
+# This file uses separate volumes, because `auth.initial` applies only to a new cluster.
 
 x-secured: &secured
   HIGHWATER__AUTH__INITIAL: "on"

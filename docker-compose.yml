@@ -1,11 +1,11 @@
 # A cluster of three nodes: `docker compose up` builds the image and starts them. Works with Compose 1.29 and 2.
 #
 #   from this machine             localhost:7420,localhost:7430,localhost:7440
-#   from a container beside them  node1:7423,node2:7423,node3:7423
-#   clients of Kafka              localhost:19092,localhost:29092,localhost:39092; beside them node1:9093,node2:9093,node3:9093
+#   from another container        node1:7423,node2:7423,node3:7423
+#   Kafka clients                  localhost:19092,localhost:29092,localhost:39092; from a container node1:9093,node2:9093,node3:9093
 #   health and metrics            http://localhost:7422/readyz?verbose, :7432, :7442, /metrics
 #
-# `docker compose --profile shop up` starts the four services of examples/shop beside them; customers order at http://localhost:8080.
+# `docker compose --profile shop up` also starts the four services of examples/shop; place orders at http://localhost:8080.
 #
 # Ports are published on loopback only: there is no TLS and no authentication here. docker-compose.secure.yml adds both.
 
@@ -17,7 +17,7 @@ x-node: &node
       BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
       RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
   restart: unless-stopped
-  # Leaderships are handed over and everything is synced before the process ends.
+  # Allows time to transfer leadership and fsync before the process exits.
   stop_grace_period: 40s
   healthcheck:
     test: ["CMD", "broker-cli", "--timeout", "2s", "cluster", "health", "--readyz", "127.0.0.1:7422"]
@@ -27,7 +27,7 @@ x-node: &node
     start_period: 10s
 
 x-environment: &environment
-  # The same list on every node founds the cluster once.
+  # Used once, to bootstrap the cluster. Must be the same on every node.
   HIGHWATER__NODE__SEEDS: node1:7421,node2:7421,node3:7421
   HIGHWATER__LISTEN__CLIENT: 0.0.0.0:7420
   HIGHWATER__LISTEN__INTERNAL: 0.0.0.0:7421
@@ -46,7 +46,7 @@ x-shop: &shop
       BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
       RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
   restart: unless-stopped
-  # Handlers finish and the group is left before the process ends.
+  # Allows time to finish running handlers and leave the group.
   stop_grace_period: 15s
   environment:
     HIGHWATER_SERVERS: node1:7423,node2:7423,node3:7423
@@ -98,7 +98,7 @@ services:
     ports: ["127.0.0.1:7440:7420", "127.0.0.1:7442:7422", "127.0.0.1:39092:9092"]
     volumes: ["node3:/var/lib/highwater"]
 
-  # Each service has a store of its own, and knows the others by their events only.
+  # Each service has its own store and communicates with the others only through events.
   shop-orders:
     <<: *shop
     command: ["shop-orders"]

@@ -1,131 +1,133 @@
-# Alerts for Highwater. Every series in here is in docs/metrics.md, except Prometheus' own `up`; docs/operations.md says what to do about each alert.
-# One scrape job for each cluster: `job` then tells clusters apart, and every rule keeps it.
+# Alerts for Highwater. docs/metrics.md lists every series used here except Prometheus' `up`.
+# docs/operations.md has a runbook entry for each alert.
+# Use one scrape job per cluster: every rule keeps the `job` label to identify the cluster.
 # Tested by rules_test.yml: promtool check rules rules.yml && promtool test rules rules_test.yml
 groups:
   - name: highwater-service
     rules:
       - alert: HighwaterNodeUnreachable
-        # Every node counts for itself; the highest count of missing nodes is what the majority sees.
+        # Each node reports its own view; use the highest count of unreachable nodes.
         expr: max by (job) (highwater_nodes - highwater_nodes_alive) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} node(s) of {{ $labels.job }} are unreachable"
-          action: "broker-cli cluster health names them; then docs/operations.md, 'A machine died'"
+          action: "broker-cli cluster health lists them; see docs/operations.md, 'A machine died'"
 
       - alert: HighwaterNodeNotReady
         expr: highwater_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs, but does not serve"
-          action: "GET /readyz?verbose on its HTTP port says what it waits for"
+          summary: "{{ $labels.instance }} is running but not ready"
+          action: "GET /readyz?verbose on its HTTP port shows what it is waiting for"
 
       - alert: HighwaterNoMetrics
-        # `up` is 0 for a node that cannot be scraped; all of them at once is an outage, or a broken scrape.
+        # `up` is 0 for a node that cannot be scraped. If that is every node, the cluster or the scrape is down.
         expr: sum by (job) (up{job=~".*highwater.*"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "no node of {{ $labels.job }} can be scraped"
-          action: "is it the cluster, or the way to port 7422? broker-cli cluster health from another place"
+          action: "run broker-cli cluster health from another host; if the cluster is up, check access to port 7422"
 
       - alert: HighwaterPartitionWithoutLeader
         expr: sum by (job, topic, partition) (highwater_partition_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "nobody can write {{ $labels.topic }}/{{ $labels.partition }}"
-          action: "broker-cli cluster health says how many of its replicas are alive"
+          summary: "{{ $labels.topic }}/{{ $labels.partition }} has no leader and accepts no writes"
+          action: "broker-cli cluster health shows how many of its replicas are alive"
 
       - alert: HighwaterPublishingFails
-        # NOT_LEADER is the ordinary news of a leader that moved: clients try again by themselves.
+        # NOT_LEADER is expected after a leader change; clients retry automatically.
         expr: sum by (job, reason) (rate(highwater_produce_failures_total{reason!="NOT_LEADER"}[5m])) > 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "publishers of {{ $labels.job }} get errors: {{ $labels.reason }}"
-          action: "docs/operations.md has a section for each reason that lasts, 'A disk is full' first"
+          summary: "publishing to {{ $labels.job }} is failing with {{ $labels.reason }}"
+          action: "look up the reason in docs/operations.md; for DISK_FULL, see 'A disk is full'"
 
       - alert: HighwaterConnectionsRefused
         expr: rate(highwater_connections_refused_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns clients away"
-          action: "a client that opens connections without closing them, or limits.connections is too low"
+          summary: "{{ $labels.instance }} is refusing client connections"
+          action: "find the client that leaks connections, or raise limits.connections"
 
       - alert: HighwaterGroupsDoNotSettle
         expr: sum by (job) (rate(highwater_group_rebalances_total[10m])) > 0.5
         for: 20m
         labels: {severity: warning}
         annotations:
-          summary: "members of consumer groups come and go without end"
-          action: "broker-cli group describe NAME: members that crash, or take longer than their progress timeout"
+          summary: "consumer groups keep rebalancing"
+          action: "broker-cli group describe NAME; look for members that crash or exceed their progress timeout"
 
       - alert: HighwaterGroupFallsBehind
-        # A group that catches up needs nobody, however far behind it is. Nor do dead letters that nobody puts back: they have an alert of their own.
+        # Ignore groups that are catching up, however large their lag. Dead letters have a separate alert.
         expr: max by (job, group, topic) (highwater_group_lag_seconds{group!~".+[.]dead-letter[.]returned"} > 300 and deriv(highwater_group_lag_seconds[10m]) >= 0)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }} and does not catch up"
-          action: "broker-cli group describe NAME says for each partition what it waits for"
+          summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }} and is not catching up"
+          action: "broker-cli group describe NAME shows what each partition is waiting for"
 
       - alert: HighwaterDeadLetters
-        # What was there half an hour ago, or nothing: the first dead letter makes the topic.
+        # Compare with 30 minutes ago, or with 0 for a new topic: the first dead letter creates it.
         expr: sum by (job, topic) (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) - (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m) or 0 * max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}))) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} event(s) were set aside in {{ $labels.topic }} within half an hour"
-          action: "broker-cli consume TOPIC -o json shows them, and in their headers why they failed"
+          summary: "{{ $value }} event(s) were dead-lettered to {{ $labels.topic }} in the last 30 minutes"
+          action: "broker-cli consume TOPIC -o json prints them; their headers contain the error"
 
       - alert: HighwaterRestartLoop
         expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) highwater_build_info
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was started {{ $value }} times within half an hour"
-          action: "the last line of its log before each start says why it ended"
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last 30 minutes"
+          action: "the last log line before each start shows why the node exited"
 
   - name: highwater-data
     rules:
       - alert: HighwaterNoSpareReplica
-        # Partitions that have lost a replica, and with one more their majority. Those with one or two replicas never have one to spare.
+        # Partitions that have lost a replica and would lose their quorum with one more. Fully replicated
+        # partitions with only one or two replicas do not fire.
         expr: count by (job) (highwater_partition_in_sync_replicas < highwater_partition_replicas and highwater_partition_in_sync_replicas <= floor(highwater_partition_replicas / 2) + 1)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "one more failure stops writing to {{ $value }} partition(s) of {{ $labels.job }}"
-          action: "broker-cli cluster health names the replicas that are missing"
+          summary: "one more failure would stop writes to {{ $value }} partition(s) of {{ $labels.job }}"
+          action: "broker-cli cluster health lists the missing replicas"
 
       - alert: HighwaterDiskFull
         expr: highwater_disk_reserve_whole == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full: nothing can be published to it"
+          summary: "the disk of {{ $labels.instance }} is full, so the node accepts no new records"
           action: "docs/operations.md, 'A disk is full'"
 
       - alert: HighwaterDiskFullSoon
-        # Half empty is no matter for tonight, however fast something was just loaded.
+        # Ignore disks that are at least half free, so that a bulk load does not fire the alert.
         expr: predict_linear(highwater_disk_free_bytes[6h], 86400) < 0 and highwater_disk_free_bytes < 0.5 * highwater_disk_total_bytes
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full within a day"
-          action: "docs/operations.md, 'A disk is full', while there is time"
+          summary: "the disk of {{ $labels.instance }} is predicted to fill within a day"
+          action: "free space before it fills; see docs/operations.md, 'A disk is full'"
 
       - alert: HighwaterFollowerFallsBehind
-        # More than 1,000 entries for a quarter of an hour, and not on the way down.
+        # The lag has exceeded 1,000 entries for 15 minutes and is not shrinking.
         expr: min_over_time(highwater_follower_lag_entries[15m]) > 1000 and deriv(highwater_follower_lag_entries[15m]) >= 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.node }} does not catch up on {{ $labels.topic }}/{{ $labels.partition }}"
-          action: "its disk or its network is too slow; compare highwater_sync_seconds of the nodes"
+          summary: "node {{ $labels.node }} is not catching up on {{ $labels.topic }}/{{ $labels.partition }}"
+          action: "its disk or its network is too slow; compare highwater_sync_seconds across the nodes"
 
       - alert: HighwaterReplicaStaysDamaged
-        # Repair from other replicas starts by itself and takes minutes.
+        # Repair from other replicas starts automatically and takes minutes.
         expr: highwater_partition_quarantined == 1
         for: 30m
         labels: {severity: critical}
@@ -137,33 +139,33 @@ groups:
         expr: increase(highwater_scrub_findings_total[1d]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} found data that had changed on its disk"
-          action: "it is repaired from other replicas; look at smartctl -a and dmesg, and plan for a new disk"
+          summary: "{{ $labels.instance }} found corrupt data on its disk"
+          action: "the data is repaired from other replicas; check smartctl -a and dmesg, and plan to replace the disk"
 
       - alert: HighwaterDiskSyncsSlowly
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(highwater_sync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "one sync in a hundred takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          action: "something else writes to this disk, or the volume is out of its burst credit"
+          summary: "p99 fsync latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          action: "check whether another process writes to this disk, or the volume has run out of burst credits"
 
       - alert: HighwaterCommitsSlowly
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(highwater_commit_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "publishers to {{ $labels.instance }} wait {{ $value | humanizeDuration }} for a majority"
-          action: "with quick syncs here it is the network, or the disks of the followers"
+          summary: "p99 commit latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          action: "if fsync is fast on this node, check the network and the followers' disks"
 
       - alert: HighwaterElectionsGoOn
-        # A restart elects for seconds. Two elections a minute for half an hour are a node or a link that comes and goes.
+        # A restart causes a few seconds of elections. Two per minute for 30 minutes indicate a flapping node or link.
         expr: sum by (job) (rate(highwater_elections_started_total[10m])) > 0.03
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "leaders of {{ $labels.job }} keep changing"
-          action: "broker-cli cluster health; the node that starts most elections is the one that hears badly"
+          action: "broker-cli cluster health; check the network of the node that starts the most elections"
 
   - name: highwater-certificates
     rules:
@@ -172,13 +174,13 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "the certificate for {{ $labels.port }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          action: "replace the files: they are read again within tls.reload_ms, without a restart"
+          summary: "the certificate for {{ $labels.port }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "replace the files: the node reloads them within tls.reload_ms, without a restart"
 
       - alert: HighwaterCertificateFilesRefused
         expr: highwater_tls_files_refused == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot use its new certificate files and goes on with the old ones"
-          action: "the log of that node names the key and what is wrong"
+          summary: "{{ $labels.instance }} cannot load its new certificate files and is still using the old ones"
+          action: "the node's log shows the configuration key and the error"

@@ -1,4 +1,5 @@
-# promtool test rules rules_test.yml. Each alert is tested firing, quiet before its time, and mostly with a case beside it that must stay quiet.
+# Run with `promtool test rules rules_test.yml`. Each alert is tested firing and not firing early;
+# most also have a similar case that must not fire.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
@@ -17,9 +18,9 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: "1 node(s) of highwater are unreachable"
-              action: "broker-cli cluster health names them; then docs/operations.md, 'A machine died'"
+              action: "broker-cli cluster health lists them; see docs/operations.md, 'A machine died'"
 
-  - name: a node runs and does not serve; a restart is no reason
+  - name: a node is not ready; a restart does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_ready{job="highwater",instance="n1"}', values: '1 0x10'}
@@ -31,8 +32,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "n1 runs, but does not serve"
-              action: "GET /readyz?verbose on its HTTP port says what it waits for"
+              summary: "n1 is running but not ready"
+              action: "GET /readyz?verbose on its HTTP port shows what it is waiting for"
 
   - name: nothing can be scraped
     interval: 1m
@@ -49,9 +50,9 @@ tests:
           - exp_labels: {job: highwater, severity: critical}
             exp_annotations:
               summary: "no node of highwater can be scraped"
-              action: "is it the cluster, or the way to port 7422? broker-cli cluster health from another place"
+              action: "run broker-cli cluster health from another host; if the cluster is up, check access to port 7422"
 
-  - name: a partition without a leader; one that changes hands is fine
+  - name: a partition has no leader; a leader change does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_partition_leader{job="highwater",instance="n1",topic="orders",partition="0"}', values: '1 0x9'}
@@ -65,10 +66,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, topic: orders, partition: "0", severity: critical}
             exp_annotations:
-              summary: "nobody can write orders/0"
-              action: "broker-cli cluster health says how many of its replicas are alive"
+              summary: "orders/0 has no leader and accepts no writes"
+              action: "broker-cli cluster health shows how many of its replicas are alive"
 
-  - name: publishing fails; a leader that moved is fine
+  - name: publishing fails; NOT_LEADER does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="DISK_FULL"}', values: '0+60x20'}
@@ -80,10 +81,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, reason: DISK_FULL, severity: critical}
             exp_annotations:
-              summary: "publishers of highwater get errors: DISK_FULL"
-              action: "docs/operations.md has a section for each reason that lasts, 'A disk is full' first"
+              summary: "publishing to highwater is failing with DISK_FULL"
+              action: "look up the reason in docs/operations.md; for DISK_FULL, see 'A disk is full'"
 
-  - name: clients are turned away
+  - name: client connections are refused
     interval: 1m
     input_series:
       - {series: 'highwater_connections_refused_total{job="highwater",instance="n1"}', values: '0+5x20'}
@@ -95,10 +96,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "n1 turns clients away"
-              action: "a client that opens connections without closing them, or limits.connections is too low"
+              summary: "n1 is refusing client connections"
+              action: "find the client that leaks connections, or raise limits.connections"
 
-  - name: groups do not settle; a deployment is fine
+  - name: groups keep rebalancing; a deployment is fine
     interval: 1m
     input_series:
       - {series: 'highwater_group_rebalances_total{job="highwater",instance="n1"}', values: '0+60x50'}
@@ -110,8 +111,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
-              summary: "members of consumer groups come and go without end"
-              action: "broker-cli group describe NAME: members that crash, or take longer than their progress timeout"
+              summary: "consumer groups keep rebalancing"
+              action: "broker-cli group describe NAME; look for members that crash or exceed their progress timeout"
 
   - name: a follower falls behind; one that catches up is fine
     interval: 1m
@@ -125,8 +126,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, topic: orders, partition: "0", node: "2", severity: warning}
             exp_annotations:
-              summary: "node 2 does not catch up on orders/0"
-              action: "its disk or its network is too slow; compare highwater_sync_seconds of the nodes"
+              summary: "node 2 is not catching up on orders/0"
+              action: "its disk or its network is too slow; compare highwater_sync_seconds across the nodes"
 
   - name: a replica stays damaged; one that is repaired is fine
     interval: 1m
@@ -143,7 +144,7 @@ tests:
               summary: "the replica of orders/0 on n1 could not be repaired"
               action: "docs/operations.md, 'One replica is damaged'"
 
-  - name: a disk rots
+  - name: a disk has corrupt data
     interval: 1m
     input_series:
       - {series: 'highwater_scrub_findings_total{job="highwater",instance="n1"}', values: '0x5 1x10'}
@@ -154,8 +155,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "n1 found data that had changed on its disk"
-              action: "it is repaired from other replicas; look at smartctl -a and dmesg, and plan for a new disk"
+              summary: "n1 found corrupt data on its disk"
+              action: "the data is repaired from other replicas; check smartctl -a and dmesg, and plan to replace the disk"
 
   - name: a disk syncs slowly
     interval: 1m
@@ -173,10 +174,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "one sync in a hundred takes 198ms on n1"
-              action: "something else writes to this disk, or the volume is out of its burst credit"
+              summary: "p99 fsync latency is 198ms on n1"
+              action: "check whether another process writes to this disk, or the volume has run out of burst credits"
 
-  - name: commits take long
+  - name: commits are slow
     interval: 1m
     input_series:
       - {series: 'highwater_commit_seconds_bucket{job="highwater",instance="n1",le="0.5"}', values: '0+50x30'}
@@ -189,10 +190,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "publishers to n1 wait 990ms for a majority"
-              action: "with quick syncs here it is the network, or the disks of the followers"
+              summary: "p99 commit latency is 990ms on n1"
+              action: "if fsync is fast on this node, check the network and the followers' disks"
 
-  - name: elections go on; those of a restart are fine
+  - name: elections keep happening; a restart does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_elections_started_total{job="highwater",instance="n1"}', values: '0+4x60'}
@@ -205,9 +206,9 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: "leaders of highwater keep changing"
-              action: "broker-cli cluster health; the node that starts most elections is the one that hears badly"
+              action: "broker-cli cluster health; check the network of the node that starts the most elections"
 
-  - name: a certificate ends
+  - name: a certificate expires soon
     interval: 1m
     input_series:
       # Time begins at 0 here: day 10 and day 90.
@@ -220,10 +221,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, port: clients, severity: warning}
             exp_annotations:
-              summary: "the certificate for clients on n1 ends in 9d 22h 0m 0s"
-              action: "replace the files: they are read again within tls.reload_ms, without a restart"
+              summary: "the certificate for clients on n1 expires in 9d 22h 0m 0s"
+              action: "replace the files: the node reloads them within tls.reload_ms, without a restart"
 
-  - name: certificate files are refused; one that was replaced before its key is fine
+  - name: certificate files are rejected; replacing a certificate just before its key is fine
     interval: 1m
     input_series:
       - {series: 'highwater_tls_files_refused{job="highwater",instance="n1"}', values: '0 1x10'}
@@ -235,8 +236,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "n1 cannot use its new certificate files and goes on with the old ones"
-              action: "the log of that node names the key and what is wrong"
+              summary: "n1 cannot load its new certificate files and is still using the old ones"
+              action: "the node's log shows the configuration key and the error"
 
   - name: a group does not catch up; one that does is fine, and so is one that was late for a moment
     interval: 1m
@@ -252,10 +253,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, group: billing, topic: orders, severity: warning}
             exp_annotations:
-              summary: "billing is 20m 0s behind in orders and does not catch up"
-              action: "broker-cli group describe NAME says for each partition what it waits for"
+              summary: "billing is 20m 0s behind in orders and is not catching up"
+              action: "broker-cli group describe NAME shows what each partition is waiting for"
 
-  - name: dead letters come, the first one too; old ones are fine
+  - name: new dead letters fire, including a topic's first; old ones do not
     interval: 1m
     input_series:
       - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="billing.dead-letter",partition="0"}', values: '_x40 2x60'}
@@ -269,11 +270,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, topic: billing.dead-letter, severity: warning}
             exp_annotations:
-              summary: "2 event(s) were set aside in billing.dead-letter within half an hour"
-              action: "broker-cli consume TOPIC -o json shows them, and in their headers why they failed"
+              summary: "2 event(s) were dead-lettered to billing.dead-letter in the last 30 minutes"
+              action: "broker-cli consume TOPIC -o json prints them; their headers contain the error"
       - {eval_time: 80m, alertname: HighwaterDeadLetters, exp_alerts: []}
 
-  - name: a node restarts again and again; an upgrade is fine, and other programs are not ours
+  - name: a node restarts repeatedly; upgrades and other programs do not fire
     interval: 1m
     input_series:
       - {series: 'process_start_time_seconds{job="highwater",instance="n1"}', values: '0+100x40'}
@@ -288,8 +289,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "n1 was started 4 times within half an hour"
-              action: "the last line of its log before each start says why it ended"
+              summary: "n1 restarted 4 times in the last 30 minutes"
+              action: "the last log line before each start shows why the node exited"
 
   - name: one more failure stops writing; a restart is fine, and so are partitions that never had a replica to spare
     interval: 1m
@@ -309,8 +310,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
-              summary: "one more failure stops writing to 1 partition(s) of highwater"
-              action: "broker-cli cluster health names the replicas that are missing"
+              summary: "one more failure would stop writes to 1 partition(s) of highwater"
+              action: "broker-cli cluster health lists the missing replicas"
 
   - name: a disk is full
     interval: 1m
@@ -324,7 +325,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: critical}
             exp_annotations:
-              summary: "the disk of n1 is full: nothing can be published to it"
+              summary: "the disk of n1 is full, so the node accepts no new records"
               action: "docs/operations.md, 'A disk is full'"
 
   - name: a disk is full within a day; one that is half empty or fills slowly is fine
@@ -343,5 +344,5 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
-              summary: "the disk of n1 is full within a day"
-              action: "docs/operations.md, 'A disk is full', while there is time"
+              summary: "the disk of n1 is predicted to fill within a day"
+              action: "free space before it fills; see docs/operations.md, 'A disk is full'"

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: highwater
-description: An event broker whose nodes replicate every event; serves gRPC and the protocol of Kafka
+description: A replicated event broker that serves gRPC and the Kafka protocol
 type: application
 version: 0.1.0
 appVersion: 0.1.0

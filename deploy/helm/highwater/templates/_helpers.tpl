@@ -1,4 +1,4 @@
-{{/* The name of everything: the release's, shortened so that names of pods fit a label. */}}
+{{/* The base name of all resources: the release name, truncated so that pod names fit in a label. */}}
 {{- define "highwater.name" -}}
 {{- $name := .Release.Name -}}
 {{- if not (contains .Chart.Name $name) }}{{ $name = printf "%s-%s" $name .Chart.Name }}{{ end -}}
@@ -16,12 +16,12 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
-{{/* What comes behind a pod's name in its address. */}}
+{{/* The DNS suffix of a pod's address. */}}
 {{- define "highwater.domain" -}}
 {{ include "highwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* The founders' addresses: the same list for every pod, however many there are by now. */}}
+{{/* The seed addresses: the same list for every pod, whatever the current replica count. */}}
 {{- define "highwater.seeds" -}}
 {{- $seeds := list -}}
 {{- range until (int .Values.founders) }}{{ $seeds = append $seeds (printf "%s-%d.%s:7421" (include "highwater.name" $) . (include "highwater.domain" $)) }}{{ end -}}

@@ -1,4 +1,4 @@
-# Two nodes at once may hold the majority of some partition, however many there are.
+# Whatever the cluster size, any two nodes may be the majority of some partition.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

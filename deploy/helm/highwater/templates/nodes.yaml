@@ -10,11 +10,11 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
-  # No node is ready before a majority runs: waiting for the first would be for ever.
+  # No node is ready until a majority is running, so starting pods in order would deadlock.
   podManagementPolicy: Parallel
-  # A pod is ready once its replicas are in sync. This adds time for one that fails soon after.
+  # A pod is ready once its replicas are in sync. The delay catches a pod that fails soon afterwards.
   minReadySeconds: 30
-  # Data is never a chart's to delete.
+  # The chart never deletes data.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "highwater.selector" . | nindent 6 }}
@@ -25,10 +25,10 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      # Leaderships move and appends finish first.
+      # Allows time to transfer leadership and finish pending appends.
       terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
-      # Kubernetes' variables for a service of this name begin as the broker's own do.
+      # Service link variables would start with HIGHWATER_, like the broker's settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -122,7 +122,7 @@ spec:
             - {name: kafka-external, containerPort: 9093}
             {{- end }}
             {{- end }}
-          # A node that reads its data after a failure is alive, and gets half an hour before that is doubted.
+          # Recovery after a crash can be slow, so allow 30 minutes before the liveness probe applies.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10

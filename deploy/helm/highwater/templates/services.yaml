@@ -1,4 +1,4 @@
-# Names for the pods. A cluster is founded, and found again, before any of them is ready.
+# DNS names for the pods. Nodes must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
 ---
-# Where clients begin: any node that serves.
+# The bootstrap address for clients: any ready node.
 apiVersion: v1
 kind: Service
 metadata:

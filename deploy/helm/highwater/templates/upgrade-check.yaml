@@ -5,7 +5,7 @@
 {{- $tls := $check.tlsSecret | default .Values.tls.secret }}
 {{- $encrypted := and $tls (not $check.plaintext) }}
 # A rolling update deletes the last pod whether or not the others are up, and disruption budgets
-# only bind evictions. This job fails the upgrade before anything changes unless all nodes are in sync.
+# only apply to evictions. This job fails the upgrade before anything changes unless all nodes are in sync.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,7 +13,7 @@ metadata:
   labels: {{- include "highwater.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-upgrade
-    # A failed job stays, for its log.
+    # Keep a failed job so that its log can be read.
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0

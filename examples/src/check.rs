@@ -1,19 +1,19 @@
-//! The checker: judges a history, whoever wrote it.
+//! Checks a history for lost, duplicated, reordered and altered events.
 //!
-//! Owns: what lost, duplicated, out of order and altered mean. Never: talks to a broker.
-//!
-//! The rules, for one producer that publishes its events in the order of their sequence numbers, and for every reader:
-//! each acknowledged event is read exactly once, at the partition and offset that were acknowledged, with the bytes that
-//! were published; an event that was not acknowledged is read at most once; within a partition events are read in the
-//! order in which they were published, and the events of a key are all in one partition; what two readers saw at the same
-//! place is the same.
+//! It assumes one producer that publishes in sequence order. For every reader:
+//! - Each acknowledged event is read exactly once, at the acknowledged partition and offset, with
+//!   the published bytes.
+//! - An unacknowledged event is read at most once.
+//! - Within a partition, events are read in publication order. All events of a key are in one
+//!   partition.
+//! - Any two readers see the same event at the same partition and offset.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::{self, Display, Write};
 
 use crate::history::Happening;
 
-/// Problems that are described; more are only counted.
+/// The maximum number of problems to describe; further ones are only counted.
 const DESCRIBED_MAX: usize = 20;
 
 /// What the checker found.
@@ -23,19 +23,20 @@ pub struct Verdict {
     pub published: u64,
     /// Events acknowledged.
     pub acknowledged: u64,
-    /// Acknowledgements that said the event had been written by an earlier try.
+    /// Acknowledgements reporting that an earlier attempt had written the event.
     pub deduplicated: u64,
-    /// Events that the producer gave up on, or that were never answered.
+    /// Events that failed or were never acknowledged.
     pub unacknowledged: u64,
-    /// Longest time between two acknowledgements of a partition, in milliseconds: how long the loss of a leader was felt.
+    /// Longest gap between two acknowledgements of a partition, in milliseconds. This shows the
+    /// impact of a leader failure.
     pub pause_ms_longest: u64,
     /// Longest time from publication to acknowledgement, in milliseconds.
     pub acknowledgement_ms_slowest: u64,
     /// From the first publication to the last acknowledgement, in milliseconds.
     pub duration_ms: u64,
-    /// By name, in the order of the alphabet.
+    /// Results by reader name.
     pub readers: BTreeMap<String, Reading>,
-    /// The first problems, in words.
+    /// Descriptions of the first problems.
     pub problems: Vec<String>,
 }
 
@@ -48,15 +49,17 @@ pub struct Reading {
     pub lost: u64,
     /// Events seen again.
     pub duplicated: u64,
-    /// Events seen after a later one of their partition, or in another partition than earlier ones of their key.
+    /// Events read after a later event of their partition, or in a different partition from earlier
+    /// events with their key.
     pub out_of_order: u64,
-    /// Events seen elsewhere than acknowledged, with other bytes than published, never published, or not as another reader
-    /// saw them.
+    /// Events that were never published, or that differ from what was published, acknowledged or
+    /// seen by another reader.
     pub altered: u64,
 }
 
 impl Verdict {
-    /// Whether everything that was published was acknowledged, and read by everyone exactly once and in order.
+    /// Returns whether every event was acknowledged, and read by every reader exactly once and in
+    /// order.
     pub fn is_clean(&self) -> bool {
         let clean = |reading: &Reading| {
             [reading.lost, reading.duplicated, reading.out_of_order, reading.altered] == [0; 4]
@@ -67,7 +70,7 @@ impl Verdict {
             && self.readers.values().all(clean)
     }
 
-    /// Acknowledged events a second.
+    /// Returns acknowledged events per second.
     pub fn throughput(&self) -> f64 {
         self.acknowledged as f64 * 1000.0 / self.duration_ms.max(1) as f64
     }
@@ -82,7 +85,7 @@ struct Publication {
     place: Option<(u32, i64)>,
 }
 
-/// One reader's state while its lines are judged.
+/// The state of one reader while its reads are checked.
 #[derive(Debug, Default)]
 struct Reader {
     found: Reading,
@@ -92,15 +95,16 @@ struct Reader {
     partition_of_key: HashMap<String, u32>,
 }
 
-/// Judges a history.
+/// Checks a history.
 #[derive(Debug, Default)]
 pub struct Checker {
     verdict: Verdict,
     events: HashMap<u64, Publication>,
     readers: BTreeMap<String, Reader>,
-    /// What the first reader saw at a place.
+    /// The sequence number and hash first read at each partition and offset.
     places: HashMap<(u32, i64), (u64, u32)>,
-    /// Reads, judged at the end: an event may be read before its acknowledgement is noted.
+    /// Reads are checked at the end, because an event may be read before its acknowledgement is
+    /// recorded.
     reads: Vec<Happening>,
     first_ms: Option<u64>,
     last_ack_ms: Option<u64>,
@@ -108,7 +112,7 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Takes in one line. Lines of one reader come in the order in which it read.
+    /// Adds one history entry. Each reader's entries must be added in read order.
     pub fn add(&mut self, happening: Happening) {
         match happening {
             Happening::Published { sequence, key, hash, at_ms } => {
@@ -145,7 +149,7 @@ impl Checker {
         }
     }
 
-    /// The verdict over all lines taken in.
+    /// Returns the verdict on all entries added.
     pub fn finish(mut self) -> Verdict {
         for happening in std::mem::take(&mut self.reads) {
             if let Happening::Read { reader, partition, offset, sequence, key, hash, .. } =

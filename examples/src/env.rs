@@ -1,17 +1,15 @@
-//! The seam to the outside: the clock and tasks.
-//!
-//! Owns: the only places in the examples that read a clock or start a task. Never: what they are used for.
+//! The examples' only access to the clock and to task spawning.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::future::Future;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Time since a start of one's own choosing.
+/// Measures elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub struct Stopwatch(Instant);
 
 impl Stopwatch {
-    /// Begins at zero.
+    /// Starts measuring.
     pub fn start() -> Self {
         Self(Instant::now())
     }
@@ -21,7 +19,7 @@ impl Stopwatch {
         self.0.elapsed()
     }
 
-    /// The same in whole milliseconds.
+    /// Time since the start, in whole milliseconds.
     pub fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
     }

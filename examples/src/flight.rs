@@ -1,6 +1,4 @@
-//! One departure, as the flights file has it and as its event says it.
-//!
-//! Owns: reading the file, the event's JSON, its key. Never: knows of brokers.
+//! Reads departures from the flights file and converts them to and from JSON events.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -10,8 +8,8 @@ use anyhow::Context;
 use flate2::read::GzDecoder;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A row of the file. Minutes and local times (`517` is 5:17) are absent where the file says NA: a cancelled flight never
-/// departed.
+/// A row of the file. Durations in minutes and local times (`517` is 5:17) are `None` where the
+/// file has NA, as for a cancelled flight.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names are the data set's own columns")]
 pub struct Row {
@@ -41,10 +39,10 @@ pub struct Row {
     pub time_hour: String,
 }
 
-/// What is published: a row and its place in the file, from 0.
+/// The published event: a row and its index in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
-    /// The row's place in the file, from 0.
+    /// The zero-based row index.
     pub sequence: u64,
     /// The row.
     #[serde(flatten)]
@@ -52,23 +50,23 @@ pub struct Departure {
 }
 
 impl Departure {
-    /// The key that keeps the flights of one aircraft in order: its tail number, `NA` where it is not known.
+    /// Returns the tail number (`NA` if unknown), which keeps the flights of one aircraft in order.
     pub fn key(&self) -> &str {
         &self.row.tailnum
     }
 
-    /// The event's value.
+    /// Serializes the event's value.
     pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         serde_json::to_vec(self)
     }
 
-    /// Reads an event's value.
+    /// Parses an event's value.
     pub fn from_json(value: &[u8]) -> serde_json::Result<Self> {
         serde_json::from_slice(value)
     }
 }
 
-/// A number, or nothing where the text is NA or the value null.
+/// Deserializes a number, mapping NA and null to `None`.
 fn number_or_na<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i32>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

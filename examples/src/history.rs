@@ -1,6 +1,6 @@
-//! What happened in a run, one JSON object a line: what was published, acknowledged, refused, read.
+//! The history of a run in JSON Lines: each publish, acknowledgement, failure and read.
 //!
-//! Owns: the format of the file. Never: judges it (`check` does), so that every harness can write one.
+//! The format is independent of the checker, so any test harness can write it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, BufWriter, Write};
@@ -10,8 +10,8 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-/// One thing that happened. Times are milliseconds since the run began; `sequence` identifies an event; `hash` is the CRC-32
-/// of its value.
+/// One history entry. Times are milliseconds since the start of the run, `sequence` identifies an
+/// event, and `hash` is the CRC-32 of its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case", deny_unknown_fields)]
 #[expect(missing_docs, reason = "the fields' names are explained above and in the glossary")]
@@ -41,14 +41,14 @@ pub fn hash(value: &[u8]) -> u32 {
     crc.sum()
 }
 
-/// A history being written; shared by the tasks of a run.
+/// Writes a history file. Shared by the tasks of a run.
 #[derive(Debug)]
 pub struct Recorder {
     file: Mutex<BufWriter<File>>,
 }
 
 impl Recorder {
-    /// Begins a new file, or continues one.
+    /// Opens the file, truncating it if `fresh` is set and appending otherwise.
     pub fn open(path: &Path, fresh: bool) -> anyhow::Result<Self> {
         let mut options = OpenOptions::new();
         options.create(true);
@@ -70,7 +70,7 @@ impl Recorder {
         Ok(file.write_all(&line)?)
     }
 
-    /// Hands everything to the operating system.
+    /// Flushes buffered entries to the operating system.
     pub fn flush(&self) -> anyhow::Result<()> {
         Ok(self.file.lock().unwrap_or_else(PoisonError::into_inner).flush()?)
     }

@@ -1,6 +1,7 @@
-//! Real events for the examples and the end-to-end check: flights, the history of a run, and the one checker that judges it.
+//! Code shared by the examples and the end-to-end check: flight data, run histories and their
+//! checker.
 //!
-//! Owns: what the example services share. Never: anything a service should import; that is `highwater-client`.
+//! Applications should depend on `highwater-client`, not on this crate.
 
 pub mod check;
 pub mod env;

@@ -1,21 +1,21 @@
-//! The contract: every event that one service tells another.
+//! The events that the services exchange: their names, versions and fields.
 //!
-//! Owns: names, versions and fields. A field may be added with a default; anything else is a new version. Never: what services do.
+//! A field may be added if it has a default. Any other change needs a new version.
 
 use highwater_client::event::Event;
 use serde::{Deserialize, Serialize};
 
-/// A customer has ordered. Topic `orders`.
+/// A customer placed an order. Topic `orders`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "order.placed", key = "order_id")]
 pub struct OrderPlaced {
     /// The order.
     pub order_id: String,
-    /// What is bought.
+    /// The item ordered.
     pub item: String,
-    /// How many.
+    /// The number of units.
     pub quantity: u32,
-    /// What all of it costs.
+    /// The total price.
     pub amount_cents: u64,
 }
 
@@ -27,24 +27,24 @@ pub struct OrderConfirmed {
     pub order_id: String,
 }
 
-/// The order came to nothing: whoever did something for it undoes that. Topic `orders`.
+/// The order was cancelled, so each service undoes its part. Topic `orders`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "order.cancelled", key = "order_id")]
 pub struct OrderCancelled {
     /// The order.
     pub order_id: String,
-    /// Why.
+    /// The reason for the cancellation.
     pub why: String,
 }
 
-/// What became of a payment.
+/// The state of a payment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Paid {
     /// The customer was charged.
     Charged,
-    /// The customer's bank said no.
+    /// The customer's bank declined the charge.
     Declined,
-    /// The customer was charged and has the money back.
+    /// The charge was refunded.
     Refunded,
 }
 
@@ -54,18 +54,18 @@ pub enum Paid {
 pub struct PaymentChanged {
     /// The order.
     pub order_id: String,
-    /// To what.
+    /// The new state.
     pub to: Paid,
 }
 
-/// What became of an order's stock.
+/// The state of an order's stock reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stocked {
-    /// It is set aside.
+    /// The stock is reserved.
     Reserved,
-    /// There is not enough.
+    /// There is not enough stock.
     Rejected,
-    /// It was set aside and is back.
+    /// The reserved stock was released.
     Released,
 }
 
@@ -75,6 +75,6 @@ pub enum Stocked {
 pub struct StockChanged {
     /// The order.
     pub order_id: String,
-    /// To what.
+    /// The new state.
     pub to: Stocked,
 }

@@ -1,6 +1,4 @@
-//! The inventory service: sets stock aside for orders, and takes back what was set aside for those that are cancelled.
-//!
-//! Owns: how much there is. Never: prices or payments.
+//! The inventory service: reserves stock for orders and releases it when they are cancelled.
 
 use anyhow::Result;
 use highwater_client::worker::{Context, EventId, Worker, WorkerError};
@@ -12,29 +10,29 @@ use crate::events::{OrderCancelled, OrderPlaced, StockChanged, Stocked};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
-/// How many pieces of an item are free.
+/// Available units, by item.
 pub const STOCK: Rows = TableDefinition::new("stock");
-/// What was set aside for an order.
+/// Reservations, by order ID.
 pub const RESERVATIONS: Rows = TableDefinition::new("reservations");
 
 /// A row of [`RESERVATIONS`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Reservation {
-    /// Of what.
+    /// The item reserved.
     pub item: String,
-    /// How many.
+    /// The number of units.
     pub quantity: u32,
-    /// What became of it.
+    /// The state of the reservation.
     pub state: Stocked,
 }
 
-/// What handlers share.
+/// State shared by the handlers.
 pub struct Inventory {
     store: Store,
     events: Producer,
 }
 
-/// How many pieces of each item a new store begins with.
+/// The initial stock of each item.
 pub const PIECES: u32 = 700;
 
 /// Starts the service.
@@ -60,7 +58,7 @@ async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> 
         }
         store.get::<Reservation>(RESERVATIONS, &order.order_id)
     });
-    // It may have been released since; what is published is what was decided here.
+    // On redelivery the stock may have been released since. Publish the original decision.
     let to = match decide.await?.map(|reservation| reservation.state) {
         Some(Stocked::Rejected) => Stocked::Rejected,
         _ => Stocked::Reserved,

@@ -1,29 +1,33 @@
-//! A shop as four services: orders, payments, inventory, notifications. Each has its own process and its own store; they know one another
-//! by events only.
+//! An example shop with four services: orders, payments, inventory and notifications.
 //!
-//! Owns: the contract ([`events`]), the services, and the proof that they agree ([`verify`]). Never: a shared store.
+//! Each service has its own process and store, and they communicate only through [`events`].
+//! [`verify`] checks that their stores agree.
 //!
 //! # The saga
 //!
 //! ```text
-//! customer ─▶ orders ──order.placed──▶ payments ──payment.succeeded / declined──▶ orders
-//!                           └────────▶ inventory ──stock.reserved / rejected────▶ orders
+//! customer ─▶ orders ──order.placed──▶ payments ──payment.changed──▶ orders
+//!                           └────────▶ inventory ──stock.changed───▶ orders
 //! orders ──order.confirmed (both succeeded) / order.cancelled (one did not)──▶ notifications
-//!                                           order.cancelled ──▶ payments: refund what was paid
-//!                                                           └─▶ inventory: release what was reserved
+//!                                           order.cancelled ──▶ payments: refund the charge
+//!                                                           └─▶ inventory: release the stock
 //! ```
 //!
-//! # How nothing happens twice and nothing is forgotten
+//! # Avoiding duplicate and lost work
 //!
-//! A service decides within one transaction of its store: the event's id goes into the inbox, the new state beside it. Then it publishes what
-//! it decided, and only then is the event done. A crash in between brings the event again; the inbox says that it is decided, and the
-//! service publishes the same decision with the same id. The order service, where orders come from outside and no event would come again,
-//! has an outbox: the order and the event that tells of it are one transaction, and a task publishes what is in the outbox, as often as it
-//! takes.
+//! A service handles an event in one store transaction, which adds the event's ID to an inbox and
+//! writes the new state. It then publishes its decision, and only then is the event acknowledged.
+//! After a crash in between, the event is redelivered; the service finds it in the inbox and
+//! publishes the same decision with the same ID.
+//!
+//! Orders arrive over HTTP and are not redelivered, so the order service uses an outbox. It stores
+//! the order and its event in one transaction, and a task publishes the outbox, retrying until it
+//! succeeds.
 //!
 //! # Running it
 //!
-//! `docker compose --profile shop up` in the repository's root, or `scripts/shop`, which breaks everything meanwhile.
+//! Run `docker compose --profile shop up` in the repository root, or `scripts/shop`, which also
+//! injects failures.
 
 pub mod events;
 pub mod inventory;
@@ -34,5 +38,5 @@ pub mod run;
 pub mod store;
 pub mod verify;
 
-/// Topics: one for each service that publishes. The key is the order everywhere.
+/// One topic for each service that publishes. Every record is keyed by order ID.
 pub const TOPICS: [&str; 3] = ["orders", "payments", "stock"];

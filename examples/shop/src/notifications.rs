@@ -1,6 +1,4 @@
-//! The notification service: tells customers what became of their orders, once.
-//!
-//! Owns: what was sent. Never: publishes.
+//! The notification service: notifies each customer once of the outcome of an order.
 
 use anyhow::Result;
 use highwater_client::Client;
@@ -10,7 +8,7 @@ use redb::TableDefinition;
 use crate::events::{OrderCancelled, OrderConfirmed};
 use crate::store::{Rows, Store};
 
-/// Every message that was sent, in order: the order it is about.
+/// The order ID of every notification sent, by sequence number.
 pub const SENT: Rows = TableDefinition::new("sent");
 
 /// Starts the service.
@@ -26,7 +24,8 @@ async fn cancelled(event: OrderCancelled, context: Context<Store>) -> Result<()>
     send(event.order_id, &context).await
 }
 
-/// Writing it down stands for sending it. A real one hands the event's id to the mail service, which knows it when it comes again.
+/// Simulates sending a notification by recording it. A real service would pass the event ID to its
+/// mail provider as an idempotency key.
 async fn send(order_id: String, context: &Context<Store>) -> Result<()> {
     let event = EventId::of(&context.event);
     let send = context.state.change(move |store| {

@@ -1,6 +1,6 @@
-//! The order service: takes orders over HTTP, and sees each of them through.
+//! The order service: accepts orders over HTTP and coordinates the saga for each.
 //!
-//! Owns: orders, the saga's decisions, the outbox. Never: money or stock; it asks by event and hears by event.
+//! It publishes through an outbox, and learns about payments and stock only from events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,22 +24,22 @@ use crate::store::{Rows, Store, Transaction};
 
 /// Orders by id.
 pub const ORDERS: Rows = TableDefinition::new("orders");
-/// What is to be published, by number.
+/// Events waiting to be published, by sequence number.
 const OUTBOX: Rows = TableDefinition::new("outbox");
-/// The outbox' next number.
+/// The next sequence number of the outbox.
 const NUMBERS: Rows = TableDefinition::new("numbers");
 
-/// How long the outbox waits after a failure.
+/// The delay before retrying after the outbox fails to publish.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How far an order has come.
+/// The status of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// Payment or stock have not answered.
+    /// The payment or stock result is pending.
     Open,
-    /// Both said yes.
+    /// The payment and the reservation both succeeded.
     Confirmed,
-    /// One of them said no.
+    /// The payment or the reservation failed.
     Cancelled,
 }
 
@@ -48,15 +48,15 @@ pub enum Status {
 pub struct Order {
     /// What was ordered.
     pub placed: OrderPlaced,
-    /// What payment said first.
+    /// The first result from the payment service.
     pub paid: Option<Paid>,
-    /// What inventory said first.
+    /// The first result from the inventory service.
     pub stocked: Option<Stocked>,
-    /// What follows from that.
+    /// The status derived from the two results.
     pub status: Status,
 }
 
-/// How many orders there are of each status.
+/// Order counts by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// Not decided.
@@ -67,7 +67,7 @@ pub struct Summary {
     pub cancelled: usize,
 }
 
-/// An event that waits to be published.
+/// An event in the outbox.
 #[derive(Serialize, Deserialize)]
 enum Waiting {
     Placed(OrderPlaced),
@@ -75,29 +75,29 @@ enum Waiting {
     Cancelled(OrderCancelled),
 }
 
-/// The service: what its HTTP side and its handlers share.
+/// The order service: state shared by its HTTP routes and event handlers.
 #[derive(Clone)]
 pub struct Orders {
     store: Store,
     events: Producer,
-    /// Something is in the outbox.
+    /// Notified when an event is added to the outbox.
     waiting: Arc<Notify>,
 }
 
 impl Orders {
-    /// The service on its store.
+    /// Creates the service with the given store.
     pub fn new(client: &Client, store: Store) -> Self {
         let events = client.producer("orders").build();
         Self { store, events, waiting: Arc::new(Notify::new()) }
     }
 
-    /// Starts to listen to payments and inventory.
+    /// Starts consuming payment and stock events.
     pub async fn start(&self, client: &Client) -> Result<Worker, WorkerError> {
         let builder = client.worker("orders", self.clone()).topic("payments").topic("stock");
         builder.on(payment_changed).on(stock_changed).start().await
     }
 
-    /// Takes an order; the same order again changes nothing.
+    /// Places an order. Placing the same order again has no effect.
     pub async fn place(&self, placed: OrderPlaced) -> Result<()> {
         let place = self.store.change(move |store| {
             if store.get::<Order>(ORDERS, &placed.order_id)?.is_some() {
@@ -112,7 +112,7 @@ impl Orders {
         Ok(())
     }
 
-    /// How many orders there are of each status.
+    /// Counts the orders by status.
     pub fn summary(&self) -> Result<Summary> {
         let mut summary = Summary::default();
         for (_, order) in self.store.rows::<Order>(ORDERS)? {
@@ -125,7 +125,7 @@ impl Orders {
         Ok(summary)
     }
 
-    /// Publishes what is in the outbox, in order, for ever.
+    /// Publishes the events in the outbox, in order. Never returns.
     pub async fn publish_outbox(self) {
         loop {
             match self.publish_waiting().await {
@@ -153,14 +153,14 @@ impl Orders {
             ticket.await?;
             published.push(number);
         }
-        // A crash before this publishes them once more, with the same ids.
+        // After a crash at this point, the events are published again with the same IDs.
         let remove = self.store.change(move |store| {
             published.iter().try_for_each(|number| store.remove(OUTBOX, number))
         });
         remove.await
     }
 
-    /// What customers see.
+    /// Returns the HTTP API for customers.
     pub fn routes(self) -> Router {
         Router::new()
             .route("/orders", post(place))
@@ -170,7 +170,8 @@ impl Orders {
     }
 }
 
-/// There is one event of a type for an order: together they are its id.
+/// Builds the record for an event. An order has at most one event of each type, so the order ID and
+/// the type form the event ID.
 fn record<E: Event>(event: &E, order_id: &str) -> Result<Record> {
     let id = format!("{order_id}-{}", E::NAME);
     Ok(Record::of(event, &Attributes::new(id, "/shop/orders"))?)
@@ -184,7 +185,7 @@ fn enqueue(store: &Transaction, waiting: &Waiting) -> Result<()> {
 
 async fn payment_changed(event: PaymentChanged, context: Context<Orders>) -> Result<()> {
     let heard = move |order: &mut Order| {
-        // A refund follows from our own decision.
+        // Keep the first result: a later refund only follows from this service's cancellation.
         order.paid.get_or_insert(event.to);
     };
     hear(event.order_id, &context, heard).await
@@ -197,7 +198,8 @@ async fn stock_changed(event: StockChanged, context: Context<Orders>) -> Result<
     hear(event.order_id, &context, heard).await
 }
 
-/// Takes in an answer and decides, if it can be decided now.
+/// Records a payment or stock result, and confirms or cancels the order if its outcome is now
+/// known.
 async fn hear(
     order_id: String,
     context: &Context<Orders>,

@@ -1,6 +1,4 @@
-//! The payment service: charges for orders, and gives back what was charged for those that are cancelled.
-//!
-//! Owns: charges. Never: knows why an order was cancelled.
+//! The payment service: charges for orders and refunds those that are cancelled.
 
 use anyhow::Result;
 use highwater_client::worker::{Context, EventId, Worker, WorkerError};
@@ -11,12 +9,12 @@ use crate::events::{OrderCancelled, OrderPlaced, Paid, PaymentChanged};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
-/// What an order's payment has come to.
+/// Payment states, by order ID.
 pub const PAYMENTS: Rows = TableDefinition::new("payments");
-/// Every charge ever made, in the order in which they were: what a card company's statement would say.
+/// Every charge made, in order, like a card statement.
 pub const CHARGES: Rows = TableDefinition::new("charges");
 
-/// What handlers share.
+/// State shared by the handlers.
 pub struct Payments {
     store: Store,
     events: Producer,
@@ -39,7 +37,8 @@ async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
             }
             store.put(PAYMENTS, &order.order_id, &to)?;
         }
-        // Decided now or before: a refund may have followed, and what is published is what was decided here.
+        // On redelivery the charge may have been refunded since. The original decision is still the
+        // one to publish.
         store.get::<Paid>(PAYMENTS, &order.order_id)
     });
     let to = match decide.await? {
@@ -49,7 +48,7 @@ async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
     publish(&context.state, &order_id, to).await
 }
 
-/// Some banks say no.
+/// Simulates a bank that declines some charges.
 fn is_declined(order: &OrderPlaced) -> bool {
     order.amount_cents % 10 == 7
 }

@@ -1,6 +1,4 @@
-//! What every service's process does: read its arguments, connect, work until told to end.
-//!
-//! Owns: the command line, topics, the end of a process. Never: what a service does.
+//! Process setup shared by the services: arguments, connection, topic creation and shutdown.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,25 +12,25 @@ use highwater_client::{Client, ClientBuilder, NewTopic, Producer, Record};
 use crate::TOPICS;
 use crate::store::Store;
 
-/// How long handlers may take to finish when the process is asked to end.
+/// How long running handlers may take to finish at shutdown.
 const DRAIN: Duration = Duration::from_secs(10);
 
-/// What every service is told.
+/// Runs one service of the example shop.
 #[derive(Debug, Parser)]
 pub struct Arguments {
-    /// Where brokers are.
+    /// Broker addresses, comma separated.
     #[arg(long, env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     servers: String,
-    /// The folder for the service's store.
+    /// The directory for the service's store.
     #[arg(long, env = "SHOP_DATA", default_value = "./data/shop")]
     pub data: PathBuf,
-    /// Where customers order; only the order service listens.
+    /// The HTTP listen address. Only the order service uses it.
     #[arg(long, env = "SHOP_LISTEN", default_value = "127.0.0.1:8080")]
     pub listen: String,
 }
 
 impl Arguments {
-    /// The service's own store, and a connection that goes by its name.
+    /// Opens the service's store, connects with `name` as the client ID, and creates the topics.
     pub async fn open(&self, name: &str) -> Result<(Client, Store)> {
         tracing_subscriber::fmt().with_writer(std::io::stderr).init();
         std::fs::create_dir_all(&self.data)?;
@@ -44,7 +42,7 @@ impl Arguments {
     }
 }
 
-/// Creates the topics that are not there: services start in any order.
+/// Creates any missing topics, so that the services can start in any order.
 pub async fn ensure_topics(client: &Client) -> Result<()> {
     for topic in TOPICS {
         match client.admin().create_topic(NewTopic::new(topic).partitions(3)).await {
@@ -57,7 +55,7 @@ pub async fn ensure_topics(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Works until the process is asked to end.
+/// Runs the worker until SIGTERM or Ctrl-C.
 pub async fn until_stopped(worker: Worker) -> Result<()> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     let signal = async {
@@ -69,7 +67,8 @@ pub async fn until_stopped(worker: Worker) -> Result<()> {
     Ok(worker.run_until(signal, DRAIN).await?)
 }
 
-/// Publishes a decision. However often, it has the same id: there is one of its kind for an order.
+/// Publishes a decision and waits for the acknowledgement. Pass the same `id` on every retry, so
+/// that consumers can deduplicate.
 pub async fn publish_decision<E: Event>(
     producer: &Producer,
     source: &str,

@@ -1,6 +1,5 @@
-//! What a service remembers: one file of its own.
-//!
-//! Owns: transactions, rows as JSON, and the inbox that goes with every decision. Never: what is in the rows.
+//! A service's private store: one file with transactional JSON tables and an inbox of handled
+//! events.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,10 +10,10 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTran
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A table of JSON by name.
+/// A table of JSON rows with string keys.
 pub type Rows = TableDefinition<'static, &'static str, &'static [u8]>;
 
-/// Events that were decided, by source and id.
+/// Events already handled, by source and ID.
 const INBOX: TableDefinition<'_, &str, ()> = TableDefinition::new("inbox");
 
 /// A service's store. Cheap to clone.
@@ -24,7 +23,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store at this path; makes an empty one if there is none.
+    /// Opens the store at `path`, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self> {
         let opened = Database::create(path);
         let database =
@@ -32,13 +31,13 @@ impl Store {
         Ok(Self { database: Arc::new(database) })
     }
 
-    /// Changes it, all or nothing; returns when that is on disk.
+    /// Runs `change` in a transaction and returns once the commit is durable.
     pub async fn change<T: Send + 'static>(
         &self,
         change: impl FnOnce(&Transaction) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let database = Arc::clone(&self.database);
-        // Transactions wait for the disk and for one another.
+        // Transactions block on the disk and on each other.
         let done = tokio::task::spawn_blocking(move || {
             let transaction = Transaction(database.begin_write()?);
             let answer = change(&transaction)?;
@@ -48,7 +47,7 @@ impl Store {
         done.await?
     }
 
-    /// Reads all rows of a table, by name.
+    /// Reads all rows of a table, in key order.
     pub fn rows<T: DeserializeOwned>(&self, table: Rows) -> Result<Vec<(String, T)>> {
         let reading = self.database.begin_read()?;
         let table = match reading.open_table(table) {
@@ -77,7 +76,7 @@ impl Store {
     }
 }
 
-/// A change that is under way.
+/// An open write transaction.
 pub struct Transaction(WriteTransaction);
 
 impl Transaction {
@@ -101,13 +100,14 @@ impl Transaction {
         Ok(())
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub fn count(&self, table: Rows) -> Result<u64> {
         use redb::ReadableTableMetadata;
         Ok(self.0.open_table(table)?.len()?)
     }
 
-    /// Notes that an event is decided. False if it was before: then nothing may be decided again.
+    /// Adds an event to the inbox. Returns false if it was already there, in which case the caller
+    /// must not apply it again.
     pub fn is_new(&self, event: Option<&EventId>) -> Result<bool> {
         let event = event.context("the event has no id: its publisher sends no CloudEvents")?;
         let name = format!("{} {}", event.source, event.id);

@@ -1,6 +1,6 @@
-//! The proof: what four stores say of the same orders must fit together.
+//! Checks that the stores of the four services agree about every order.
 //!
-//! Owns: the rules. Never: changes anything; the services must not run, for their stores are theirs alone.
+//! A store can be open in only one process, so stop the services first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,35 +14,35 @@ use crate::orders::{ORDERS, Order, Status};
 use crate::payments::{CHARGES, PAYMENTS};
 use crate::store::Store;
 
-/// What was found.
+/// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Orders that are paid and reserved.
     pub confirmed: usize,
-    /// Orders that are cancelled, of which nothing is paid or reserved.
+    /// Cancelled orders.
     pub cancelled: usize,
-    /// Those of them that had been charged.
+    /// Cancelled orders that were charged and refunded.
     pub refunded: usize,
-    /// Those of them that had stock set aside.
+    /// Cancelled orders whose stock was reserved and released.
     pub released: usize,
-    /// What is wrong.
+    /// The inconsistencies found.
     pub problems: Vec<String>,
 }
 
-/// What the services' stores hold.
+/// The stores of the four services.
 pub struct Stores {
-    /// The order service's.
+    /// The order service's store.
     pub orders: Store,
-    /// The payment service's.
+    /// The payment service's store.
     pub payments: Store,
-    /// The inventory service's.
+    /// The inventory service's store.
     pub inventory: Store,
-    /// The notification service's.
+    /// The notification service's store.
     pub notifications: Store,
 }
 
 impl Stores {
-    /// Opens what services left in this folder.
+    /// Opens the stores in the directory `data`.
     pub fn open(data: &Path) -> Result<Self> {
         let open = |name: &str| Store::open(&data.join(format!("{name}.redb")));
         Ok(Self {
@@ -53,7 +53,7 @@ impl Stores {
         })
     }
 
-    /// Holds the stores against one another. `expected`: how many orders were placed.
+    /// Cross-checks the stores. `expected` is the number of orders placed.
     pub fn verify(&self, expected: usize) -> Result<Report> {
         let orders = self.orders.rows::<Order>(ORDERS)?;
         let payments: BTreeMap<_, _> = self.payments.rows::<Paid>(PAYMENTS)?.into_iter().collect();
@@ -107,7 +107,7 @@ impl Stores {
         Ok(report)
     }
 
-    /// Whether every service has heard of everything that was decided: before that, it is too early to verify.
+    /// Returns whether all `expected` orders are decided and the stores agree.
     pub fn is_settled(&self, expected: usize) -> Result<bool> {
         let orders = self.orders.rows::<Order>(ORDERS)?;
         let is_decided = |(_, order): &(String, Order)| order.status != Status::Open;

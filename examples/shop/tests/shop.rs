@@ -1,4 +1,4 @@
-//! The shop in one process, over a real broker: the saga to its end, with everything that may happen to events on the way.
+//! Runs the shop's saga in one process against a real broker, with crashes and redeliveries.
 
 use std::time::Duration;
 
@@ -61,10 +61,10 @@ async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way
         let workers = shop.start().await?;
         for number in 0..ORDERS {
             shop.orders.place(placed(number)).await?;
-            // A customer who is not sure orders again.
+            // A customer retries the order.
             shop.orders.place(placed(number)).await?;
             if number == ORDERS / 2 {
-                // Processes die: nothing at hand is finished, nothing is committed.
+                // Simulate a crash: running handlers do not finish, and nothing is committed.
                 drop(workers.into_iter().collect::<Vec<_>>());
                 break;
             }
@@ -79,7 +79,7 @@ async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way
             shop.orders.summary().is_ok_and(|it| it.open == 0 && it.confirmed + it.cancelled == 60)
         })
         .await;
-        // Everything once more: who heard it knows it.
+        // Publish every event again. The inboxes must filter out the duplicates.
         for topic in highwater_shop::TOPICS {
             shop.broker.publish_again(topic).await;
         }
@@ -98,7 +98,7 @@ async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way
     }
     let report = shop.stores.verify(ORDERS as usize)?;
     assert_eq!(report.problems, Vec::<String>::new());
-    // 6 of 60 amounts end in 7; of each item there are 23 reservations to be had.
+    // 6 of the 60 amounts end in 7, and each item has stock for 23 reservations.
     assert!(report.confirmed > 0 && report.cancelled >= 60 - 46, "{report:?}");
     assert_eq!(report.confirmed + report.cancelled, 60);
     assert!(report.refunded > 0, "who was charged for what was out of stock has the money back");

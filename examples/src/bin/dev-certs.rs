@@ -1,6 +1,6 @@
-//! Certificates for trying TLS on a cluster of your own: two authorities, and what they issue for nodes and clients.
+//! Generates development TLS certificates: two CAs, and certificates for nodes and clients.
 //!
-//! Owns: that folder. Never: a certificate for production; the authorities' keys lie beside what they signed.
+//! Not for production: all private keys are written unencrypted to one directory.
 
 use std::fs;
 use std::io::Write;
@@ -16,26 +16,29 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SanType,
 };
 
-/// Makes certificates for trying TLS: for nodes among themselves, for what clients connect to, and one for a client.
+/// Generates development TLS certificates for inter-node traffic, the client listeners and one
+/// client.
 #[derive(Debug, Parser)]
 struct Cli {
-    /// Where to put them; must not exist yet.
+    /// The output directory; must not exist yet.
     folder: PathBuf,
-    /// How many nodes there are; their ids begin at 1.
+    /// The number of nodes; their IDs start at 1.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     nodes: u64,
-    /// A name or IP address that clients connect to, beside localhost, 127.0.0.1 and ::1; may be repeated.
+    /// A host name or IP address that clients connect to, in addition to localhost, 127.0.0.1 and
+    /// ::1; may be repeated.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// How long they are good for.
+    /// The validity period, in days.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
-    /// Let every user of this machine read the keys, as containers that mount the folder run as another one.
+    /// Make the keys world-readable, for containers that mount the directory and run as another
+    /// user.
     #[arg(long)]
     for_containers: bool,
 }
 
-/// Issues certificates into a folder.
+/// A CA that writes the certificates it issues to a directory.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
@@ -44,7 +47,8 @@ struct Authority {
 }
 
 impl Authority {
-    /// One of its own name, whose certificate is there as `NAME.pem`. Its key is kept nowhere: nobody can sign more.
+    /// Creates a CA and writes its certificate to `NAME.pem`. Its key is not saved, so it cannot
+    /// sign anything later.
     fn new(folder: &Path, name: &str, good_for: Duration, key_mode: u32) -> anyhow::Result<Self> {
         let mut params = params(name, good_for)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -54,7 +58,7 @@ impl Authority {
         Ok(Self { issuer, folder: folder.to_owned(), good_for, key_mode })
     }
 
-    /// `NAME.pem` and `NAME.key`.
+    /// Issues a certificate and writes `NAME.pem` and `NAME.key`.
     fn issue(
         &self,
         name: &str,

@@ -1,7 +1,7 @@
-//! A service that subscribes: keeps the mean departure delay of each carrier, and prints it as it changes.
+//! An example consumer that prints the running mean departure delay of each carrier.
 //!
-//! Owns: how a consumer is used well: one stream, errors told apart by whether reading goes on. Never: remembers where it
-//! was; it reads from the start each time (groups will remember).
+//! It reads one stream, and continues after retriable errors. It uses no consumer group, so every
+//! run starts at the earliest offset.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ struct Cli {
     every: u64,
 }
 
-/// Departures of a carrier.
+/// Departure statistics for one carrier.
 #[derive(Debug, Default)]
 struct Tally {
     departed: u64,
@@ -49,7 +49,7 @@ async fn main() -> anyhow::Result<()> {
             Err(error) => return Err(error.into()),
         };
         let Ok(flight) = Departure::from_json(event.value.as_deref().unwrap_or_default()) else {
-            // An event that this version cannot read must not stop those behind it.
+            // An event that this version cannot parse must not block later ones.
             eprintln!("partition {}, offset {} is no departure", event.partition, event.offset);
             continue;
         };

@@ -1,6 +1,7 @@
-//! A service that publishes: every departure of a flights file, keyed by aircraft.
+//! An example producer that publishes every departure in a flights file, keyed by aircraft.
 //!
-//! Owns: how a producer is used well: admit, keep the tickets bounded, flush. Never: waits for each event by itself.
+//! It sends without waiting for each acknowledgement, relies on backpressure, and flushes at the
+//! end.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,8 +40,8 @@ async fn main() -> anyhow::Result<()> {
     for flight in departures(&cli.file)? {
         let flight = flight?;
         let record = Record::new(flight.to_json()?).with_key(flight.key().to_owned());
-        // Waits while too much is under way: a slow cluster slows the service down instead of filling its memory. The
-        // ticket may be dropped, because `flush` reports the first failure of any event.
+        // `send` waits while too much is in flight, so a slow cluster slows the service instead of
+        // filling its memory. The ticket can be dropped because `flush` reports the first failure.
         let _ticket = producer.send(record).await?;
         published += 1;
         if cli.pause_ms > 0 {

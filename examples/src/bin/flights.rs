@@ -1,8 +1,7 @@
-//! `flights`: publishes flights, reads them back, and judges what happened. `scripts/demo` and `scripts/flights-check`
-//! start the brokers around it.
+//! `flights`: publishes flights, reads them back, and checks the recorded history.
 //!
-//! Owns: one producer, its readers, the history they write. Never: starts brokers; it runs one command midway, which may
-//! kill one.
+//! `scripts/demo` and `scripts/flights-check` start the brokers, and pass a `--midway` command that
+//! may kill one.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -26,16 +25,16 @@ use highwater_examples::history::{self, Happening, Recorder};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
-/// Tickets that may wait for the task that awaits them.
+/// The maximum number of tickets queued for the task that awaits them.
 const TICKETS_MAX: usize = 50_000;
 /// How long an event may take to be acknowledged, leader changes included.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a reader may make no progress before it counts as done.
+/// How long to wait for a reader that makes no progress.
 const READ_PATIENCE: Duration = Duration::from_secs(60);
-/// How often waiting tasks look.
+/// The polling interval of waiting tasks.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Publishes flights, reads them back, judges.
+/// Publishes flights, reads them back, and checks for lost, duplicated or reordered events.
 #[derive(Debug, Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -44,9 +43,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create the topic, publish every row of the file with a reader beside, and judge.
+    /// Create the topic, publish every row of the file while reading concurrently, and check the
+    /// history.
     Run(Run),
-    /// Read the topic from its start once more, add that to the history, and judge.
+    /// Read the topic again from the start, append the reads to the history, and check it.
     Verify {
         #[command(flatten)]
         common: Common,
@@ -54,7 +54,7 @@ enum Command {
         #[arg(long)]
         reader: String,
     },
-    /// Judge a history file.
+    /// Check a history file.
     Check {
         /// The file.
         history: PathBuf,
@@ -87,15 +87,16 @@ struct Run {
     /// Replicas of each partition.
     #[arg(long, default_value_t = 3)]
     replication_factor: u32,
-    /// Events a second; 0 means as fast as it goes.
+    /// Events per second; 0 means unlimited.
     #[arg(long, default_value_t = 0)]
     rate: u64,
-    /// A shell command to run when half of the events are acknowledged; LEADER is the node that leads partition 0.
+    /// A shell command to run when half of the events are acknowledged; LEADER is the node that
+    /// leads partition 0.
     #[arg(long)]
     midway: Option<String>,
 }
 
-/// What the tasks of a run share.
+/// State shared by the tasks of a run.
 #[derive(Debug)]
 struct Shared {
     recorder: Recorder,
@@ -103,7 +104,7 @@ struct Shared {
     published: AtomicU64,
     acknowledged: AtomicU64,
     read: AtomicU64,
-    /// The first offset behind the last acknowledged event, by partition.
+    /// The offset after the last acknowledged event, by partition.
     ends: Mutex<BTreeMap<u32, i64>>,
     /// The reader's next offset, by partition.
     positions: Mutex<BTreeMap<u32, i64>>,
@@ -226,7 +227,7 @@ async fn publish_and_read(options: &Run) -> anyhow::Result<()> {
     read
 }
 
-/// Ends a reader that has nothing left to read.
+/// Stops a reader that has nothing left to read.
 async fn stop(reader: tokio::task::JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
     reader.abort();
     match reader.await {
@@ -235,7 +236,7 @@ async fn stop(reader: tokio::task::JoinHandle<anyhow::Result<()>>) -> anyhow::Re
     }
 }
 
-/// Publishes every row in order, and returns when each is acknowledged or refused.
+/// Publishes every row in order, and returns once each is acknowledged or has failed.
 async fn publish(
     client: &Client,
     options: &Run,
@@ -261,7 +262,7 @@ async fn publish(
     for flight in departures(&options.file)? {
         let flight = flight?;
         if options.rate > 0 {
-            // Open loop: an event's time to leave does not depend on how the earlier ones fared.
+            // Open loop: an event's send time does not depend on the latency of earlier ones.
             let due = begin + Duration::from_secs(flight.sequence) / u32::try_from(options.rate)?;
             let early = due.saturating_sub(shared.clock.elapsed());
             if !early.is_zero() {
@@ -289,12 +290,12 @@ async fn publish(
         bail!("fewer than half of the events were acknowledged");
     }
     midway.await??;
-    // Refused events are in the history; the checker has the last word about them.
+    // Failed events are in the history, and the checker reports them.
     let _refused = producer.close().await;
     Ok(())
 }
 
-/// Awaits tickets in whatever order they resolve and notes the outcomes.
+/// Awaits tickets in completion order and records the outcomes.
 async fn acknowledge(
     mut tickets: mpsc::Receiver<(u64, Ticket)>,
     shared: Arc<Shared>,
@@ -361,12 +362,12 @@ async fn midway(
     Ok(())
 }
 
-/// Reads for ever and notes what it reads.
+/// Reads and records events until the task is aborted.
 async fn read(mut events: Events, reader: String, shared: Arc<Shared>) -> anyhow::Result<()> {
     while let Some(event) = events.next().await {
         match event {
             Ok(event) => shared.note_read(&reader, &event)?,
-            // The consumer keeps trying by itself; this is only news.
+            // The consumer retries automatically, so only report the error.
             Err(error) if error.is_retriable() => eprintln!("{reader}: {error}"),
             Err(error) => return Err(error).with_context(|| format!("reader '{reader}'")),
         }
@@ -374,7 +375,7 @@ async fn read(mut events: Events, reader: String, shared: Arc<Shared>) -> anyhow
     bail!("reader '{reader}': the stream ended")
 }
 
-/// Waits until the reader has passed every acknowledged event, or makes no progress any more.
+/// Waits until the reader has passed every acknowledged event or stops making progress.
 async fn wait_for_reader(shared: &Shared, reader: &tokio::task::JoinHandle<anyhow::Result<()>>) {
     let mut last = (shared.read.load(Ordering::Relaxed), Stopwatch::start());
     while !shared.reader_is_done() && !reader.is_finished() {

@@ -1,4 +1,4 @@
-//! Each fault, made by hand, must be found; a clean history must be clean.
+//! Tests that the checker detects each kind of fault and accepts a clean history.
 
 use super::*;
 

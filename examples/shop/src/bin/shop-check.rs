@@ -1,6 +1,5 @@
-//! Orders from the shop while others break it, and proves afterwards that nothing went wrong: `scripts/shop` runs it.
-//!
-//! Owns: customers, and the verdict. Never: the rules (`highwater_shop::verify`).
+//! Places orders while `scripts/shop` injects failures, then verifies the stores with
+//! `highwater_shop::verify`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use highwater_shop::verify::Stores;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Customers that order at the same time.
+/// The number of orders placed concurrently.
 const CUSTOMERS: usize = 16;
 /// How long to wait for a service that was killed.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -28,12 +27,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Places orders, each until the shop has taken it.
+    /// Places orders, retrying each until the shop accepts it.
     Place {
         /// Where the order service listens.
         #[arg(long, default_value = "127.0.0.1:8080")]
         shop: String,
-        /// How many.
+        /// The number of orders to place.
         #[arg(long, default_value_t = 1000)]
         orders: usize,
     },
@@ -42,16 +41,16 @@ enum Command {
         /// Where the order service listens.
         #[arg(long, default_value = "127.0.0.1:8080")]
         shop: String,
-        /// How many there are.
+        /// The number of orders placed.
         #[arg(long, default_value_t = 1000)]
         orders: usize,
     },
-    /// Holds the stores of the services, which must have ended, against one another.
+    /// Cross-checks the services' stores. Stop the services first.
     Verify {
-        /// The folder with the stores.
+        /// The directory that contains the stores.
         #[arg(long, default_value = "./data/shop")]
         data: PathBuf,
-        /// How many orders there are.
+        /// The number of orders placed.
         #[arg(long, default_value_t = 1000)]
         orders: usize,
     },
@@ -102,7 +101,8 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Orders something, again and again until it is taken: the order's id is the customer's, so that twice is once.
+/// Places an order, retrying until it is accepted. The customer chooses the order ID, so retries
+/// are idempotent.
 async fn place(shop: &str, number: usize) -> Result<()> {
     let order = OrderPlaced {
         order_id: format!("o-{number:06}"),
@@ -128,7 +128,7 @@ async fn summary(shop: &str) -> Result<Summary> {
     Ok(serde_json::from_str(&body)?)
 }
 
-/// One request over a connection of its own: status and body.
+/// Sends one request on a new connection and returns the status and body.
 async fn call(shop: &str, what: &str, body: &str) -> Result<(u16, String)> {
     let exchange = async {
         let mut stream = TcpStream::connect(shop).await?;

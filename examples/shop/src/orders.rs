@@ -131,7 +131,7 @@ impl Orders {
             match self.publish_waiting().await {
                 Ok(()) => self.waiting.notified().await,
                 Err(error) => {
-                    tracing::warn!("the outbox waits: {error:#}");
+                    tracing::warn!("cannot publish the outbox, will retry: {error:#}");
                     tokio::time::sleep(PAUSE).await;
                 }
             }

@@ -109,7 +109,8 @@ impl Transaction {
     /// Adds an event to the inbox. Returns false if it was already there, in which case the caller
     /// must not apply it again.
     pub fn is_new(&self, event: Option<&EventId>) -> Result<bool> {
-        let event = event.context("the event has no id: its publisher sends no CloudEvents")?;
+        let event =
+            event.context("the event has no id: its producer must set CloudEvents attributes")?;
         let name = format!("{} {}", event.source, event.id);
         Ok(self.0.open_table(INBOX)?.insert(name.as_str(), ())?.is_none())
     }

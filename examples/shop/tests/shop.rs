@@ -101,7 +101,7 @@ async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way
     // 6 of the 60 amounts end in 7, and each item has stock for 23 reservations.
     assert!(report.confirmed > 0 && report.cancelled >= 60 - 46, "{report:?}");
     assert_eq!(report.confirmed + report.cancelled, 60);
-    assert!(report.refunded > 0, "who was charged for what was out of stock has the money back");
+    assert!(report.refunded > 0, "charges for out-of-stock orders must be refunded");
     Ok(())
 }
 
@@ -127,6 +127,6 @@ fn the_proof_finds_a_customer_who_was_charged_twice() -> Result<()> {
     });
     runtime.block_on(charge)?;
     assert_eq!(stores.verify(0)?.problems, ["o-1: charged twice"]);
-    assert_eq!(stores.verify(1)?.problems.len(), 2, "and an order that is missing");
+    assert_eq!(stores.verify(1)?.problems.len(), 2, "the missing order must also be reported");
     Ok(())
 }

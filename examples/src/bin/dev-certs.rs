@@ -96,10 +96,10 @@ fn main() -> anyhow::Result<()> {
     let Cli { folder, nodes, hosts, days, for_containers } = Cli::parse();
     let key_mode = if for_containers { 0o644 } else { 0o600 };
     if folder.exists() {
-        bail!("{} is there already; name another folder, or delete it", folder.display());
+        bail!("{} already exists; delete it or choose another directory", folder.display());
     }
     fs::create_dir_all(&folder)
-        .with_context(|| format!("cannot make the folder {}", folder.display()))?;
+        .with_context(|| format!("cannot create the directory {}", folder.display()))?;
     let good_for = Duration::from_secs(86_400) * days;
     let both = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let among_nodes = Authority::new(&folder, "nodes-ca", good_for, key_mode)?;

@@ -50,7 +50,10 @@ async fn main() -> anyhow::Result<()> {
         };
         let Ok(flight) = Departure::from_json(event.value.as_deref().unwrap_or_default()) else {
             // An event that this version cannot parse must not block later ones.
-            eprintln!("partition {}, offset {} is no departure", event.partition, event.offset);
+            eprintln!(
+                "partition {}, offset {} is not a valid departure",
+                event.partition, event.offset
+            );
             continue;
         };
         let tally = carriers.entry(flight.row.carrier).or_default();

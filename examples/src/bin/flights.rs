@@ -139,7 +139,7 @@ impl Shared {
     fn note_read(&self, reader: &str, event: &Event) -> anyhow::Result<()> {
         let value = event.value.as_deref().unwrap_or_default();
         let flight = Departure::from_json(value).with_context(|| {
-            format!("partition {}, offset {} is no flight", event.partition, event.offset)
+            format!("partition {}, offset {} is not a valid flight", event.partition, event.offset)
         })?;
         self.recorder.note(&Happening::Read {
             reader: reader.to_owned(),

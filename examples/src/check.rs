@@ -82,7 +82,7 @@ struct Publication {
     key: String,
     hash: u32,
     at_ms: u64,
-    place: Option<(u32, i64)>,
+    position: Option<(u32, i64)>,
 }
 
 /// The state of one reader while its reads are checked.
@@ -102,7 +102,7 @@ pub struct Checker {
     events: HashMap<u64, Publication>,
     readers: BTreeMap<String, Reader>,
     /// The sequence number and hash first read at each partition and offset.
-    places: HashMap<(u32, i64), (u64, u32)>,
+    first_reads: HashMap<(u32, i64), (u64, u32)>,
     /// Reads are checked at the end, because an event may be read before its acknowledgement is
     /// recorded.
     reads: Vec<Happening>,
@@ -118,7 +118,7 @@ impl Checker {
             Happening::Published { sequence, key, hash, at_ms } => {
                 self.verdict.published += 1;
                 self.first_ms.get_or_insert(at_ms);
-                let publication = Publication { key, hash, at_ms, place: None };
+                let publication = Publication { key, hash, at_ms, position: None };
                 if self.events.insert(sequence, publication).is_some() {
                     self.problem(format!("event {sequence} was published twice"));
                 }
@@ -132,7 +132,7 @@ impl Checker {
                 self.last_ack_ms = Some(at_ms);
                 match self.events.get_mut(&sequence) {
                     Some(event) => {
-                        event.place = Some((partition, offset));
+                        event.position = Some((partition, offset));
                         let slowest = &mut self.verdict.acknowledgement_ms_slowest;
                         *slowest = at_ms.saturating_sub(event.at_ms).max(*slowest);
                     }
@@ -155,12 +155,12 @@ impl Checker {
             if let Happening::Read { reader, partition, offset, sequence, key, hash, .. } =
                 happening
             {
-                self.judge_read(&reader, (partition, offset), sequence, key, hash);
+                self.check_read(&reader, (partition, offset), sequence, key, hash);
             }
         }
         self.count_lost();
         self.verdict.unacknowledged =
-            self.events.values().filter(|event| event.place.is_none()).count() as u64;
+            self.events.values().filter(|event| event.position.is_none()).count() as u64;
         self.verdict.duration_ms =
             self.last_ack_ms.unwrap_or(0).saturating_sub(self.first_ms.unwrap_or(0));
         self.verdict.readers =
@@ -168,7 +168,14 @@ impl Checker {
         self.verdict
     }
 
-    fn judge_read(&mut self, name: &str, place: (u32, i64), sequence: u64, key: String, hash: u32) {
+    fn check_read(
+        &mut self,
+        name: &str,
+        position: (u32, i64),
+        sequence: u64,
+        key: String,
+        hash: u32,
+    ) {
         let mut wrong = Vec::new();
         let reader = self.readers.entry(name.to_owned()).or_default();
         reader.found.read += 1;
@@ -176,15 +183,15 @@ impl Checker {
             reader.found.duplicated += 1;
             wrong.push("was read twice".to_owned());
         } else {
-            let latest = reader.latest.entry(place.0).or_insert(sequence);
+            let latest = reader.latest.entry(position.0).or_insert(sequence);
             if sequence < *latest {
                 reader.found.out_of_order += 1;
                 wrong.push(format!("was read after event {latest}"));
             }
             *latest = sequence.max(*latest);
         }
-        let home = *reader.partition_of_key.entry(key.clone()).or_insert(place.0);
-        if home != place.0 {
+        let home = *reader.partition_of_key.entry(key.clone()).or_insert(position.0);
+        if home != position.0 {
             reader.found.out_of_order += 1;
             wrong.push(format!("has key {key}, whose earlier events are in partition {home}"));
         }
@@ -194,18 +201,18 @@ impl Checker {
             Some(event) if event.hash != hash || event.key != key => {
                 wrong.push("was read with other bytes than published".to_owned());
             }
-            Some(Publication { place: Some(acknowledged), .. }) if *acknowledged != place => {
+            Some(Publication { position: Some(acknowledged), .. }) if *acknowledged != position => {
                 wrong.push(format!("was acknowledged at {}", show(*acknowledged)));
             }
             Some(_) => {}
         }
-        let (first, first_hash) = *self.places.entry(place).or_insert((sequence, hash));
+        let (first, first_hash) = *self.first_reads.entry(position).or_insert((sequence, hash));
         if (first, first_hash) != (sequence, hash) {
             wrong.push(format!("was event {first} when it was read first"));
         }
         reader.found.altered += u64::from(wrong.len() > before);
         for why in wrong {
-            self.problem(format!("{name}: event {sequence} at {} {why}", show(place)));
+            self.problem(format!("{name}: event {sequence} at {} {why}", show(position)));
         }
     }
 
@@ -213,13 +220,13 @@ impl Checker {
         let mut lost = Vec::new();
         for (name, reader) in &mut self.readers {
             for (sequence, event) in &self.events {
-                if let Some(place) = event.place
+                if let Some(position) = event.position
                     && !reader.seen.contains(sequence)
                 {
                     reader.found.lost += 1;
                     lost.push((
                         *sequence,
-                        format!("{name}: event {sequence} at {} is lost", show(place)),
+                        format!("{name}: event {sequence} at {} is lost", show(position)),
                     ));
                 }
             }

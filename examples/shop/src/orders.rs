@@ -30,7 +30,7 @@ const OUTBOX: Rows = TableDefinition::new("outbox");
 const NUMBERS: Rows = TableDefinition::new("numbers");
 
 /// The delay before retrying after the outbox fails to publish.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The status of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub struct Summary {
 
 /// An event in the outbox.
 #[derive(Serialize, Deserialize)]
-enum Waiting {
+enum OutboxEvent {
     Placed(OrderPlaced),
     Confirmed(OrderConfirmed),
     Cancelled(OrderCancelled),
@@ -104,7 +104,7 @@ impl Orders {
                 return Ok(());
             }
             let (order_id, status) = (placed.order_id.clone(), Status::Open);
-            enqueue(store, &Waiting::Placed(placed.clone()))?;
+            enqueue(store, &OutboxEvent::Placed(placed.clone()))?;
             store.put(ORDERS, &order_id, &Order { placed, paid: None, stocked: None, status })
         });
         place.await?;
@@ -128,23 +128,23 @@ impl Orders {
     /// Publishes the events in the outbox, in order. Never returns.
     pub async fn publish_outbox(self) {
         loop {
-            match self.publish_waiting().await {
+            match self.publish_pending().await {
                 Ok(()) => self.waiting.notified().await,
                 Err(error) => {
                     tracing::warn!("cannot publish the outbox, will retry: {error:#}");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    async fn publish_waiting(&self) -> Result<()> {
+    async fn publish_pending(&self) -> Result<()> {
         let mut sent = Vec::new();
-        for (number, waiting) in self.store.rows::<Waiting>(OUTBOX)? {
+        for (number, waiting) in self.store.rows::<OutboxEvent>(OUTBOX)? {
             let record = match &waiting {
-                Waiting::Placed(event) => record(event, &event.order_id),
-                Waiting::Confirmed(event) => record(event, &event.order_id),
-                Waiting::Cancelled(event) => record(event, &event.order_id),
+                OutboxEvent::Placed(event) => record(event, &event.order_id),
+                OutboxEvent::Confirmed(event) => record(event, &event.order_id),
+                OutboxEvent::Cancelled(event) => record(event, &event.order_id),
             };
             sent.push((number, self.events.send(record?).await?));
         }
@@ -164,7 +164,7 @@ impl Orders {
     pub fn routes(self) -> Router {
         Router::new()
             .route("/orders", post(place))
-            .route("/orders/{order_id}", get(look))
+            .route("/orders/{order_id}", get(get_order))
             .route("/summary", get(summary))
             .with_state(self)
     }
@@ -177,33 +177,33 @@ fn record<E: Event>(event: &E, order_id: &str) -> Result<Record> {
     Ok(Record::of(event, &Attributes::new(id, "/shop/orders"))?)
 }
 
-fn enqueue(store: &Transaction, waiting: &Waiting) -> Result<()> {
+fn enqueue(store: &Transaction, waiting: &OutboxEvent) -> Result<()> {
     let number: u64 = store.get(NUMBERS, "outbox")?.unwrap_or(0);
     store.put(NUMBERS, "outbox", &(number + 1))?;
     store.put(OUTBOX, &format!("{number:016}"), waiting)
 }
 
 async fn payment_changed(event: PaymentChanged, context: Context<Orders>) -> Result<()> {
-    let heard = move |order: &mut Order| {
+    let update = move |order: &mut Order| {
         // Keep the first result: a later refund only follows from this service's cancellation.
         order.paid.get_or_insert(event.to);
     };
-    hear(event.order_id, &context, heard).await
+    record_result(event.order_id, &context, update).await
 }
 
 async fn stock_changed(event: StockChanged, context: Context<Orders>) -> Result<()> {
-    let heard = move |order: &mut Order| {
+    let update = move |order: &mut Order| {
         order.stocked.get_or_insert(event.to);
     };
-    hear(event.order_id, &context, heard).await
+    record_result(event.order_id, &context, update).await
 }
 
 /// Records a payment or stock result, and confirms or cancels the order if its outcome is now
 /// known.
-async fn hear(
+async fn record_result(
     order_id: String,
     context: &Context<Orders>,
-    heard: impl FnOnce(&mut Order) + Send + 'static,
+    update: impl FnOnce(&mut Order) + Send + 'static,
 ) -> Result<()> {
     let event = EventId::of(&context.event);
     let decide = context.state.store.change(move |store| {
@@ -212,23 +212,23 @@ async fn hear(
         }
         let order = store.get::<Order>(ORDERS, &order_id)?;
         let mut order = order.with_context(|| format!("no order {order_id}"))?;
-        heard(&mut order);
+        update(&mut order);
         if order.status == Status::Open {
-            let no = |why: &str| {
+            let cancel = |why: &str| {
                 let why = why.to_owned();
-                Waiting::Cancelled(OrderCancelled { order_id: order_id.clone(), why })
+                OutboxEvent::Cancelled(OrderCancelled { order_id: order_id.clone(), why })
             };
             let decided = match (order.paid, order.stocked) {
-                (Some(Paid::Declined), _) => Some(no("payment declined")),
-                (_, Some(Stocked::Rejected)) => Some(no("out of stock")),
+                (Some(Paid::Declined), _) => Some(cancel("payment declined")),
+                (_, Some(Stocked::Rejected)) => Some(cancel("out of stock")),
                 (Some(_), Some(_)) => {
-                    Some(Waiting::Confirmed(OrderConfirmed { order_id: order_id.clone() }))
+                    Some(OutboxEvent::Confirmed(OrderConfirmed { order_id: order_id.clone() }))
                 }
                 _ => None,
             };
             if let Some(decided) = decided {
                 order.status = match decided {
-                    Waiting::Confirmed(_) => Status::Confirmed,
+                    OutboxEvent::Confirmed(_) => Status::Confirmed,
                     _ => Status::Cancelled,
                 };
                 enqueue(store, &decided)?;
@@ -245,22 +245,22 @@ async fn place(
     State(orders): State<Orders>,
     Json(placed): Json<OrderPlaced>,
 ) -> Result<StatusCode, (StatusCode, String)> {
-    orders.place(placed).await.map_err(broken)?;
+    orders.place(placed).await.map_err(internal_error)?;
     Ok(StatusCode::ACCEPTED)
 }
 
-async fn look(
+async fn get_order(
     State(orders): State<Orders>,
     Path(order_id): Path<String>,
 ) -> Result<Json<Order>, (StatusCode, String)> {
-    let order = orders.store.row::<Order>(ORDERS, &order_id).map_err(broken)?;
+    let order = orders.store.row::<Order>(ORDERS, &order_id).map_err(internal_error)?;
     order.map(Json).ok_or_else(|| (StatusCode::NOT_FOUND, format!("no order {order_id}")))
 }
 
 async fn summary(State(orders): State<Orders>) -> Result<Json<Summary>, (StatusCode, String)> {
-    orders.summary().map(Json).map_err(broken)
+    orders.summary().map(Json).map_err(internal_error)
 }
 
-fn broken(error: anyhow::Error) -> (StatusCode, String) {
+fn internal_error(error: anyhow::Error) -> (StatusCode, String) {
     (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"))
 }

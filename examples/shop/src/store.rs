@@ -40,9 +40,9 @@ impl Store {
         // Transactions block on the disk and on each other.
         let done = tokio::task::spawn_blocking(move || {
             let transaction = Transaction(database.begin_write()?);
-            let answer = change(&transaction)?;
+            let result = change(&transaction)?;
             transaction.0.commit()?;
-            Ok(answer)
+            Ok(result)
         });
         done.await?
     }

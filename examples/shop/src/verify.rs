@@ -71,7 +71,7 @@ impl Stores {
             if let Some(held) = held.filter(|held| held.state == Stocked::Reserved) {
                 *taken.entry(&held.item).or_default() += held.quantity;
             }
-            let is_right = match order.status {
+            let is_consistent = match order.status {
                 Status::Open => false,
                 Status::Confirmed => {
                     report.confirmed += 1;
@@ -84,7 +84,7 @@ impl Stores {
                     paid != Some(Paid::Charged) && stocked != Some(Stocked::Reserved)
                 }
             };
-            if !is_right {
+            if !is_consistent {
                 let status = order.status;
                 report
                     .problems
@@ -97,9 +97,9 @@ impl Stores {
                 report.problems.push(format!("{item}: {free} free, {taken} taken, of {PIECES}"));
             }
         }
-        twice(&self.payments.rows(CHARGES)?, "charged", &mut report.problems);
+        report_duplicates(&self.payments.rows(CHARGES)?, "charged", &mut report.problems);
         let sent = self.notifications.rows(SENT)?;
-        twice(&sent, "notified", &mut report.problems);
+        report_duplicates(&sent, "notified", &mut report.problems);
         if sent.len() != orders.len() {
             let (sent, orders) = (sent.len(), orders.len());
             report.problems.push(format!("{sent} notifications for {orders} orders"));
@@ -116,7 +116,7 @@ impl Stores {
     }
 }
 
-fn twice(rows: &[(String, String)], what: &str, problems: &mut Vec<String>) {
+fn report_duplicates(rows: &[(String, String)], what: &str, problems: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     for (_, order_id) in rows {
         if !seen.insert(order_id) {

@@ -53,7 +53,7 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way() -> Result<()> {
+async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Result<()> {
     const ORDERS: u32 = 60;
     let shop = Shop::open().await?;
     let outbox = shop.orders.clone().publish_outbox();
@@ -106,7 +106,7 @@ async fn every_order_is_paid_and_reserved_or_neither_whatever_happens_on_the_way
 }
 
 #[tokio::test]
-async fn a_declined_payment_is_told() -> Result<()> {
+async fn declined_payment_is_published() -> Result<()> {
     let shop = Shop::open().await?;
     let client = shop.broker.client().await;
     let _worker = payments::start(&client, shop.stores.payments.clone()).await?;
@@ -117,7 +117,7 @@ async fn a_declined_payment_is_told() -> Result<()> {
 }
 
 #[test]
-fn the_proof_finds_a_customer_who_was_charged_twice() -> Result<()> {
+fn verification_detects_a_double_charge() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let stores = Stores::open(dir.path())?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;

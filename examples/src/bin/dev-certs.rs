@@ -42,20 +42,20 @@ struct Cli {
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
-    good_for: Duration,
+    validity: Duration,
     key_mode: u32,
 }
 
 impl Authority {
     /// Creates a CA and writes its certificate to `NAME.pem`. Its key is not saved, so it cannot
     /// sign anything later.
-    fn new(folder: &Path, name: &str, good_for: Duration, key_mode: u32) -> anyhow::Result<Self> {
-        let mut params = params(name, good_for)?;
+    fn new(folder: &Path, name: &str, validity: Duration, key_mode: u32) -> anyhow::Result<Self> {
+        let mut params = params(name, validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         write(&folder.join(format!("{name}.pem")), &issuer.pem(), 0o644)?;
-        Ok(Self { issuer, folder: folder.to_owned(), good_for, key_mode })
+        Ok(Self { issuer, folder: folder.to_owned(), validity, key_mode })
     }
 
     /// Issues a certificate and writes `NAME.pem` and `NAME.key`.
@@ -65,7 +65,7 @@ impl Authority {
         names: Vec<SanType>,
         usages: Vec<ExtendedKeyUsagePurpose>,
     ) -> anyhow::Result<()> {
-        let mut params = params(name, self.good_for)?;
+        let mut params = params(name, self.validity)?;
         params.subject_alt_names = names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
@@ -76,13 +76,13 @@ impl Authority {
     }
 }
 
-fn params(name: &str, good_for: Duration) -> anyhow::Result<CertificateParams> {
+fn params(name: &str, validity: Duration) -> anyhow::Result<CertificateParams> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name.push(DnType::CommonName, format!("highwater dev {name}"));
     let now = env::wall_clock();
     // Clocks of other machines may be behind.
     params.not_before = (now - Duration::from_secs(3_600)).into();
-    params.not_after = (now + good_for).into();
+    params.not_after = (now + validity).into();
     Ok(params)
 }
 
@@ -100,19 +100,19 @@ fn main() -> anyhow::Result<()> {
     }
     fs::create_dir_all(&folder)
         .with_context(|| format!("cannot create the directory {}", folder.display()))?;
-    let good_for = Duration::from_secs(86_400) * days;
+    let validity = Duration::from_secs(86_400) * days;
     let both = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let among_nodes = Authority::new(&folder, "nodes-ca", good_for, key_mode)?;
+    let nodes_ca = Authority::new(&folder, "nodes-ca", validity, key_mode)?;
     for id in 1..=nodes {
         let uri = SanType::URI(format!("highwater://node/{id}").as_str().try_into()?);
-        among_nodes.issue(&format!("node-{id}"), vec![uri], both.clone())?;
+        nodes_ca.issue(&format!("node-{id}"), vec![uri], both.clone())?;
     }
-    let with_clients = Authority::new(&folder, "clients-ca", good_for, key_mode)?;
+    let clients_ca = Authority::new(&folder, "clients-ca", validity, key_mode)?;
     let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let hosts: Vec<String> = local.into_iter().chain(hosts).collect();
     let names = CertificateParams::new(hosts)?.subject_alt_names;
-    with_clients.issue("broker", names, vec![ExtendedKeyUsagePurpose::ServerAuth])?;
-    with_clients.issue("client", Vec::new(), vec![ExtendedKeyUsagePurpose::ClientAuth])?;
+    clients_ca.issue("broker", names, vec![ExtendedKeyUsagePurpose::ServerAuth])?;
+    clients_ca.issue("client", Vec::new(), vec![ExtendedKeyUsagePurpose::ClientAuth])?;
     println!(
         "{}: good for {days} days\n  \
          among nodes   nodes-ca.pem, node-1.pem and node-1.key to node-{nodes}.key\n  \

@@ -30,7 +30,7 @@ const TICKETS_MAX: usize = 50_000;
 /// How long an event may take to be acknowledged, leader changes included.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a reader that makes no progress.
-const READ_PATIENCE: Duration = Duration::from_secs(60);
+const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval of waiting tasks.
 const POLL: Duration = Duration::from_millis(50);
 
@@ -172,18 +172,18 @@ async fn run(command: Command) -> anyhow::Result<bool> {
     match command {
         Command::Run(options) => {
             publish_and_read(&options).await?;
-            judge(&options.common.history)
+            check_history(&options.common.history)
         }
         Command::Verify { common, reader } => {
             read_again(&common, &reader).await?;
-            judge(&common.history)
+            check_history(&common.history)
         }
-        Command::Check { history } => judge(&history),
+        Command::Check { history } => check_history(&history),
     }
 }
 
 /// Prints the verdict on a history file; true if it is clean.
-fn judge(path: &std::path::Path) -> anyhow::Result<bool> {
+fn check_history(path: &std::path::Path) -> anyhow::Result<bool> {
     let mut checker = Checker::default();
     for line in history::read(path)? {
         checker.add(line?);
@@ -382,8 +382,8 @@ async fn wait_for_reader(shared: &Shared, reader: &tokio::task::JoinHandle<anyho
         let read = shared.read.load(Ordering::Relaxed);
         if read != last.0 {
             last = (read, Stopwatch::start());
-        } else if last.1.elapsed() > READ_PATIENCE {
-            eprintln!("the reader has made no progress for {READ_PATIENCE:?}");
+        } else if last.1.elapsed() > READ_IDLE_TIMEOUT {
+            eprintln!("the reader has made no progress for {READ_IDLE_TIMEOUT:?}");
             return;
         }
         tokio::time::sleep(POLL).await;

@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 /// The number of orders placed concurrently.
 const CUSTOMERS: usize = 16;
 /// How long to wait for a service that was killed.
-const PATIENCE: Duration = Duration::from_secs(300);
-const PAUSE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(300);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Parser)]
 struct Arguments {
@@ -73,10 +73,10 @@ async fn main() -> Result<()> {
                     {
                         return;
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             };
-            if tokio::time::timeout(PATIENCE, decided).await.is_err() {
+            if tokio::time::timeout(TIMEOUT, decided).await.is_err() {
                 bail!("not every order is decided: {:?}", summary(&shop).await);
             }
         }
@@ -111,16 +111,16 @@ async fn place(shop: &str, number: usize) -> Result<()> {
         amount_cents: 1_000 + number as u64,
     };
     let body = serde_json::to_string(&order)?;
-    let taken = async {
+    let accepted = async {
         loop {
             if let Ok((202, _)) = call(shop, "POST /orders", &body).await {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     };
-    let taken = tokio::time::timeout(PATIENCE, taken).await;
-    taken.with_context(|| format!("order {number} was not taken within {PATIENCE:?}"))
+    let accepted = tokio::time::timeout(TIMEOUT, accepted).await;
+    accepted.with_context(|| format!("order {number} was not taken within {TIMEOUT:?}"))
 }
 
 async fn summary(shop: &str) -> Result<Summary> {
@@ -138,12 +138,12 @@ async fn call(shop: &str, what: &str, body: &str) -> Result<(u16, String)> {
         );
         stream.write_all(head.as_bytes()).await?;
         stream.write_all(body.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        anyhow::Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        anyhow::Ok(response)
     };
-    let answer = tokio::time::timeout(Duration::from_secs(10), exchange).await??;
-    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
+    let response = tokio::time::timeout(Duration::from_secs(10), exchange).await??;
+    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
     Ok((status.context("no status")?, body.unwrap_or_default()))
 }

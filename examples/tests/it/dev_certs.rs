@@ -22,6 +22,6 @@ fn keys_are_for_their_owner_only_and_nothing_is_overwritten() {
     let before = std::fs::read(folder.join("broker.key")).unwrap();
     let again = run();
     assert_eq!(again.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&again.stderr).contains("is there already"));
+    assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"));
     assert_eq!(std::fs::read(folder.join("broker.key")).unwrap(), before);
 }

@@ -1,4 +1,4 @@
-//! Users and rights, as clients of every kind meet them.
+//! Authentication, permissions, the audit log and quotas, as seen by clients.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::kafka::Wire;
 
 pub(crate) const PASSWORD: &str = "correct horse battery";
 
-/// A broker of which `ada` may do everything, and a client that comes through its socket.
+/// A broker with authorization on and the administrator `ada`, plus a client on its admin socket.
 pub(crate) struct Guarded {
     pub(crate) broker: TestBroker,
     pub(crate) local: Client,
@@ -50,7 +50,7 @@ impl Guarded {
         self.local.admin().add_user(name, Some(PASSWORD), &rights).await.unwrap();
     }
 
-    /// A client that shows a new key of this user, and the key's id.
+    /// Creates an API key for `user`. Returns a client that uses it, and the key's id.
     pub(crate) async fn with_key(&self, user: &str) -> (Client, String) {
         let key = self.local.admin().create_key(user, None).await.unwrap();
         let builder = Client::builder().servers(self.servers()).api_key(&key.key);
@@ -98,7 +98,7 @@ async fn each_service_does_what_it_may_and_is_told_what_it_may_not() {
     refused(shop.admin().create_topic(NewTopic::new("orders.us")).await, command);
     let seen = shop.admin().list_topics(false).await.unwrap();
     assert_eq!(seen.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["orders.eu"]);
-    // What one may not see is refused in the same words whether it is there or not.
+    // The error for a hidden topic is the same whether or not the topic exists.
     let ask = async |topic: &str| {
         let error = shop.admin().get_topic(topic).await.unwrap_err();
         error.to_string().replace(topic, "TOPIC")
@@ -141,7 +141,7 @@ async fn what_rests_on_a_key_or_a_right_ends_with_it() {
     guarded.local.admin().withdraw("shop", &right).await.unwrap();
     let ended = soon("the end of the right", with_right.next()).await.unwrap().unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_ALLOWED, "{ended}");
-    // The rest goes on.
+    // The user's other permission still works.
     producer.send("two").await.unwrap().await.unwrap();
 }
 
@@ -164,7 +164,7 @@ async fn clients_of_kafka_log_in_and_are_held_to_the_same_rights() {
     assert_eq!(answer.responses[0].partitions[0].error_code, NO_RIGHT);
 }
 
-/// Every method that the broker serves, by the descriptors that it gives to tools.
+/// Returns the path of every public gRPC method, from the reflection descriptors.
 pub(crate) fn methods() -> BTreeSet<String> {
     let all = prost_types::FileDescriptorSet::decode(PUBLIC_DESCRIPTORS).unwrap();
     let mut found = BTreeSet::new();
@@ -178,7 +178,7 @@ pub(crate) fn methods() -> BTreeSet<String> {
     found
 }
 
-/// Calls a method with a message that says nothing.
+/// Calls a method with an empty message.
 pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Result<(), Status> {
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.unwrap();
@@ -192,11 +192,11 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
         let mut answer = grpc.streaming(request, path.parse().unwrap(), codec).await?.into_inner();
         answer.message().await.map(drop)
     };
-    // What waits for something to happen was let in.
+    // A call that is still waiting has passed authorization.
     tokio::time::timeout(Duration::from_millis(500), answer).await.unwrap_or(Ok(()))
 }
 
-/// What answers anybody who has shown who it is: with nothing but what it may see, or about itself.
+/// Methods open to every authenticated caller. They return only what the caller may see.
 const FOR_ALL: [&str; 11] = [
     "AccessService/Explain",
     "AccessService/GetAuth",
@@ -226,7 +226,7 @@ async fn every_method_asks_who_calls_and_what_it_may() {
         };
         assert_eq!(ask(None).await, Code::Unauthenticated, "{path}");
         let code = ask(Some(&guest)).await;
-        // A stream whose first message names nothing is refused for that.
+        // A stream with an empty first message is rejected as invalid.
         if ![Code::PermissionDenied, Code::InvalidArgument].contains(&code) {
             open.push(path.trim_start_matches("/highwater.v1.").to_owned());
         }
@@ -281,7 +281,7 @@ async fn who_did_what_and_who_was_refused_is_kept_where_nobody_can_change_it() {
     let text = format!("{deeds:?}");
     assert!(!text.contains(PASSWORD) && !text.contains("another password"), "{text}");
 
-    // "Every topic" does not reach it, and nobody writes there.
+    // The pattern `*` does not match the audit log, and not even an administrator can write to it.
     if let Ok(mut events) = shop.consumer("__audit").subscribe().await {
         soon("a refusal", events.next()).await.unwrap().unwrap_err();
     }
@@ -324,7 +324,7 @@ async fn whoever_moves_more_than_its_quota_is_slowed_down_and_nobody_else() {
     assert_eq!(soon("all events", events.take(6).collect::<Vec<_>>()).await.len(), 6);
     assert!(throttled().await > publishing);
 
-    // A client of Kafka is told.
+    // A Kafka client receives the throttle time.
     guarded.local.admin().set_quota(&Quota::new("greedy")).await.unwrap();
     let mut all_others = Quota::new("*");
     all_others.consume_bytes_per_s = Some(100_000);
@@ -356,7 +356,7 @@ async fn a_cluster_that_others_reach_and_that_asks_nobody_says_so() {
     assert_eq!(notices(None, Auth::Open).await, [""; 0]);
 }
 
-/// This machine's address as others see it, if it has one. Nothing is sent to find out.
+/// Returns this host's non-loopback address, if it has one. Sends no packet.
 fn own_address() -> Option<std::net::IpAddr> {
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
     socket.connect("192.0.2.1:9").ok()?;

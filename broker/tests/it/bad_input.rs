@@ -1,4 +1,4 @@
-//! What must be refused, each with a clear reason, and nothing lost by it.
+//! Invalid input is rejected with a clear reason and causes no data loss.
 
 use highwater_broker::StartError;
 use highwater_proto::v1;

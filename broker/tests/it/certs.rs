@@ -1,4 +1,4 @@
-//! Certificates for tests: an authority, what it issues, and the files of both.
+//! A test CA that writes certificates and keys to files.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,13 @@ use rcgen::{
     SanType,
 };
 
-/// Signs certificates; its own is in a file.
+/// A CA whose own certificate is in `file`.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) file: PathBuf,
 }
 
-/// Certificate and key of somebody, as files.
+/// The paths of a certificate and its private key.
 #[derive(Clone)]
 pub(crate) struct Issued {
     pub(crate) certificate: PathBuf,
@@ -32,7 +32,7 @@ impl Authority {
         Self { issuer, file }
     }
 
-    /// A certificate for hosts, written under this name. A second one of the same name replaces the first.
+    /// Issues a certificate for `sans`, replacing the files of any earlier one with this name.
     pub(crate) fn issue(&self, dir: &Path, name: &str, sans: &[SanType]) -> Issued {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -49,13 +49,13 @@ impl Authority {
     }
 }
 
-/// What a node's certificate names: this machine, and the node.
+/// Returns the SANs of a node certificate: the loopback names and the node's URI.
 pub(crate) fn node(id: u64) -> Vec<SanType> {
     let uri = format!("highwater://node/{id}");
     local().into_iter().chain([SanType::URI(uri.as_str().try_into().unwrap())]).collect()
 }
 
-/// The names of this machine that tests connect to.
+/// Returns the loopback SANs that tests connect to.
 pub(crate) fn local() -> Vec<SanType> {
     vec![
         SanType::IpAddress(std::net::Ipv4Addr::LOCALHOST.into()),

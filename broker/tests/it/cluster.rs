@@ -1,4 +1,4 @@
-//! Three nodes in one process: calls that any node takes, redirects, and leaders that move.
+//! Three nodes in one process: request forwarding, redirects and leadership transfers.
 
 mod addresses;
 mod bad_disk;
@@ -61,7 +61,7 @@ impl Three {
     }
 
     async fn start_with(change: impl Fn(&mut Config)) -> Self {
-        // Seeds are addresses that must be known before anybody binds them.
+        // Seed addresses must be known before any node binds them.
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let mut brokers = Vec::new();
@@ -83,7 +83,7 @@ impl Three {
         Clients::of(self.brokers[place].client_addr())
     }
 
-    /// The place of a node among the brokers.
+    /// Returns a node's index in `brokers`.
     fn place_of(&self, node: u64) -> usize {
         self.brokers.iter().position(|broker| broker.node().id() == node).unwrap()
     }
@@ -180,7 +180,7 @@ async fn a_transfer_moves_the_leader_and_redirects_who_reads() {
     let init = v1::SubscribeInit { partitions: vec![wanted], ..Default::default() };
     let mut subscription = three.clients(place).subscribe(init).await;
     subscription.assigned().await;
-    // Asked of a node that does not lead, to move to another one that does not either.
+    // One follower receives the request to transfer leadership to the other follower.
     let other = three.brokers[(place + 1) % 3].node().id();
     let transfer =
         v1::TransferLeadershipRequest { topic: "orders".into(), partition: 0, to_node_id: other };

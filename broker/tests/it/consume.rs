@@ -1,4 +1,4 @@
-//! Reading: the unary way and subscriptions.
+//! Reading through unary fetches and subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -231,11 +231,11 @@ async fn a_seek_continues_elsewhere_and_says_so() {
     subscription.send(Request::Seek(wanted(0, At::Offset(1)))).await;
     assert_eq!(subscription.assigned().await.offset, 1);
     assert_eq!(values(&subscription.batch().await.records), ["b", "c"]);
-    // A partition that was not read so far joins.
+    // Seeking in another partition adds it to the subscription.
     subscription.send(Request::Seek(wanted(1, start()))).await;
     assert_eq!(subscription.assigned().await.partition, 1);
     assert_eq!(values(&subscription.batch().await.records), ["other"]);
-    // The old cursor is gone: a new record comes once.
+    // The seek replaced the old cursor, so a new record arrives only once.
     clients.publish("orders", 0, &["d"]).await;
     assert_eq!(values(&subscription.batch().await.records), ["d"]);
     assert!(subscription.is_silent().await);

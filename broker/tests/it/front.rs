@@ -1,4 +1,4 @@
-//! What surrounds the services: health, reflection, HTTP, metadata, and what a later version brings.
+//! Health checks, reflection, HTTP probes, metadata and connection limits.
 
 use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_proto::v1;
@@ -53,7 +53,7 @@ async fn reflection_lists_the_public_services_and_nothing_internal() {
     assert_eq!(hidden.unwrap_err().code(), tonic::Code::NotFound);
 }
 
-/// The paths are typed by hand where methods are served: none is missing, on either door.
+/// Method paths are routed by string, so check that neither listener misses one.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_that_is_declared_is_served() {
     const BETWEEN_NODES: [(&str, &str); 2] = [
@@ -166,7 +166,7 @@ async fn http_tells_liveness_readiness_and_figures() {
 async fn a_node_whose_seeds_do_not_answer_is_alive_but_not_ready_and_says_why() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = quick_config(&dir);
-    // Nobody listens on the discard port.
+    // Nothing listens on the discard port.
     config.node.seeds = vec!["127.0.0.1:9".to_owned()];
     config.node.id = Some(1);
     let broker = highwater_broker::Broker::start(config).await.unwrap();
@@ -287,7 +287,7 @@ async fn a_connection_that_says_nothing_gives_its_place_back() {
         let silent = tokio::net::TcpStream::connect(address).await.unwrap();
         let mut half = tokio::net::TcpStream::connect(address).await.unwrap();
         if !is_encrypted {
-            // Half of a greeting is none.
+            // A partial HTTP/2 preface does not stop the timeout.
             tokio::io::AsyncWriteExt::write_all(&mut half, b"PRI * HTTP").await.unwrap();
         }
         let connected = async || {

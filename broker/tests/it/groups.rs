@@ -1,4 +1,4 @@
-//! Consumer groups on one broker: who gets which partition, and whose progress counts.
+//! Consumer groups on one broker: partition assignment and committed offsets.
 
 use std::collections::BTreeSet;
 
@@ -80,7 +80,7 @@ async fn progress_is_the_owners_and_only_grows() {
     let wrong = a.commit(&first, -1).await;
     assert_eq!(wrong.error.unwrap().reason, "INVALID_ARGUMENT");
 
-    // Another life of the same member has it at a later epoch: the first life is fenced.
+    // After rejoining, the member owns the partition at a later epoch, and the old epoch is fenced.
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     assert!(a.ended().await.is_none());
     let mut a = clients.join("billing", "a", "orders").await;
@@ -109,7 +109,7 @@ async fn a_member_keeps_its_partitions_over_a_lost_connection_but_not_over_its_s
     drop(a);
     let mut a = clients.join_with(init("a", 60_000)).await;
     assert_eq!(a.assignment().await, before, "nothing moved");
-    // The same with a short session, which ends while it is away.
+    // Now with a short session, which expires while the member is disconnected.
     drop(a);
     let mut a = clients.join_with(init("a", 500)).await;
     assert_eq!(a.assignment().await, before);
@@ -143,7 +143,7 @@ async fn a_second_stream_of_a_member_and_a_second_process_with_its_static_id_fen
     assert!(after.iter().zip(&before).all(|(after, before)| after.epoch > before.epoch));
     assert_eq!(reason(&second.ended().await.unwrap()), "MEMBER_FENCED");
     assert_eq!(third.commit(&before[0], 1).await.fenced, [owned(&before[0])]);
-    // The first process was only cut off, and comes back.
+    // The first process was only disconnected, and tries to resume.
     let back = v1::JoinInit { returns: true, ..init("a") };
     let status = clients.try_join(back).await.map(drop).unwrap_err();
     assert_eq!(reason(&status), "MEMBER_FENCED");
@@ -276,7 +276,7 @@ async fn a_partition_that_is_younger_than_its_group_is_read_from_its_beginning()
     a.commit(&assigned[0], 0).await;
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     a.ended().await;
-    // Also while nobody is in the group.
+    // An empty group also gets an offset for a new partition.
     clients.topics().update(grow(4)).await.unwrap();
     until("progress in the new partition", || async {
         fetch_offsets(&clients, "billing").await == [(0, 0), (1, 0), (2, 0), (3, 0)]
@@ -350,7 +350,7 @@ async fn nothing_that_was_done_in_a_topic_counts_in_the_next_one_of_its_name() {
     let before = a.assigned(1, 0).await.remove(0);
     assert_eq!(before.topic_id, first);
     a.commit(&before, 4).await;
-    // As quickly as can be: it may be that nobody saw it gone.
+    // Recreate the topic immediately, so that the coordinator may never observe the deletion.
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     clients.topics().delete(delete).await.unwrap();
     let second = clients.create_topic("orders", 1).await.id;
@@ -384,7 +384,7 @@ async fn a_coordinator_that_knows_less_of_the_topics_than_the_one_before_waits()
     let mut a = clients.join("billing", "a", "orders").await;
     let before = a.assigned(2, 0).await;
     a.commit(&before[0], 5).await;
-    // As if one on a node that is further had written it.
+    // Simulate a previous coordinator that had newer metadata.
     let ahead = broker.node().view().metadata_index + 30;
     let partitions = broker.node().view().topics["__consumer_offsets"].partitions.len();
     let partition = partition_for_key(b"billing", u32::try_from(partitions).unwrap());
@@ -484,7 +484,7 @@ async fn what_cannot_be_is_refused() {
         let status = clients.try_join(init).await.map(drop).unwrap_err();
         assert_eq!(reason(&status), expected, "{status}");
     }
-    // Whoever looks whether the cluster is well learns of the member that stays outside.
+    // The health check reports the rejected member.
     let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap().into_inner();
     let problems = health.problems.join("\n");
     assert!(problems.contains("group 'billing' lacks members"), "{problems}");
@@ -514,7 +514,7 @@ async fn progress_survives_compaction_and_a_restart() {
         TestBroker::start_with(|config| config.topics.retention_check_ms = 50).await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 2).await;
-    // As brokers would create it, but with the smallest segments.
+    // Create the offsets topic as the broker would, but with the smallest segment size.
     let config = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
     broker.node().create_topic("__consumer_offsets", 1, 1, config.into()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Brokers in this process, clients for them, and the small helpers every test needs. Owns no assertion about behaviour.
+//! In-process brokers, gRPC clients for them, and helpers shared by all tests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,10 +25,10 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt;
 
-/// Longest wait for anything; a test that needs it fails.
+/// The longest that a test waits for anything before it fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits for something that must happen.
+/// Awaits `future`, and panics with `what` on timeout.
 pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(output) => output,
@@ -46,7 +46,7 @@ pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut condition: i
     .await;
 }
 
-/// A configuration with a quick clock, so that elections do not take the tests' time.
+/// Returns a configuration with short Raft ticks, for fast elections.
 pub(crate) fn quick_config(dir: &TempDir) -> Config {
     let mut config = Config::in_process(dir.path());
     config.raft.tick_ms = 10;
@@ -61,7 +61,7 @@ pub(crate) struct TestBroker {
 }
 
 impl TestBroker {
-    /// A cluster of one, ready.
+    /// Starts a single-node cluster and waits until it is ready.
     pub(crate) async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
@@ -75,7 +75,7 @@ impl TestBroker {
         Self { broker, dir }
     }
 
-    /// A second broker on the same directory or ports, which is expected to fail.
+    /// Starts a broker that must fail to start, and returns the error.
     pub(crate) async fn start_error(config: Config) -> StartError {
         Broker::start(config).await.expect_err("it must not start")
     }
@@ -85,7 +85,7 @@ impl TestBroker {
     }
 }
 
-/// Clients of one broker. Every kind shares one connection.
+/// The gRPC clients of one broker, which share one connection.
 #[derive(Clone)]
 pub(crate) struct Clients {
     channel: Channel,
@@ -138,7 +138,7 @@ impl Clients {
         };
         let created = soon("creating a topic", async { self.topics().create(request).await }).await;
         let mut topic = created.unwrap().into_inner().topic.unwrap();
-        // Creating waits for leaders, but not for ever; on a busy machine it may have given up.
+        // Creation waits only a limited time for leaders, which may not suffice on a busy machine.
         while topic.partitions.iter().any(|partition| partition.leader == 0) {
             let get = v1::TopicServiceGetRequest { name: name.to_owned() };
             let got = soon("leaders", async { self.topics().get(get).await }).await;
@@ -147,7 +147,7 @@ impl Clients {
         topic
     }
 
-    /// Publishes values to a partition, one batch for the call.
+    /// Publishes values to a partition as one batch.
     pub(crate) async fn publish(
         &self,
         topic: &str,
@@ -164,7 +164,7 @@ impl Clients {
         response.unwrap().into_inner().acks.remove(0)
     }
 
-    /// Fetches structured records from a position on.
+    /// Fetches structured records, starting at `at`.
     pub(crate) async fn fetch(
         &self,
         topic: &str,
@@ -182,7 +182,7 @@ impl Clients {
             .map(tonic::Response::into_inner)
     }
 
-    /// Opens a produce stream and says what `init` says.
+    /// Opens a produce stream and sends `init`.
     pub(crate) async fn produce_stream(&self, init: v1::ProduceInit) -> ProduceStream {
         let (sender, receiver) = mpsc::channel(1_024);
         let outbound = ReceiverStream::new(receiver);
@@ -192,7 +192,7 @@ impl Clients {
         stream
     }
 
-    /// Joins a group as this member, reading one topic; waits until the broker has taken it in.
+    /// Joins a group for one topic and waits for the broker's confirmation.
     pub(crate) async fn join(&self, group: &str, member: &str, topic: &str) -> Member {
         let init = v1::JoinInit {
             group: group.to_owned(),
@@ -204,7 +204,7 @@ impl Clients {
         self.join_with(init).await
     }
 
-    /// The same with everything said; tries again while the group has no coordinator.
+    /// Joins with `init`, retrying while the group has no coordinator.
     pub(crate) async fn join_with(&self, init: v1::JoinInit) -> Member {
         soon("joining", async {
             loop {
@@ -219,12 +219,12 @@ impl Clients {
         .await
     }
 
-    /// One try to join.
+    /// Makes one attempt to join.
     pub(crate) async fn try_join(&self, init: v1::JoinInit) -> Result<Member, Status> {
         self.try_join_as(None, init).await
     }
 
-    /// One try to join, with this value in the `authorization` header.
+    /// Makes one attempt to join, with this value in the `authorization` header.
     pub(crate) async fn try_join_as(
         &self,
         authorization: Option<&str>,
@@ -257,7 +257,7 @@ impl Clients {
     }
 }
 
-/// A produce stream from the client's side.
+/// The client side of a produce stream.
 pub(crate) struct ProduceStream {
     sender: Option<mpsc::Sender<v1::ProduceStreamRequest>>,
     inbound: Streaming<v1::ProduceStreamResponse>,
@@ -266,7 +266,7 @@ pub(crate) struct ProduceStream {
 impl ProduceStream {
     pub(crate) async fn send(&self, message: v1::produce_stream_request::Message) {
         let request = v1::ProduceStreamRequest { message: Some(message) };
-        // A stream that the broker has ended says so on the other side.
+        // If the broker has closed the stream, the response half reports it.
         let _ = self.sender.as_ref().expect("not closed").send(request).await;
     }
 
@@ -274,12 +274,12 @@ impl ProduceStream {
         self.send(v1::produce_stream_request::Message::Batch(batch)).await;
     }
 
-    /// Says that nothing more comes.
+    /// Closes the request half of the stream.
     pub(crate) fn close(&mut self) {
         self.sender = None;
     }
 
-    /// The next answer; `None` at the end of the stream.
+    /// Returns the next response, or `None` at the end of the stream.
     pub(crate) async fn next(
         &mut self,
     ) -> Option<Result<v1::produce_stream_response::Message, Status>> {
@@ -301,7 +301,7 @@ impl ProduceStream {
         }
     }
 
-    /// The reason of the next answer, which must be a failure of this request.
+    /// Returns the error in the next response, which must be a failure of `request_id`.
     pub(crate) async fn failure(&mut self, request_id: u64) -> v1::ErrorDetail {
         match self.next().await {
             Some(Ok(v1::produce_stream_response::Message::Failure(failure))) => {
@@ -313,7 +313,7 @@ impl ProduceStream {
     }
 }
 
-/// A member of a consumer group from the client's side. Sends no heartbeats by itself.
+/// The client side of a group member's stream. Sends no automatic heartbeats.
 pub(crate) struct Member {
     sender: mpsc::Sender<v1::JoinRequest>,
     inbound: Streaming<v1::JoinResponse>,
@@ -330,7 +330,7 @@ impl Member {
         Some(item.map(|response| response.message.expect("a known message")))
     }
 
-    /// The next assignment, whatever else comes before it.
+    /// Returns the next assignment, skipping other messages.
     pub(crate) async fn assignment(&mut self) -> Vec<v1::AssignedPartition> {
         loop {
             match self.next().await {
@@ -343,7 +343,7 @@ impl Member {
         }
     }
 
-    /// Waits for an assignment of so many partitions of which so many are wanted back.
+    /// Waits for an assignment of `count` partitions, of which `wanted_back` are being revoked.
     pub(crate) async fn assigned(
         &mut self,
         count: usize,
@@ -364,7 +364,7 @@ impl Member {
         self.send(v1::join_request::Message::Release(release)).await;
     }
 
-    /// Commits an offset; answers with the outcome, whatever else comes before it.
+    /// Commits an offset and returns the outcome, skipping other messages.
     pub(crate) async fn commit(
         &mut self,
         partition: &v1::AssignedPartition,
@@ -383,7 +383,7 @@ impl Member {
         }
     }
 
-    /// The status that the stream ends with.
+    /// Reads to the end of the stream and returns its error, if any.
     pub(crate) async fn ended(&mut self) -> Option<Status> {
         loop {
             match self.next().await {
@@ -395,7 +395,7 @@ impl Member {
     }
 }
 
-/// What a member names when it speaks of a partition.
+/// Returns the reference by which a member commits or releases an assigned partition.
 pub(crate) fn owned(partition: &v1::AssignedPartition) -> v1::OwnedPartition {
     v1::OwnedPartition {
         topic: partition.topic.clone(),
@@ -404,7 +404,7 @@ pub(crate) fn owned(partition: &v1::AssignedPartition) -> v1::OwnedPartition {
     }
 }
 
-/// A subscription from the client's side.
+/// The client side of a subscription.
 pub(crate) struct Subscription {
     sender: mpsc::Sender<v1::SubscribeRequest>,
     inbound: Streaming<v1::SubscribeResponse>,
@@ -451,7 +451,7 @@ impl Subscription {
         }
     }
 
-    /// Whether nothing but heartbeats comes for a moment.
+    /// Returns whether only heartbeats arrive for 300 ms.
     pub(crate) async fn is_silent(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(300), self.next()).await.is_err()
     }
@@ -474,7 +474,7 @@ pub(crate) fn batch(values: &[&str]) -> Bytes {
     batch_of(values, None)
 }
 
-/// The same from a producer: its id and the sequence of the first record.
+/// Encodes a batch, optionally with a producer id and base sequence.
 pub(crate) fn batch_of(values: &[&str], producer: Option<(i64, i32)>) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     if let Some((id, sequence)) = producer {
@@ -493,7 +493,7 @@ pub(crate) fn values(records: &[v1::FetchedRecord]) -> Vec<String> {
     records.iter().map(text).collect()
 }
 
-/// The machine-readable reason of a failed call, and the facts with it.
+/// Returns the reason code of a failed call.
 pub(crate) fn reason(status: &Status) -> String {
     let info = status.get_details_error_info();
     info.map_or_else(|| format!("none: {status}"), |info| info.reason)
@@ -503,7 +503,7 @@ pub(crate) fn fact(status: &Status, name: &str) -> Option<String> {
     status.get_details_error_info()?.metadata.get(name).cloned()
 }
 
-/// Status code and body of a GET over HTTP/1.1.
+/// Sends an HTTP/1.1 GET. Returns the status code and the body.
 pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");

@@ -1,4 +1,4 @@
-//! The door for clients of Kafka, asked by a client whose messages another project encodes and decodes.
+//! The Kafka listener, tested with the independent codec of the `kafka-protocol` crate.
 
 mod answers;
 pub(crate) mod credentials;
@@ -43,7 +43,7 @@ fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// A broker that serves Kafka's protocol, with a quick first rebalance.
+/// Starts a broker with a Kafka listener and no initial rebalance delay.
 async fn start() -> TestBroker {
     TestBroker::start_with(|config| {
         config.kafka.listen = Some("127.0.0.1:0".into());
@@ -52,7 +52,7 @@ async fn start() -> TestBroker {
     .await
 }
 
-/// A connection of a client of Kafka.
+/// A Kafka client connection.
 pub(crate) struct Wire {
     stream: TcpStream,
     sent: i32,
@@ -83,7 +83,8 @@ impl Wire {
         self.stream.write_all(&frame).await.unwrap();
     }
 
-    /// The next answer; whole, and nothing behind it.
+    /// Reads the next response and its correlation id. Asserts that the frame has no trailing
+    /// bytes.
     async fn answer(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
         let length = soon("an answer", self.stream.read_u32()).await.unwrap();
         let mut frame = vec![0; length as usize];
@@ -108,18 +109,19 @@ impl Wire {
         response
     }
 
-    /// Shows who it is; answers with Kafka's code.
+    /// Logs in with SASL PLAIN and returns the error code.
     pub(crate) async fn log_in(&mut self, user: &str, password: &str) -> i16 {
         self.try_to_log_in(user, password).await.0
     }
 
-    /// The same, with what is said to a person.
+    /// Logs in with SASL PLAIN and returns the error code and message.
     pub(crate) async fn try_to_log_in(&mut self, user: &str, password: &str) -> (i16, String) {
         let (code, why, _) = self.show("PLAIN", format!("\0{user}\0{password}")).await;
         (code, why)
     }
 
-    /// Shows a token: the code, what is said to a person, and for how many milliseconds it counts.
+    /// Logs in with OAUTHBEARER. Returns the error code, the message and the session lifetime in
+    /// milliseconds.
     pub(crate) async fn show_token(&mut self, token: &str) -> (i16, String, i64) {
         self.show("OAUTHBEARER", format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}")).await
     }
@@ -241,7 +243,7 @@ async fn a_fetch_waits_for_records_and_says_what_is_out_of_range() {
     let (mut reader, mut writer) = (Wire::to(&broker).await, Wire::to(&broker).await);
     let nothing = reader.fetch("orders", 0, 20).await;
     let found = &nothing.responses[0].partitions[0];
-    // Null would be taken for a broken answer.
+    // Clients treat null records as a malformed response.
     assert_eq!((found.error_code, found.records.clone()), (0, Some(Bytes::new())));
     let (waited, written) = tokio::join!(reader.fetch("orders", 0, 60_000), async {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
@@ -273,7 +275,7 @@ async fn a_producer_of_another_cluster_continues_and_a_batch_sent_twice_is_writt
     assert_eq!(wire.produce("orders", -1, numbered(41)).await, (0, 1));
     assert_eq!(wire.produce("orders", -1, numbered(40)).await, (0, 0), "the first one's offset");
     assert_eq!(wire.produce("orders", -1, numbered(43)).await.0, 45, "out of order");
-    // Several at once are answered in their order.
+    // Pipelined requests get their responses in order.
     for sequence in 42..45 {
         wire.send(ApiKey::Produce, 9, &produce("orders", -1, numbered(sequence))).await;
     }
@@ -283,7 +285,7 @@ async fn a_producer_of_another_cluster_continues_and_a_batch_sent_twice_is_writt
         };
         assert_eq!(answer.responses[0].partition_responses[0].base_offset, offset);
     }
-    // Nobody waits for this one, and the next answer is that to the next request.
+    // `acks=0` gets no response, so the next response belongs to the next request.
     wire.send(ApiKey::Produce, 9, &produce("orders", 0, numbered(45))).await;
     assert_eq!(wire.produce("orders", 1, numbered(46)).await, (0, 6));
     let mut damaged = numbered(47).to_vec();
@@ -331,7 +333,7 @@ async fn a_group_shares_out_among_itself_and_its_progress_is_the_same_for_everyb
             .with_topics(vec![topic]);
         RequestKind::OffsetCommit(request)
     };
-    // Also back: who seeks and commits means it.
+    // A commit may also move the offset backwards, as after a seek.
     for (generation, offset, code) in [(1, 3, 0), (1, 2, 0), (0, 1, 22)] {
         let answer = wire.ask(ApiKey::OffsetCommit, 7, commit(generation, offset)).await;
         let ResponseKind::OffsetCommit(answer) = answer else { unreachable!() };
@@ -340,7 +342,7 @@ async fn a_group_shares_out_among_itself_and_its_progress_is_the_same_for_everyb
     let request = v1::FetchOffsetsRequest { group: "billing".into() };
     let known = clients.groups().fetch_offsets(request).await.unwrap().into_inner().offsets;
     assert_eq!((known.len(), known[0].offset, known[0].metadata.as_str()), (1, 2, "mine"));
-    // Nobody else may change it meanwhile, nor come in by the other door.
+    // While the group has members, gRPC clients cannot commit from outside it.
     let request = v1::CommitOffsetsRequest { group: "billing".into(), offsets: known };
     assert_eq!(
         reason(&clients.groups().commit_offsets(request).await.unwrap_err()),
@@ -378,7 +380,7 @@ async fn what_cannot_be_a_request_ends_its_connection_and_no_other() {
         let mut wire = Wire::to(&broker).await;
         wire.stream.write_all(&bytes).await.unwrap();
         let mut answer = Vec::new();
-        // Closed, or reset where more had been sent than was read.
+        // The connection is closed, or reset if the broker left bytes unread.
         let _ = soon(what, wire.stream.read_to_end(&mut answer)).await;
         assert!(answer.is_empty(), "{what}");
     }

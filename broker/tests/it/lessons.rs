@@ -1,4 +1,4 @@
-//! What has gone wrong with other brokers' doors, each as the right behaviour here. The reports are public; the names say what they taught.
+//! Regression tests for publicly reported vulnerabilities of other brokers.
 
 mod providers;
 
@@ -20,7 +20,8 @@ use crate::kafka::versions::{offered, request};
 
 const NO_RIGHT: [&str; 3] = ["error_code: 29,", "error_code: 30,", "error_code: 31,"];
 
-/// What each right alone opens, of the methods that ask for one. Messages that name nothing are about nothing that "every name" leaves out.
+/// The restricted methods that each permission allows on its own. The requests are empty, and `*`
+/// matches their empty names.
 const OPENS: [(&str, &[&str]); 9] = [
     ("see topic *", &["EpochService/FindEpoch", "TopicService/Get"]),
     ("publish topic *", &["EpochService/FindEpoch", "ProducerService/Produce", "TopicService/Get"]),
@@ -110,7 +111,7 @@ async fn a_right_opens_what_it_is_for_and_nothing_else() {
     assert_eq!(others, []);
 }
 
-/// What answers every user of Kafka's protocol: with nothing but what it may see, or about itself.
+/// Kafka APIs open to every authenticated user. They return only what the user may see.
 const KAFKA_FOR_ALL: [ApiKey; 7] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeCluster,
@@ -145,7 +146,8 @@ async fn every_api_of_kafka_asks_what_somebody_may() {
     assert_eq!(open, Vec::<String>::new());
 }
 
-/// Kafka CVE-2018-17196 and etcd CVE-2026-33343: what is odd in a request, or beside the rest of it, must not lead past the question.
+/// Kafka CVE-2018-17196 and etcd CVE-2026-33343: a malformed or multi-part request must not bypass
+/// authorization.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_judged_before_it_is_read_and_each_of_its_parts_for_itself() {
     let guarded = Guarded::start().await;
@@ -181,7 +183,8 @@ async fn a_request_is_judged_before_it_is_read_and_each_of_its_parts_for_itself(
     assert_eq!(codes.collect::<Vec<_>>(), [0, 29]);
 }
 
-/// Kafka CVE-2018-1288 and NATS CVE-2022-24450: clients speak neither as brokers nor as somebody else.
+/// Kafka CVE-2018-1288 and NATS CVE-2022-24450: clients can impersonate neither brokers nor other
+/// users.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_reach_nothing_that_is_for_nodes_and_say_nothing_that_changes_who_they_are() {
     let guarded = Guarded::start().await;
@@ -204,7 +207,7 @@ async fn clients_reach_nothing_that_is_for_nodes_and_say_nothing_that_changes_wh
     }
 }
 
-/// Kafka CVE-2022-34917: strangers are not given memory.
+/// Kafka CVE-2022-34917: unauthenticated clients cannot cause large allocations.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_not_said_who_it_is_cannot_send_much() {
     let guarded = Guarded::start().await;
@@ -215,7 +218,7 @@ async fn who_has_not_said_who_it_is_cannot_send_much() {
     assert_eq!(soon("the end", stranger.read(&mut [0; 8])).await.unwrap_or_default(), 0);
 }
 
-/// Redpanda CVE-2026-82266: a cluster that is founded closed has no open window.
+/// Redpanda CVE-2026-82266: a cluster bootstrapped with authorization on is never briefly open.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_begins_closed_answers_nobody_before_its_first_administrator() {
     let broker = TestBroker::start_with(|config| {
@@ -240,7 +243,7 @@ async fn a_cluster_that_begins_closed_answers_nobody_before_its_first_administra
     assert_eq!(soon("the end", stranger.read(&mut [0; 8])).await.unwrap_or_default(), 0);
 }
 
-/// RabbitMQ CVE-2024-51988: what one door refuses, the others refuse too.
+/// RabbitMQ CVE-2024-51988: all protocols enforce the same permissions.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_door_asks_for_the_same_rights() {
     let guarded = Guarded::start().await;
@@ -298,7 +301,8 @@ async fn a_connection_too_many_is_refused_until_another_has_ended() {
     until("a free place", || async { ask(guarded.broker.clients().channel()).await.is_ok() }).await;
 }
 
-/// Kafka CVE-2025-27817 and CVE-2026-110985: an address is no file, and a provider without keys proves nothing.
+/// Kafka CVE-2025-27817 and CVE-2026-110985: an issuer cannot be a file URL, and a provider needs
+/// usable keys.
 #[test]
 fn an_identity_provider_that_proves_nothing_is_refused_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
@@ -325,7 +329,7 @@ fn an_identity_provider_that_proves_nothing_is_refused_at_the_start() {
     }
 }
 
-/// What happens to secrets that are shown in vain: they appear nowhere.
+/// A rejected secret appears in no response and no metric.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_secret_is_repeated_nowhere() {
     let guarded = Guarded::start().await;

@@ -1,4 +1,5 @@
-//! The broker as a client sees it: real sockets, real files, the services over gRPC. One binary; a module for each area.
+//! Integration tests of the broker over real sockets and files, in one binary with a module per
+//! area.
 #![expect(clippy::unwrap_used, reason = "a test that cannot unwrap has failed")]
 
 mod access;

@@ -1,4 +1,4 @@
-//! Publishing: the unary way and the stream.
+//! Publishing through unary calls and streams.
 
 use std::collections::BTreeMap;
 
@@ -277,7 +277,7 @@ async fn a_topics_codec_is_what_batches_are_stored_with() {
         ..Default::default()
     };
     clients.topics().create(request).await.unwrap();
-    // Long enough that packing it pays: what would only grow is stored plain.
+    // Long enough to compress well: a batch that would grow is stored uncompressed.
     let same = "same".repeat(100);
     clients.publish("packed", 0, &[&same, &same]).await;
     let mut stream = clients.produce_stream(v1::ProduceInit::default()).await;

@@ -1,4 +1,4 @@
-//! TLS on real sockets: who gets in, who does not, and what a broker says of files that are no good.
+//! Client TLS on real sockets: accepted and rejected peers, invalid files and certificate reloads.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn builder(broker: &TestBroker, scheme: &str) -> ClientBuilder {
     Client::builder().servers(format!("{scheme}{}", broker.broker.client_addr()))
 }
 
-/// Fails to connect, and says why.
+/// Asserts that connecting fails, and returns the error message.
 async fn refused(builder: ClientBuilder) -> String {
     match builder.connect_timeout(Duration::from_secs(1)).connect().await {
         Ok(_) => panic!("it got in"),
@@ -51,7 +51,7 @@ async fn a_client_that_trusts_the_authority_gets_in_and_others_do_not() {
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
     let why = refused(builder(&broker, "https://").tls_ca_file(&other.file)).await;
     assert!(why.contains("UnknownIssuer"), "{why}");
-    // Without a file, the system's authorities are asked, and none of them has signed this.
+    // Without a CA file the client uses the system's roots, which did not sign this certificate.
     refused(builder(&broker, "https://")).await;
     refused(builder(&broker, "http://")).await;
     round_trip(builder(&broker, "").tls_ca_file(&authority.file)).await;
@@ -127,7 +127,7 @@ async fn every_authority_of_a_file_counts_for_broker_and_client() {
     let first = Authority::new(dir.path(), "first");
     let second = Authority::new(dir.path(), "second");
     let pem = |authority: &Authority| std::fs::read_to_string(&authority.file).unwrap();
-    // What cat makes of files without a last line end, and of one that Windows has saved.
+    // What `cat` produces from a file without a final newline and a file saved on Windows.
     let joined =
         format!("{}\u{feff}{}", pem(&first).trim_end(), pem(&second).replace('\n', "\r\n"));
     std::fs::write(dir.path().join("both.pem"), joined).unwrap();
@@ -156,7 +156,7 @@ async fn a_private_key_is_never_part_of_a_message() {
     let both = format!("{}{key}", read(&issued.certificate));
     let file = dir.path().join("both.pem");
     for (damaged, is_fine) in [
-        // Line ends lost on the way through a variable: nothing is missing.
+        // Newlines mangled by an environment variable are tolerated.
         (both.replace('\n', "\\n"), true),
         (both.replace('\n', " "), true),
         (both.replace("-----END PRIVATE", "----END PRIVATE"), false),
@@ -178,7 +178,7 @@ async fn a_private_key_is_never_part_of_a_message() {
     }
 }
 
-/// What a broker that must not start says, with the key to mend.
+/// Returns the message of the configuration error that prevents startup.
 async fn start_error(change: impl FnOnce(&mut Config)) -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut config = quick_config(&dir);
@@ -228,7 +228,7 @@ async fn files_that_are_no_good_are_named_with_their_key_at_the_start() {
     }
 }
 
-/// Waits until a broker says whether the files for TLS hold something that cannot be used.
+/// Waits until `highwater_tls_files_refused` has the expected value.
 async fn refused_files(broker: &TestBroker, expected: u32) {
     until("the look at the files", || async {
         let (_, text) = http_get(broker.broker.http_addr(), "/metrics").await;
@@ -264,10 +264,10 @@ async fn new_certificates_are_for_new_connections_and_bad_ones_for_none() {
         let (_, text) = http_get(broker.broker.http_addr(), "/metrics").await;
         text.lines().find_map(|line| line.strip_prefix(series)?.parse::<i64>().ok())
     };
-    // What is issued without a date ends on the first day of 4096.
+    // By default, test certificates expire on 1 January 4096.
     assert_eq!(expires().await, Some(67_090_118_400));
 
-    // The same paths, another authority.
+    // Overwrite the files with a certificate from another CA.
     second.issue(dir.path(), "broker", &local());
     until("the new certificate", || async {
         let client = builder(&broker, "https://").tls_ca_file(&second.file);
@@ -275,13 +275,13 @@ async fn new_certificates_are_for_new_connections_and_bad_ones_for_none() {
     })
     .await;
     refused(builder(&broker, "https://").tls_ca_file(&first.file)).await;
-    // Its connection stands, and could not be opened again.
+    // The existing connection still works, although its client could not reconnect.
     publish().await;
 
     std::fs::write(&issued.certificate, "no certificate at all").unwrap();
     refused_files(&broker, 1).await;
     connect(&second).await.expect("the last good one is shown");
-    // The key of another certificate is as bad.
+    // A certificate that does not match the key is rejected too.
     let other = first.issue(dir.path(), "other", &local());
     std::fs::copy(&other.certificate, &issued.certificate).unwrap();
     connect(&second).await.expect("the last good one is shown");

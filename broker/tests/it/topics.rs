@@ -182,7 +182,7 @@ async fn a_topic_of_many_partitions_is_there_again_after_a_restart() {
     clients.publish("wide", PARTITIONS - 1, &["a"]).await;
     soon("stopping", broker.stop()).await;
     drop(broker);
-    // What a crash leaves of partitions that were being made.
+    // Simulate a crash during the creation of a partition.
     let unfinished = dir.path().join("groups/new-4711");
     std::fs::create_dir(&unfinished).unwrap();
     std::fs::write(unfinished.join("replica"), "half").unwrap();

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use crate::harness::*;
 
-/// An answer over HTTP.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) code: u16,
@@ -36,7 +36,7 @@ impl Answer {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.body))
     }
 
-    /// What clients go by, and the status that it has.
+    /// Returns the status code and the reason code of a problem response.
     fn reason(&self) -> (u16, String) {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
         let problem = self.json();
@@ -45,7 +45,7 @@ impl Answer {
     }
 }
 
-/// A broker with its web door open.
+/// A broker with its web listener enabled.
 struct Site {
     broker: TestBroker,
     address: SocketAddr,
@@ -59,7 +59,7 @@ impl Site {
         Self { broker, address }
     }
 
-    /// Sends a request; `head` is further lines of its head.
+    /// Sends a request with the extra header lines in `head`.
     async fn ask(&self, method: &str, path: &str, head: &str, body: &str) -> Answer {
         ask(self.address, method, path, &format!("host: localhost\r\n{head}"), body).await
     }
@@ -84,7 +84,7 @@ impl Site {
 pub(crate) async fn follow(address: SocketAddr, path: &str, last: &str) -> Stream {
     let mut socket = TcpStream::connect(address).await.unwrap();
     let last = if last.is_empty() { String::new() } else { format!("last-event-id: {last}\r\n") };
-    // The older version has no chunks.
+    // HTTP/1.0 avoids chunked encoding.
     let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{last}\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut stream = Stream { lines: BufReader::new(socket) };
@@ -106,7 +106,7 @@ pub(crate) async fn ask(
     let request = format!(
         "{method} {path} HTTP/1.1\r\n{head}connection: close\r\ncontent-length: {length}\r\n\r\n{body}"
     );
-    // Who is refused early may find the connection closed while it still writes.
+    // The broker may reject the request and close the connection during the write.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
     let _ = soon("an HTTP answer", stream.read_to_end(&mut answer)).await;
@@ -149,7 +149,7 @@ impl Stream {
         }
     }
 
-    /// The next event with something in it: its id, and its value.
+    /// Returns the id and value of the next event that has data.
     pub(crate) async fn event(&mut self) -> (String, String) {
         loop {
             let sent = self.next().await;
@@ -205,7 +205,7 @@ async fn an_event_is_the_same_through_http_and_for_the_rust_client() {
         assert_eq!(event.decode::<Placed>().unwrap(), placed);
         assert_eq!((event.event_type(), event.key_str()), (Some("order.placed.v1"), Some("o-1")));
     }
-    // Whoever published it, it is read in the same words.
+    // All events read back the same, however they were published.
     let page = site.page_of(EVENTS).await;
     let events = page["events"].as_array().unwrap();
     let sorted = |event: &Value| {
@@ -221,7 +221,7 @@ async fn an_event_is_the_same_through_http_and_for_the_rust_client() {
 async fn a_stream_goes_on_exactly_where_it_was_cut_off() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 3).await;
-    // Cut off before the first event: what comes meanwhile is not lost.
+    // Disconnect before the first event. Events published in the meantime must not be lost.
     let place = site.follow(EVENTS, "").await.next().await.id;
     for number in 0..30 {
         let path = format!("{EVENTS}?partition={}", number % 3);
@@ -240,7 +240,7 @@ async fn a_stream_goes_on_exactly_where_it_was_cut_off() {
         let own: Vec<u32> = seen.iter().copied().filter(|it| it % 3 == partition).collect();
         assert_eq!(own, (0..10).map(|it| it * 3 + partition).collect::<Vec<_>>());
     }
-    // A page ends with such a place too, and waits there.
+    // A page also ends with a cursor, from which a long poll can wait.
     let page = site.page_of(&format!("{EVENTS}?max=30")).await;
     assert_eq!(page["events"].as_array().unwrap().len(), 30);
     let next = format!("{EVENTS}?from={}", page["next"].as_str().unwrap());
@@ -278,7 +278,7 @@ async fn who_comes_back_too_late_is_told_what_is_gone() {
     let page = site.page_of(&format!("{EVENTS}?from={last}")).await;
     assert_eq!(page["reset"], json!([{"partition": 0, "from": 1, "to": 3}]));
     assert_eq!(page["events"][0]["value"], "d");
-    // The same name is not the same topic.
+    // The cursor is invalid for a recreated topic of the same name.
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     clients.topics().delete(delete).await.unwrap();
     clients.create_topic("orders", 1).await;
@@ -370,7 +370,7 @@ async fn a_group_reads_on_where_it_said_that_it_was_done() {
     all.sort();
     assert_eq!(all, ["0", "1", "2", "3", "4"]);
     assert_eq!(site.page_of(&format!("{EVENTS}?group=other")).await["events"][0]["offset"], 0);
-    // It is a group as any other: the Rust client goes on there too.
+    // It is an ordinary group: the Rust client resumes from the same offsets.
     let client = site.rust_client().await;
     let mut events = client.consumer("orders").group("billing").subscribe().await.unwrap();
     let mut read = Vec::new();

@@ -1,4 +1,4 @@
-//! Nodes that are not where they were, or know only what was: they find one another, and answer nobody with old news.
+//! Restarted nodes find each other at new addresses and never serve stale metadata.
 
 use highwater_proto::v1;
 use highwater_testing::free_address;
@@ -8,7 +8,7 @@ use super::nodes::*;
 use crate::certs::{self, Authority};
 use crate::harness::*;
 
-/// Gives every node other addresses, as machines made anew have them.
+/// Gives every node new addresses, as if its machine had been recreated.
 fn readdress(nodes: &mut Nodes, count: usize) -> Vec<String> {
     let addresses: Vec<String> = (0..count).map(|_| free_address()).collect();
     for (place, address) in addresses.iter().enumerate() {
@@ -25,7 +25,7 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
     create(&nodes, 1, 3).await;
     nodes.clients(0).publish("orders", 0, &["kept"]).await;
     let cluster = nodes.cluster_id(0);
-    // All are seeds; then one alone is, which learns from the others where they are.
+    // First all nodes are seeds, then only one, which learns the others' addresses from them.
     for seeds in [3, 1] {
         nodes.stop_all().await;
         let addresses = readdress(&mut nodes, 3);
@@ -89,7 +89,7 @@ async fn a_node_that_finds_nobody_says_whom_it_asked_and_what_to_do() {
     nodes.stop_all().await;
 }
 
-/// The reason for which a topic is not described.
+/// Returns the reason code with which getting a topic fails, or an empty string on success.
 async fn refused(nodes: &Nodes, place: usize, name: &str) -> String {
     let get = v1::TopicServiceGetRequest { name: name.into() };
     let refused = nodes.clients(place).topics().get(get).await;
@@ -113,7 +113,7 @@ async fn a_node_that_has_just_started_says_nothing_of_the_cluster_that_may_be_ol
     nodes.clients(0).create_topic("again", 1).await;
     let id = nodes.broker(0).node().view().topics["again"].id.clone();
     nodes.stop_all().await;
-    // Alone it cannot know what has happened.
+    // On its own, the node cannot know what it missed.
     nodes.run(2).await;
     for name in ["orders", "again", "never"] {
         assert_eq!(refused(&nodes, 2, name).await, "NOT_READY", "{name}");
@@ -143,7 +143,8 @@ async fn a_node_that_has_just_started_says_nothing_of_the_cluster_that_may_be_ol
     nodes.stop_all().await;
 }
 
-/// The reason for which the topic that was made again is not read under an id.
+/// Returns the reason code with which a fetch of the recreated topic by `id` fails, or an empty
+/// string on success.
 async fn refused_id(nodes: &Nodes, id: &str) -> String {
     let fetch =
         v1::FetchRequest { topic: "again".into(), topic_id: id.into(), ..Default::default() };
@@ -170,7 +171,7 @@ async fn a_second_cluster_at_the_addresses_of_nodes_that_left_is_named() {
         nodes.wipe(place);
     }
     assert_eq!(nodes.broker(5).node().other_clusters(), Vec::<String>::new());
-    // The old machines start again, with empty disks and the configuration they had.
+    // The old machines restart with empty disks and their old configuration.
     for place in 0..3 {
         nodes.run(place).await;
     }

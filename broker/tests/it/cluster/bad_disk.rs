@@ -1,4 +1,4 @@
-//! Disks that fail one node: a page that cannot be read, hard states that rotted, index files that lie.
+//! Disk faults on one node: an unreadable page, corrupt hard states and corrupt index files.
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::harness::*;
 
 const TOPIC: &str = "orders";
 
-/// What a page is that the disk cannot read: the kernel answers both with the same signal.
+/// Simulates an unreadable page by truncating a mapped file: both raise SIGBUS.
 fn take_away_the_end(path: &Path) {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.set_len(file.metadata().unwrap().len() / 4096 / 2 * 4096).unwrap();
@@ -34,7 +34,7 @@ async fn a_page_that_cannot_be_read_stops_the_node_with_the_files_name_and_the_o
     let dir = partition_dir(&cluster.nodes[leader]);
     let damaged = segments(&dir)[1].clone();
     take_away_the_end(&damaged);
-    // Whoever reads it first, the reader or the scrub, meets the page.
+    // Either the reader or the scrubber hits the page first.
     assert_eq!(read_all(&client, TOPIC).await, before, "another node answers");
     assert_eq!(cluster.nodes[leader].ended().await.code(), Some(1));
     let logged = cluster.nodes[leader].logged();
@@ -42,7 +42,7 @@ async fn a_page_that_cannot_be_read_stops_the_node_with_the_files_name_and_the_o
     let why = logged.lines().find(|line| line.contains("cannot read a page of"));
     assert!(why.is_some_and(|line| line.contains(name)), "{logged}");
     publish_large(&client, TOPIC, 1).await;
-    // At the next start it is an ordinary damage, and mended.
+    // After a restart this is ordinary corruption and gets repaired.
     cluster.run_all().await;
     until("the repair", || async { was_repaired(&dir) }).await;
     healthy(&client).await;
@@ -50,7 +50,7 @@ async fn a_page_that_cannot_be_read_stops_the_node_with_the_files_name_and_the_o
     assert_eq!(read_all(&client, TOPIC).await[0][..12], before[0]);
 }
 
-/// The journal that counts, and where its snapshot of the hard states begins.
+/// Returns the active journal and the byte offset of its hard state snapshot.
 fn live_journal(data_dir: &Path) -> (PathBuf, u64) {
     let paths = ["a", "b"].map(|name| data_dir.join(format!("hard-state-{name}.journal")));
     let generation = |path: &PathBuf| {
@@ -70,7 +70,7 @@ async fn a_node_whose_hard_states_rotted_refuses_to_vote_and_the_others_serve() 
     let victim = cluster.leader(&client, TOPIC, 0).await;
     cluster.nodes[victim].kill();
     let (journal, snapshot) = live_journal(&cluster.nodes[victim].data_dir);
-    // A header, a record's own fields, a term.
+    // Corrupt the file header, a record header and a term in turn.
     for at in [9, snapshot + 5, snapshot + 40 + 8] {
         rot(&journal, at);
         cluster.nodes[victim].run();
@@ -82,13 +82,13 @@ async fn a_node_whose_hard_states_rotted_refuses_to_vote_and_the_others_serve() 
     let told = logged.lines().filter(|line| line.starts_with("broker: ") && line.contains(name));
     assert_eq!(told.count(), 3, "{logged}");
     publish_large(&client, TOPIC, 2).await;
-    // Nothing was written over: with the right bytes it is a member as before.
+    // The node overwrote nothing, so it rejoins once the bytes are restored.
     cluster.run_all().await;
     let values: usize = read_all(&client, TOPIC).await.iter().map(Vec::len).sum();
     assert_eq!(values, 4);
 }
 
-/// Everything that index files help to find: the first record at each offset and at each time.
+/// Looks up the first record at each offset and each timestamp, which exercises the index files.
 async fn answers(clients: &Clients, records: i64) -> Vec<(i64, String)> {
     let mut answers = Vec::new();
     for number in 0..records {

@@ -1,11 +1,11 @@
-//! A follower that comes back when what it lacks has been deleted: it gets a snapshot, and is the same replica as the others.
+//! A follower that needs entries deleted by retention catches up from a snapshot.
 
 use highwater_proto::v1;
 
 use super::nodes::*;
 use crate::harness::*;
 
-/// Four of these make more than a segment.
+/// Four values of this size exceed one segment.
 const VALUE_BYTES: usize = 300 << 10;
 
 struct Publisher {
@@ -32,7 +32,7 @@ impl Publisher {
     }
 }
 
-/// Every batch has its sequence's own content, so that what was read can be told apart.
+/// Builds a batch whose content identifies its sequence number.
 fn batch_message(stamp: Stamp) -> v1::ProduceBatch {
     let value = format!("{:08}", stamp.sequence).repeat(VALUE_BYTES / 8);
     v1::ProduceBatch {
@@ -43,7 +43,7 @@ fn batch_message(stamp: Stamp) -> v1::ProduceBatch {
     }
 }
 
-/// Index of the first entry that a replica has on disk, as the name of its first segment says.
+/// Returns a replica's first log index, from the file name of its first segment.
 fn first_index_on_disk(nodes: &Nodes, place: usize, group: u64) -> u64 {
     let names = std::fs::read_dir(nodes.group_dir(place, group)).unwrap();
     let first_index =
@@ -111,7 +111,7 @@ async fn a_follower_behind_retention_catches_up_by_snapshot_and_is_the_same_repl
     let before = fetch(leader).await;
     nodes.transfer("orders", 0, behind).await;
     assert_eq!(fetch(behind).await, before, "it serves the same records at the same offsets");
-    // It has never seen most of the producer's batches, and knows the last ones all the same.
+    // The follower never received most of these batches, yet recognises retries of the last ones.
     let id = publisher.stamp.id;
     let init = v1::ProduceInit { producer_id: id, idempotent: true, ..Default::default() };
     let mut stream = nodes.clients(behind).produce_stream(init).await;
@@ -126,7 +126,7 @@ async fn a_follower_behind_retention_catches_up_by_snapshot_and_is_the_same_repl
     stream.send_batch(batch_message(publisher.stamp)).await;
     let ack = stream.outcome().await.unwrap();
     assert_eq!((ack.base_offset, ack.duplicate), (15, false));
-    // And all of it is still so after the rebuilt replica was opened again from its disk.
+    // The producer state also survives reopening the rebuilt replica.
     nodes.stop_all().await;
     nodes.run_all().await;
     nodes.transfer("orders", 0, behind).await;

@@ -1,5 +1,5 @@
-//! Compacted partitions in a cluster: a follower that was away while the others compacted what it lacks gets their segments, and
-//! has the same live records.
+//! A follower that needs entries which were compacted away fetches the compacted segments and ends
+//! up with the same live records.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ async fn start_with(config: &[(&str, &str)]) -> Nodes {
     nodes
 }
 
-/// Publishes values for the keys in turn, one batch each.
+/// Publishes one batch per number, cycling through 30 keys.
 async fn publish(nodes: &Nodes, leader: usize, live: &mut Live, numbers: std::ops::Range<u32>) {
     publish_keys(nodes, leader, live, 30, numbers).await;
 }
@@ -63,7 +63,8 @@ async fn publish_keys(
     }
 }
 
-/// Checks that the node has every key's last value at its offset, in order, and far less than was published.
+/// Asserts that the node has each key's last value at its offset, in order, and fewer than
+/// `published` records.
 async fn has_all(nodes: &Nodes, place: usize, live: &Live, published: usize) {
     nodes.transfer(TOPIC, 0, place).await;
     let records = nodes.fetch_all(place, TOPIC).await;
@@ -77,7 +78,7 @@ async fn has_all(nodes: &Nodes, place: usize, live: &Live, published: usize) {
     assert!(found == *live, "node {} has the last value of every key", place + 1);
 }
 
-/// Index of the first entry in the log of a replica, as the name of its first segment says.
+/// Returns a replica's first log index, from the file name of its first segment.
 fn first_index(nodes: &Nodes, place: usize, group: u64) -> u64 {
     let names = std::fs::read_dir(nodes.group_dir(place, group)).unwrap();
     let names = names.filter_map(|entry| entry.unwrap().file_name().into_string().ok());
@@ -107,7 +108,7 @@ async fn a_follower_that_was_away_while_the_others_compacted_has_the_same_live_r
     publish(&nodes, leader, &mut live, 0..5).await;
     is_level(&nodes, behind, leader, group).await;
     nodes.stop(behind).await;
-    // About nine segments, in which every key comes five times.
+    // About nine segments, with each key written five times.
     publish(&nodes, leader, &mut live, 5..155).await;
     until("the others compacting beyond what it has", || async {
         [leader, third].iter().all(|place| first_index(&nodes, *place, group) > 100)
@@ -143,7 +144,8 @@ async fn a_transfer_that_is_cut_short_begins_again_and_leaves_no_half_log() {
         [leader, third].iter().all(|place| first_index(&nodes, *place, group) > 100)
     })
     .await;
-    // Stopped at any moment of its catching up; every time it comes back to a log that is whole, old or new.
+    // Interrupt the catch-up at arbitrary points. Each restart must find a complete log, old or
+    // new.
     for _ in 0..4 {
         nodes.run(behind).await;
         until("something being fetched, or all of it", || async {
@@ -202,7 +204,7 @@ async fn a_wiped_replica_that_is_replaced_gets_the_compacted_segments() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_compacted_and_deleted_keeps_to_its_size_and_is_whole_after_a_restart() {
-    // Every key comes twice, so that a compaction alone leaves five MiB.
+    // Each key is written twice, so compaction alone leaves 5 MiB.
     let settings = [
         ("cleanup.policy", "compact,delete"),
         ("retention.ms", "-1"),

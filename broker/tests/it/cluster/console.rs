@@ -1,4 +1,4 @@
-//! The console of any node shows the whole cluster, and changes it.
+//! The console of any node shows and modifies the whole cluster.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ async fn any_nodes_console_shows_every_group_and_moves_it() {
     let three = Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     three.clients(0).create_topic("orders", 1).await;
     three.clients(0).publish("orders", 0, &["a", "b"]).await;
-    // Three groups are rarely one node's alone.
+    // Three groups are unlikely to share one coordinator.
     let offset = v1::CommittedOffset { topic: "orders".into(), offset: 2, ..Default::default() };
     for group in ["billing", "shipping", "reports"] {
         let commit =

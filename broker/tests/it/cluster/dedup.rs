@@ -1,11 +1,12 @@
-//! Batches sent twice: recognised on every leader, after every restart; and what is not a retry is refused.
+//! Idempotent producers: every leader recognises retries, also after a restart, and rejects invalid
+//! sequences.
 
 use highwater_proto::v1;
 
 use super::nodes::*;
 use crate::harness::*;
 
-/// Sends a batch to the partition's leader, as a client would that remembers its producer id.
+/// Sends a batch to the partition's leader on a new stream, reusing the producer id.
 async fn send(nodes: &Nodes, stamp: Stamp, value: &str) -> Result<v1::ProduceAck, v1::ErrorDetail> {
     let leader = nodes.leader(nodes.groups("orders")[0]).await;
     let init = v1::ProduceInit { producer_id: stamp.id, idempotent: true, ..Default::default() };
@@ -53,7 +54,7 @@ async fn a_batch_sent_again_is_recognised_on_a_new_leader_and_after_a_restart_of
     assert_known(&nodes, second, "b", 1).await;
     assert_known(&nodes, first, "a", 0).await;
 
-    // Every replica knows them, not only one that happened to lead.
+    // Every replica recognises the retries, whether or not it has led before.
     for place in 0..3 {
         nodes.transfer("orders", 0, place).await;
         assert_known(&nodes, first, "a", 0).await;
@@ -74,7 +75,7 @@ async fn gaps_strangers_and_old_epochs_are_refused_also_by_the_next_leader() {
     assert_ne!(id, stranger);
     let stamp = Stamp { id, epoch: 0, sequence: 0 };
     send(&nodes, stamp, "a").await.unwrap();
-    // A newer instance of the same producer begins at 0 again and fences the older one.
+    // A new epoch of the producer restarts at sequence 0 and fences the old epoch.
     let newer = Stamp { epoch: 1, ..stamp };
     let written = send(&nodes, newer, "b").await.unwrap();
     assert_eq!((written.base_offset, written.duplicate), (1, false));

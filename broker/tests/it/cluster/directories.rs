@@ -1,5 +1,5 @@
-//! Starts on directories that are not what they were: what cannot work ends the process with the exit code and the words that help, and what
-//! has lost events waits for those who have them.
+//! Startup on a wrong, stale or damaged data directory. An unusable one makes the process exit with
+//! the right code and message. A replica that lost events waits for one that has them.
 
 use std::fs::File;
 use std::path::Path;
@@ -29,7 +29,7 @@ async fn a_directory_in_use_or_of_another_node_ends_with_2_and_the_key() {
     let (code, said) = run_to_end(&data_dir, &["--node-id=4".into()]).await;
     assert_eq!(code, Some(2), "{said}");
     assert!(said.contains("node.id") && said.contains("data directory of node 3"), "{said}");
-    // Nothing of this has harmed it.
+    // The failed starts left the directory intact.
     process.run();
     process.ready().await;
 }
@@ -39,7 +39,7 @@ async fn a_start_that_takes_long_can_be_ended() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     std::fs::create_dir(&data_dir).unwrap();
-    // Whoever opens a pipe to write to it waits for a reader: the first file of the directory keeps the start for ever.
+    // Opening a FIFO for writing blocks until it has a reader, so startup hangs at the lock file.
     let pipe = data_dir.join("lock");
     assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
     let mut process = Process::prepare(data_dir, &free_address(), &[]);
@@ -100,7 +100,7 @@ async fn a_directory_of_another_cluster_is_refused_by_name_and_the_process_ends_
     let cluster = nodes.cluster_id(0);
     nodes.clients(0).create_topic("orders", 1).await;
     nodes.stop(2).await;
-    // A member of another cluster, with the same id, comes in its place.
+    // Start a node of another cluster with the same id at its address.
     let mut others = Nodes::start(|_| {}).await;
     let other = others.cluster_id(2);
     others.stop_all().await;
@@ -113,7 +113,7 @@ async fn a_directory_of_another_cluster_is_refused_by_name_and_the_process_ends_
     let logged = process.logged();
     assert!(logged.contains("node.data_dir"), "{logged}");
     assert!(logged.contains(&cluster) && logged.contains(&other), "{logged}");
-    // The cluster has not taken anything from it, and takes its own node back.
+    // The cluster is unaffected and accepts its own node again.
     nodes.clients(0).publish("orders", 0, &["x"]).await;
     nodes.run_all().await;
     nodes.stop_all().await;
@@ -129,7 +129,7 @@ async fn a_directory_brought_back_from_an_old_copy_is_refused_while_the_others_g
     let copy = old.path().join("data");
     let copied = Command::new("cp").arg("-a").arg(&current).arg(&copy).status().unwrap();
     assert!(copied.success());
-    // The cluster sees a later start than the copy knows of, and one more batch.
+    // After the copy, the cluster records further starts of the node and one more batch.
     nodes.run_all().await;
     nodes.clients(0).publish("orders", 0, &["x"]).await;
     nodes.stop(2).await;
@@ -155,14 +155,14 @@ async fn publish(client: &Client, numbers: std::ops::Range<u32>) {
     }
 }
 
-/// Where the entries of a segment end: behind them stand zeroes.
+/// Returns the length of a segment without its trailing zeroes.
 fn used_bytes(segment: &Path) -> u64 {
     let bytes = std::fs::read(segment).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     used.next_multiple_of(8) as u64
 }
 
-/// The last entry of which the node has noted beside the log that it is durable.
+/// Returns the last log index that the journals record as durable.
 fn noted(data_dir: &Path, group: u64) -> u64 {
     let mut last = 0;
     for name in ["hard-state-a.journal", "hard-state-b.journal"] {
@@ -195,7 +195,7 @@ async fn a_shortened_log_and_one_that_lagged_wait_for_the_complete_copy() {
     let short = used_bytes(&segment);
     cluster.nodes[1].kill();
     publish(&client, 30..100).await;
-    // One entry for each event, behind the five that every group is born with and a leader's first.
+    // One entry per event, after the group's five initial entries and the leader's first.
     until("the note of what is durable", || async {
         noted(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
     })
@@ -204,7 +204,7 @@ async fn a_shortened_log_and_one_that_lagged_wait_for_the_complete_copy() {
     cluster.nodes[2].kill();
     assert!(short < used_bytes(&segment));
     File::options().write(true).open(&segment).unwrap().set_len(short).unwrap();
-    // Together they would be a majority, and all that they have is the beginning.
+    // These two form a majority, but both have only a prefix of the log.
     cluster.nodes[0].run();
     cluster.nodes[1].run();
     until("the loss being told", || async {

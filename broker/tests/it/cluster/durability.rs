@@ -1,4 +1,4 @@
-//! What an acknowledgement means when nodes are missing.
+//! The guarantees of each acks level while nodes are down.
 
 use highwater_proto::v1;
 use v1::Acks;
@@ -23,7 +23,8 @@ async fn with_one_of_three_away_every_level_of_acks_is_reached() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_two_of_three_away_no_quorum_is_claimed_and_what_was_acknowledged_stays() {
-    // A leader without followers steps down after an election timeout: long enough here to ask it while it still leads.
+    // A leader without followers steps down after an election timeout. Make that long enough to
+    // send requests while it still leads.
     let mut nodes = Nodes::start(|config| config.raft.tick_ms = 100).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
@@ -39,7 +40,7 @@ async fn with_two_of_three_away_no_quorum_is_claimed_and_what_was_acknowledged_s
         let refused = nodes.produce(leader, "orders", acks, value, 500).await.unwrap_err();
         let reason = refused.reason.as_str();
         assert!(["OUTCOME_UNKNOWN", "NOT_LEADER"].contains(&reason), "{refused:?}");
-        // Only what was refused before it was appended certainly is not written.
+        // Only a batch rejected before the append is known not to be written.
         assert_eq!(refused.may_have_been_written, reason == "OUTCOME_UNKNOWN", "{refused:?}");
         assert!(refused.retriable);
         if reason == "NOT_LEADER" {

@@ -1,4 +1,4 @@
-//! Where a partition ends, as told by nodes that led it and may not know yet that they do not any more.
+//! A deposed leader that has not noticed yet must not report a stale end offset.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn a_leader_that_stood_still_tells_no_old_end_and_no_false_out_of_range() 
     for _ in 0..2 {
         let old = cluster.leader(&client, TOPIC, 0).await;
         let address = cluster.nodes[old].client_address.parse().unwrap();
-        // The connection is there before: what is asked waits in it.
+        // Connect first, so that the requests queue up in the socket.
         let clients = Clients::of(address);
         clients.fetch(TOPIC, 0, start()).await.unwrap();
         cluster.nodes[old].pause();
@@ -50,7 +50,7 @@ async fn a_leader_that_stood_still_tells_no_old_end_and_no_false_out_of_range() 
         let mut topics = clients.topics();
         let described = topics.get(v1::TopicServiceGetRequest { name: TOPIC.into() });
         let resumed = async {
-            // All is asked by then: it waits for the node, with what the others have sent it.
+            // By then all requests are queued at the paused node, along with its peers' messages.
             tokio::time::sleep(Duration::from_millis(200)).await;
             cluster.nodes[old].resume();
         };

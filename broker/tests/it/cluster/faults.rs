@@ -1,4 +1,4 @@
-//! Processes that are killed and stopped while events are published: nothing acknowledged is lost, nothing is there twice,
+//! Processes are killed and stopped under load. No acknowledged event is lost or duplicated, and
 //! each key keeps its order.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::harness::*;
 const TOPIC: &str = "orders";
 const KEYS: u32 = 16;
 
-/// Publishes numbered events and remembers what became of each.
+/// Publishes numbered events and keeps their tickets.
 struct Publisher {
     producer: Producer,
     next: u32,
@@ -23,7 +23,8 @@ impl Publisher {
         Self { producer: client.producer(TOPIC).build(), next: 0, tickets: Vec::new() }
     }
 
-    /// Publishes this many; waits for the answer of each tenth, so that a fault falls between them.
+    /// Queues `events` events, yielding after every tenth so that some are in flight during a
+    /// fault.
     async fn publish(&mut self, events: u32) {
         for _ in 0..events {
             let (number, key) = (self.next, format!("key-{}", self.next % KEYS));
@@ -36,7 +37,7 @@ impl Publisher {
         }
     }
 
-    /// What became of everything published so far.
+    /// Closes the producer and returns the outcome of each event.
     async fn outcomes(self) -> BTreeMap<u32, Result<Ack, SendError>> {
         let _ = soon("everything being answered", self.producer.close()).await;
         let mut outcomes = BTreeMap::new();
@@ -46,7 +47,7 @@ impl Publisher {
         outcomes
     }
 
-    /// The same, of which every one must be acknowledged in the end, and be there.
+    /// Like `outcomes`, and asserts that every event was acknowledged and can be read.
     async fn all_kept(self, client: &Client) -> BTreeMap<u32, Result<Ack, SendError>> {
         let outcomes = self.outcomes().await;
         let failed: Vec<_> = outcomes.iter().filter(|(_, outcome)| outcome.is_err()).collect();
@@ -60,7 +61,7 @@ async fn create_topic(client: &Client) {
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
 }
 
-/// Compares what was promised with what can be read.
+/// Asserts that the topic's content matches the outcomes.
 async fn assert_kept(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendError>>) {
     let partitions = read_all(client, TOPIC).await;
     let mut found = BTreeMap::new();
@@ -116,7 +117,8 @@ async fn a_leader_killed_under_load_costs_nothing_but_a_pause() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_hands_over_without_an_election_and_exits_with_0() {
-    // Were it not for the handover, nobody would stand for election within a minute, and the publisher would give up.
+    // Without a leadership transfer, no election would start for over a minute and the producer
+    // would time out.
     let mut cluster =
         Processes::start(&["--set=raft.tick_ms=200", "--set=raft.election_ticks=400"]).await;
     let client = cluster.client().await;
@@ -141,7 +143,7 @@ async fn everything_acknowledged_survives_the_kill_of_all_and_a_stop_of_all() {
     let mut publisher = Publisher::new(&client);
     publisher.publish(600).await;
     publisher.producer.flush().await.unwrap();
-    // Some of these are on their way when everything dies; the client tries again until the nodes are back.
+    // Some of these are in flight when all nodes die. The client retries until they are back.
     publisher.publish(600).await;
     for node in &mut cluster.nodes {
         node.kill();
@@ -182,7 +184,7 @@ async fn a_node_joins_and_another_leaves_while_coordinator_and_leader_are_killed
             (0, Some(coordinator)) => usize::try_from(coordinator - 1).unwrap(),
             _ => cluster.leader(&client, TOPIC, 1).await,
         };
-        // The one that leaves may have ended by itself, as it should.
+        // The node being removed may already have exited.
         if place == leaves {
             continue;
         }
@@ -206,7 +208,7 @@ async fn a_node_joins_and_another_leaves_while_coordinator_and_leader_are_killed
     for partition in topic.partitions {
         assert!(partition.replicas.len() == 3 && !partition.replicas.contains(&id));
     }
-    // Started once more, it is told so at once and speaks to nobody.
+    // If restarted, the removed node exits without triggering an election.
     let epochs = async || {
         let topic = client.admin().get_topic(TOPIC).await.unwrap();
         topic.partitions.iter().map(|partition| partition.epoch).collect::<Vec<_>>()

@@ -1,7 +1,7 @@
-//! What the first release keeps on disk, held by the data directory of a stopped node that every later one must open.
+//! Every release must open the data directory of the first release, kept in `fixtures/v1`.
 //!
-//! `fixtures/v1` is never written again; `write_the_fixture`, which is ignored, says how it was made. A new format gets a directory of
-//! its own beside it. Owns: the files of the broker. Never: the formats of the log and the journals (`storage/tests/format.rs` has those).
+//! Never regenerate that fixture; the ignored test `write_the_fixture` documents how it was made. A
+//! new format gets its own directory. `storage/tests/format.rs` covers the log and journal formats.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,9 @@ use crate::harness::*;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
-/// Batches of one record each, of one producer.
+/// The number of single-record batches, all from one producer.
 const BATCHES: i32 = 9;
-/// How far the group has come.
+/// The group's committed offset.
 const PROGRESS: i64 = 4;
 
 fn fixture() -> PathBuf {
@@ -52,7 +52,7 @@ async fn send(clients: &Clients, sequence: i32) -> v1::ProduceAck {
     stream.outcome().await.unwrap()
 }
 
-/// Every file below a directory.
+/// Lists the files under `dir`, recursively.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
@@ -83,7 +83,7 @@ async fn write_the_fixture() {
         let had = checkpoints(&dir).len();
         assert_eq!(send(&clients, sequence).await.base_offset, i64::from(sequence));
         if sequence == BATCHES / 2 {
-            // A segment that is sealed leaves a checkpoint of the producers.
+            // Sealing a segment writes a checkpoint of the producer state.
             until("a sealed segment", || async { checkpoints(&dir).len() > had }).await;
         }
     }
@@ -93,7 +93,7 @@ async fn write_the_fixture() {
     assert!(committed.fenced.is_empty() && committed.error.is_none(), "{committed:?}");
     drop(member);
     soon("stopping", broker.stop()).await;
-    // Reserved space is zeroes behind the last frame, which nothing reads.
+    // Strip the preallocated zeroes after the last frame.
     for path in files(&dir) {
         if path.extension().is_some_and(|extension| extension == "log" || extension == "journal") {
             let bytes = fs::read(&path).unwrap();
@@ -103,7 +103,7 @@ async fn write_the_fixture() {
     }
 }
 
-/// A copy, because opening writes.
+/// Copies the fixture, because opening it modifies it.
 fn copy() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     for path in files(&fixture()) {
@@ -131,7 +131,7 @@ async fn the_data_directory_of_the_first_release_opens_and_goes_on_where_it_stop
         let page = clients.fetch(TOPIC, 0, start()).await.unwrap();
         let expected: Vec<String> = (0..batches).map(|number| format!("value-{number}")).collect();
         assert_eq!(values(&page.records), expected);
-        // The last batches of a producer are known: those in the checkpoint, and those behind it.
+        // Retries are recognised both for batches in the checkpoint and for those after it.
         for sequence in batches - 5..batches {
             let again = send(&clients, sequence).await;
             assert_eq!((again.base_offset, again.duplicate), (i64::from(sequence), true));
@@ -145,7 +145,7 @@ async fn the_data_directory_of_the_first_release_opens_and_goes_on_where_it_stop
     }
 }
 
-/// Says that a small file is of the next version, and is else as it was.
+/// Rewrites a small file with format version 2 and the same payload.
 fn make_newer(path: &Path) {
     let bytes = fs::read(path).unwrap();
     let magic = bytes[..8].try_into().unwrap();
@@ -170,7 +170,7 @@ async fn a_node_does_not_start_with_a_file_of_a_newer_release_and_names_it() {
         is_refused(&path).await;
         fs::write(&path, whole).unwrap();
     }
-    // Only a node that joined a cluster has this one.
+    // Only a node that joined a cluster has this file.
     let joined = dir.path().join("joined");
     write_small_file(&RealDisk::new(), &joined, *b"HWJOINED", 2, b"").unwrap();
     is_refused(&joined).await;

@@ -1,4 +1,4 @@
-//! How a cluster comes into being: once, from seeds that all answer, are empty and agree.
+//! Cluster bootstrap happens once, and only when all seeds are reachable, empty and in agreement.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ fn internal_calls(nodes: &Nodes, place: usize) -> NodeServiceClient<Channel> {
     )
 }
 
-/// All belong to one cluster, which has these nodes.
+/// Asserts that the three nodes form one cluster with the ids 1 to 3.
 fn assert_one_cluster(nodes: &Nodes) {
     let ids: BTreeSet<String> = (0..3).map(|place| nodes.cluster_id(place)).collect();
     assert_eq!(ids.len(), 1, "one cluster: {ids:?}");
@@ -81,7 +81,7 @@ async fn two_different_seed_lists_found_nothing_and_both_are_named() {
     for place in 0..3 {
         assert_eq!(nodes.cluster_id(place), "");
     }
-    // The list is mended, and the place in it decides the node's id as if it had been right from the start.
+    // Once the list is corrected, the node's position in it determines its id as usual.
     nodes.stop(2).await;
     nodes.config(2).node.seeds = right;
     nodes.run_all().await;
@@ -102,7 +102,7 @@ async fn a_wiped_seed_says_so_and_neither_votes_nor_founds_while_the_others_go_o
     nodes.clients(0).publish("orders", 0, &["two of three"]).await;
     assert_eq!(nodes.cluster_id(2), "");
     assert!(nodes.broker(2).node().replica(group).is_none());
-    // With one more node away there is no majority, whatever the wiped one would say.
+    // The wiped node does not vote, so stopping another node loses the majority.
     nodes.stop(1).await;
     until("the last member stepping down", || async {
         !nodes.replica(0, group).is_leader() && nodes.broker(0).node().metadata_leader() != 1
@@ -118,7 +118,7 @@ async fn a_wiped_seed_says_so_and_neither_votes_nor_founds_while_the_others_go_o
     nodes.stop_all().await;
 }
 
-/// What a node would be in a cluster.
+/// Returns the member entry that a node would have in a new cluster.
 async fn member(nodes: &Nodes, place: usize) -> internal::FoundingMember {
     let request = internal::GetFoundingStateRequest { seeds: nodes.seeds(), ..Default::default() };
     let answer = internal_calls(nodes, place).get_founding_state(request).await.unwrap();
@@ -136,7 +136,7 @@ async fn promise(nodes: &Nodes, place: usize, founding: &internal::Founding) {
 async fn a_crash_between_promise_and_confirmation_is_completed_with_the_promised_cluster() {
     for is_confirmed in [false, true] {
         let mut nodes = Nodes::prepare(|_| {});
-        // Never two of them at once, so that nothing happens but what is asked for here.
+        // Run one node at a time, so that they cannot bootstrap on their own.
         let mut members = Vec::new();
         for place in 0..3 {
             nodes.run(place).await;
@@ -206,7 +206,7 @@ async fn promises_that_do_not_fit_are_refused_and_not_kept() {
     nodes.stop_all().await;
 }
 
-/// The same address by another name.
+/// Spells a loopback address with the host name `localhost`.
 fn as_localhost(address: &str) -> String {
     address.replace("127.0.0.1", "localhost")
 }

@@ -1,4 +1,5 @@
-//! A full disk: publishing is refused with a clear reason, reading goes on, and service resumes when there is room.
+//! On a full disk, writes are rejected with `DISK_FULL`, reads still work, and writes resume once
+//! space is freed.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,18 +13,18 @@ use tempfile::{NamedTempFile, TempDir};
 use super::processes::*;
 use crate::harness::*;
 
-/// What a file system gives away at once.
+/// The file system's allocation unit.
 const BLOCK_BYTES: usize = 4096;
 
-/// A small file system; gone when this is dropped.
+/// A small file system that is unmounted on drop.
 pub(crate) struct SmallDisk {
     dir: TempDir,
-    /// What a loop device is made of.
+    /// The backing file of the loop device.
     _image: Option<NamedTempFile>,
 }
 
 impl SmallDisk {
-    /// In memory; `None` where mounting is not allowed.
+    /// Mounts a tmpfs. Returns `None` if mounting is not allowed.
     pub(crate) fn mount(size: &str) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let options = format!("size={size}");
@@ -31,11 +32,11 @@ impl SmallDisk {
         Some(Self { dir, _image: None })
     }
 
-    /// A real file system in a file; `None` where that cannot be mounted.
+    /// Mounts ext4 on a loop device. Returns `None` if that fails.
     fn mount_loop(bytes: u64) -> Option<Self> {
         let (dir, image) = (tempfile::tempdir().unwrap(), NamedTempFile::new().unwrap());
         image.as_file().set_len(bytes).unwrap();
-        // Blocks that only root may use would let the broker go on for longer.
+        // Reserve no blocks for root, or a broker running as root could keep writing.
         run("mkfs.ext4", &["-q", "-m", "0", "-F", &text(image.path())])?;
         run("mount", &["-o", "loop", &text(image.path()), &text(dir.path())])?;
         Some(Self { dir, _image: Some(image) })
@@ -45,7 +46,7 @@ impl SmallDisk {
         self.dir.path()
     }
 
-    /// Takes all room but this many bytes; the file to remove afterwards.
+    /// Fills all but `left` bytes with a ballast file, and returns its path.
     pub(crate) fn fill(&self, left: u64) -> PathBuf {
         let ballast = self.path().join("ballast");
         let output = Command::new("df").args(["-B1", "--output=avail"]).arg(self.path()).output();
@@ -53,7 +54,7 @@ impl SmallDisk {
         let available: u64 = text.lines().nth(1).unwrap().trim().parse().unwrap();
         let file = File::create(&ballast).unwrap();
         for _ in 0..available.saturating_sub(left) / BLOCK_BYTES as u64 {
-            // A file system needs blocks for itself too: full is when it says so.
+            // File system metadata needs blocks too, so the disk may fill up early.
             if (&file).write_all(&[1; BLOCK_BYTES]).is_err() {
                 break;
             }
@@ -72,13 +73,13 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// `None` if the command is not there or fails.
+/// Runs a command. Returns `None` if it is missing or fails.
 fn run(command: &str, arguments: &[&str]) -> Option<()> {
     let done = Command::new(command).args(arguments).output();
     done.is_ok_and(|done| done.status.success()).then_some(())
 }
 
-/// Publishes one record; the reason if that was refused.
+/// Publishes one record. Returns its offset or the error's reason code.
 async fn publish(clients: &Clients, topic: &str, value: &str) -> Result<i64, String> {
     let request = v1::ProduceRequest {
         topic: topic.to_owned(),
@@ -132,7 +133,7 @@ async fn a_full_disk_refuses_publishing_and_nothing_else_until_there_is_room() {
         }
     }
     assert_eq!(refusal.as_deref(), Some("DISK_FULL"));
-    // It is still so when asked again, it still reads, and it is still there.
+    // Writes keep failing, while the stored records remain readable.
     assert_eq!(publish(&clients, "kept", &value(0)).await, Err("DISK_FULL".to_owned()));
     let high_watermark = async || {
         let get = v1::TopicServiceGetRequest { name: "kept".into() };
@@ -141,7 +142,7 @@ async fn a_full_disk_refuses_publishing_and_nothing_else_until_there_is_room() {
     };
     assert_eq!(high_watermark().await, acknowledged);
     assert_eq!(first_values(&clients, "kept").await[0], "00000000");
-    // Room comes from a topic that goes, or from the operator.
+    // Deleting a topic frees space, and so does removing the ballast.
     let delete = v1::TopicServiceDeleteRequest { name: "bulk".into() };
     clients.topics().delete(delete).await.unwrap();
     until("publishing again after a topic was deleted", || async {
@@ -160,7 +161,7 @@ async fn a_full_disk_refuses_publishing_and_nothing_else_until_there_is_room() {
         assert_eq!(publish(&clients, "kept", &value(acknowledged)).await, Ok(acknowledged));
         acknowledged += 1;
     }
-    // A kill and a start find every acknowledged record.
+    // Every acknowledged record survives a kill and restart.
     process.kill();
     process.run();
     process.ready().await;
@@ -177,7 +178,7 @@ async fn a_full_disk_refuses_publishing_and_nothing_else_until_there_is_room() {
     drop(disk);
 }
 
-/// One replica's log, hard states and small files each on a file system of its own that is full to the last block.
+/// Each node has its own file system, filled to the last block.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     let disks: Vec<SmallDisk> = (0..3).map_while(|_| SmallDisk::mount_loop(96 << 20)).collect();
@@ -208,7 +209,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     };
     clients[0].topics().create(create).await.unwrap();
     let value = |number: usize| format!("{number:08}").repeat(16 << 10);
-    // Who leads, as a node says that is not the one that died.
+    // Returns the leader's index, as reported by a node other than `dead`.
     let leader = async |dead: Option<usize>| {
         let asked = &clients[dead.map_or(0, |dead| (dead + 1) % 3)];
         let led_by = async || {
@@ -227,7 +228,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         kept.push(offset);
     }
     let ballasts: Vec<PathBuf> = disks.iter().map(|disk| disk.fill(0)).collect();
-    // Some room is left in the segments: until it is used up, records go in.
+    // Writes succeed until the segments' preallocated space is used up.
     let mut refused = None;
     for _ in 0..100 {
         match publish(&clients[first], "kept", &value(kept.len())).await {
@@ -239,7 +240,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         }
     }
     assert_eq!(refused.as_deref(), Some("DISK_FULL"));
-    // The leader dies. The others elect another, with nothing but the reserve to write to, and it serves what was kept.
+    // With only the disk reserve to write to, the others elect a new leader, which serves reads.
     nodes[first].kill();
     let second = leader(Some(first)).await;
     until("reading on a full disk", || async {
@@ -248,7 +249,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     })
     .await;
     assert_eq!(publish(&clients[second], "kept", &value(0)).await, Err("DISK_FULL".to_owned()));
-    // It comes back on its own full disk.
+    // The old leader restarts on its full disk.
     nodes[first].run();
     nodes[first].ready().await;
     for ballast in ballasts {

@@ -1,5 +1,5 @@
-//! Members of a group and nodes of the cluster as processes that are killed while events flow: everything is handled, in order, by
-//! one member at a time.
+//! Group members and brokers are killed under load. Every event is still handled, in order, by one
+//! member at a time.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -21,7 +21,8 @@ const PARTITIONS: u32 = 12;
 const SERVERS: &str = "TEST_MEMBER_SERVERS";
 const LOG: &str = "TEST_MEMBER_LOG";
 
-/// Not a test: what a member process runs until it is killed. It writes down each event before it asks for the next one.
+/// Not a test: the body of a member process. Logs each event before requesting the next, until
+/// killed.
 #[tokio::test]
 #[ignore = "the other tests here start it as a process"]
 async fn a_member_process() {
@@ -62,7 +63,7 @@ impl Drop for MemberProcess {
     }
 }
 
-/// Publishes until it is stopped; answers with where each partition ends as far as that was acknowledged.
+/// Publishes until `stop` is set. Returns the acknowledged end offset of each partition.
 async fn publish(producer: Producer, stop: Arc<AtomicBool>) -> BTreeMap<u32, i64> {
     let mut tickets = Vec::new();
     for number in 0_u32.. {
@@ -83,7 +84,8 @@ async fn publish(producer: Producer, stop: Arc<AtomicBool>) -> BTreeMap<u32, i64
     ends
 }
 
-/// What was handled so far: process, partition and offset, in order. A line that is being written is not in it.
+/// Returns the process id, partition and offset of each handled event, in order. Ignores an
+/// incomplete last line.
 fn handled(log: &Path) -> Vec<(u32, u32, i64)> {
     let text = std::fs::read_to_string(log).unwrap();
     let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
@@ -106,7 +108,7 @@ fn ends(handled: &[(u32, u32, i64)]) -> BTreeMap<u32, i64> {
     ends
 }
 
-/// Waits until every partition has come further than it is now.
+/// Waits until the group has advanced in every partition.
 async fn until_all_flow(log: &Path) {
     let before = ends(&handled(log));
     until("all partitions flowing", || async {
@@ -116,7 +118,7 @@ async fn until_all_flow(log: &Path) {
     .await;
 }
 
-/// The place of the group's coordinator.
+/// Returns the node index of the group's coordinator.
 async fn coordinator(client: &Client) -> usize {
     soon("a coordinator", async {
         loop {
@@ -129,7 +131,7 @@ async fn coordinator(client: &Client) -> usize {
     .await
 }
 
-/// Nothing was passed over, and whoever goes on in a partition, but does not begin there, goes on at the next event.
+/// Asserts that no offset was skipped, and that a process advances by one offset at a time.
 fn assert_in_order(handled: &[(u32, u32, i64)]) {
     let mut ends: BTreeMap<u32, i64> = BTreeMap::new();
     let mut last: BTreeMap<u32, (u32, i64)> = BTreeMap::new();
@@ -161,7 +163,7 @@ async fn members_and_coordinators_that_are_killed_cost_no_event_and_no_order() {
         (0..3).map(|_| MemberProcess::start(&cluster, &log)).collect();
     until_all_flow(&log).await;
     for round in 0..4 {
-        // A member, the coordinator, then both at once.
+        // Kill a member, then the coordinator, then both together.
         if round != 1 {
             members.remove(0);
         }

@@ -1,4 +1,4 @@
-//! Consumer groups on three nodes: the hint where a group's coordinator is, and coordinators that move.
+//! Consumer groups on three nodes: coordinator hints and coordinator failover.
 
 use highwater_proto::v1;
 
@@ -16,7 +16,7 @@ fn init(member: &str) -> v1::JoinInit {
     }
 }
 
-/// Joins wherever the coordinator is; answers with its place too.
+/// Joins at the coordinator. Returns its node index and the member.
 async fn join(
     clients: impl Fn(usize) -> Clients,
     places: &[usize],
@@ -109,7 +109,7 @@ async fn every_node_lists_the_groups_it_coordinates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_that_has_lost_its_majority_tells_members_nothing() {
-    // It believes to lead for six seconds at least after it has heard of others the last time.
+    // The node stays leader for at least six seconds after it loses contact with the others.
     let mut nodes = Nodes::start(|config| config.raft.election_ticks = 200).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let (place, mut a) = join(|place| nodes.clients(place), &[0, 1, 2], "a").await;
@@ -123,7 +123,7 @@ async fn a_coordinator_that_has_lost_its_majority_tells_members_nothing() {
     for other in (0..3).filter(|it| *it != place) {
         nodes.stop(other).await;
     }
-    // Longer than the last word of a majority may count.
+    // Wait until the last confirmation by a majority has expired.
     tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
     a.send(beat(2)).await;
     match a.next().await {

@@ -1,4 +1,4 @@
-//! Connections that speak HTTP/2 as nobody should, and ten thousand that say nothing: the process stays small and serves.
+//! Malformed HTTP/2 and ten thousand idle connections: the broker keeps serving in bounded memory.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::harness::*;
 
 const TOPIC: &str = "orders";
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Conversations with random bytes changed.
+/// The number of requests with random mutations.
 const MUTATIONS: u64 = 400;
-/// Memory of the process that no number of such connections may make it pass, in a build without optimisation.
+/// The limit on the broker's resident memory, in a debug build.
 const RESIDENT_KIB_MAX: u64 = 300 << 10;
 const IDLE_CONNECTIONS: u64 = 9_900;
 
-/// Kinds of HTTP/2 frames, by their numbers (RFC 9113, section 6).
+/// HTTP/2 frame types and flags (RFC 9113, section 6).
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const PRIORITY: u8 = 2;
@@ -50,7 +50,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     lying_frame(u32::try_from(payload.len()).unwrap(), kind, flags, stream, payload)
 }
 
-/// Literal header fields without indexing (RFC 7541, 6.2.2); names and values of less than 127 bytes.
+/// Literal header fields without indexing (RFC 7541, 6.2.2); names and values of less than 127
+/// bytes.
 fn fields(of: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     for text in of.iter().flat_map(|(name, value)| [("\0", *name), ("", *value)]) {
@@ -78,7 +79,7 @@ const PATHS: [&str; 3] = [
     "/highwater.internal.v1.RaftTransportService/Exchange",
 ];
 
-/// A call of which nothing but the message is strange.
+/// Builds a call that is valid apart from `message`.
 fn call(path: &str, message: &[u8]) -> Vec<u8> {
     let mut all = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     all.extend(frame(HEADERS, END_HEADERS, 1, &request(path)));
@@ -86,7 +87,8 @@ fn call(path: &str, message: &[u8]) -> Vec<u8> {
     all
 }
 
-/// What follows the preface, each by itself.
+/// Returns malformed or abusive frame sequences, each to be sent after the preface on its own
+/// connection.
 fn strange_frames() -> Vec<Vec<u8>> {
     let headers = || frame(HEADERS, END_HEADERS, 1, &request(PATHS[0]));
     let setting = |id: u16, value: u32| {
@@ -129,7 +131,7 @@ fn strange_frames() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Messages of gRPC and of protobuf that lie about lengths.
+/// Returns malformed gRPC and protobuf messages, most with wrong lengths.
 fn strange_messages() -> Vec<Vec<u8>> {
     let message = |bytes: &[u8]| {
         let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
@@ -143,19 +145,19 @@ fn strange_messages() -> Vec<Vec<u8>> {
         message(&[0xff; 40]),
         // Field 1, length-delimited, of 2^63 bytes.
         message(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]),
-        // Groups within groups.
+        // Deeply nested groups.
         message(&[0x0b; 4_000]),
-        // Messages within messages, each a byte shorter than it says.
+        // Nested messages with inconsistent lengths.
         message(&[0x0a, 0x7f].repeat(500)),
     ]
 }
 
-/// Says it, and listens until the broker has had enough or says nothing more.
+/// Sends `bytes` and reads until the broker closes the connection or falls silent.
 async fn say(address: SocketAddr, bytes: Vec<u8>) {
     let Ok(mut stream) = TcpStream::connect(address).await else { return };
     let (mut reading, mut writing) = stream.split();
     let write = async {
-        // The broker may close before it has heard everything.
+        // The broker may close the connection before reading everything.
         _ = writing.write_all(&bytes).await;
         std::future::pending::<()>().await;
     };
@@ -231,7 +233,7 @@ async fn ten_thousand_idle_connections_cost_memory_in_proportion_and_nobody_else
     let limit = getrlimit(Resource::Nofile);
     let (current, maximum) = (limit.maximum, limit.maximum);
     setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();
-    // A machine that allows fewer shows the same with fewer.
+    // Use fewer connections if the file descriptor limit is low.
     let connections = maximum.map_or(IDLE_CONNECTIONS, |max| (max / 2).min(IDLE_CONNECTIONS));
     let (node, _dir, _, client) = one_node().await;
     publish(&client, "before").await;
@@ -244,7 +246,7 @@ async fn ten_thousand_idle_connections_cost_memory_in_proportion_and_nobody_else
         stream.write_all(&greeting).await.unwrap();
         idle.push(stream);
     }
-    // They are all served: each is answered with the broker's settings.
+    // Every connection is served: it receives the broker's SETTINGS frame.
     for stream in &mut idle {
         let mut answer = [0; 9];
         soon("the broker's settings", stream.read_exact(&mut answer)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Nodes that come and go: a fresh one joins, one leaves alive or dead, a lost data directory is welcomed again.
+//! Membership changes: joining, removing a live or dead node, and readmitting a wiped one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -27,7 +27,7 @@ async fn add(nodes: &Nodes, place: usize, node_id: u64) -> Result<(), tonic::Sta
     nodes.clients(place).cluster().add_node(request).await.map(drop)
 }
 
-/// Waits until a node says that another one has left.
+/// Waits until a node's metadata lists `node_id` as removed.
 async fn gone(nodes: &Nodes, place: usize, node_id: u64) {
     until("the node having left", || async {
         let view = nodes.broker(place).node().view();
@@ -54,7 +54,8 @@ fn holders(nodes: &Nodes, place: usize) -> Vec<Vec<u64>> {
     partitions.map(|p| p.replicas.iter().map(|(_, node)| *node).collect()).collect()
 }
 
-/// Publishes to partition 0 at whoever leads until told to stop; what was acknowledged, in order.
+/// Publishes to the leader of partition 0 until `done` is set. Returns the acknowledged values in
+/// order.
 pub(super) async fn publish_until(
     nodes: &Nodes,
     places: &[usize],
@@ -93,7 +94,7 @@ async fn a_fresh_node_joins_by_its_seeds_alone_and_is_a_member_like_any_other() 
         members.voters.len() == 4 && members.outgoing.is_empty() && members.learners.is_empty()
     })
     .await;
-    // It holds replicas and answers clients.
+    // The new node hosts replicas and serves clients.
     let request = v1::ReassignPartitionRequest {
         topic: "orders".into(),
         partition: 0,
@@ -106,7 +107,7 @@ async fn a_fresh_node_joins_by_its_seeds_alone_and_is_a_member_like_any_other() 
     until("the preferred leader leading", || async { nodes.leader(group).await == fourth }).await;
     nodes.produce(fourth, "orders", v1::Acks::QuorumFsync, "hello", 10_000).await.unwrap();
     healthy(&nodes, fourth).await;
-    // Also when everything starts again.
+    // It remains a member after a full restart.
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(nodes.broker(fourth).node().id(), 4);
@@ -133,7 +134,7 @@ async fn a_node_leaves_under_load_while_the_coordinator_changes_and_never_comes_
     let all: Vec<usize> = (0..4).collect();
     let leaving = async {
         remove(&nodes, stays[0], id).await.unwrap();
-        // The coordinator hands over in the middle, more than once.
+        // The metadata leader changes several times during the removal.
         for _ in 0..3 {
             let coordinator = nodes.leader(0).await;
             let _ = nodes.replica(coordinator, 0).transfer_leadership(0).await;
@@ -150,7 +151,7 @@ async fn a_node_leaves_under_load_while_the_coordinator_changes_and_never_comes_
     assert!(why.contains(&format!("node {id} was removed from the cluster")), "{why}");
     let members = nodes.replica(stays[0], 0).members();
     assert!(!members.nodes.values().any(|node| *node == id));
-    // Its replicas are started once more: nobody listens to them.
+    // If the removed node restarts, the others ignore its replicas.
     let group = nodes.groups("orders")[0];
     nodes.stop(leaves).await;
     healthy(&nodes, stays[0]).await;
@@ -163,7 +164,7 @@ async fn a_node_leaves_under_load_while_the_coordinator_changes_and_never_comes_
     let epochs = || stays.iter().map(|at| nodes.status(*at, group).leader_epoch).max();
     assert_eq!(epochs(), before, "no election because of it");
     nodes.stop(leaves).await;
-    // With an empty directory it is another node; its old id is not to be had.
+    // Its old id cannot be reused, even with an empty directory.
     nodes.wipe(leaves);
     nodes.config(leaves).node.id = Some(id);
     nodes.run(leaves).await;
@@ -292,7 +293,7 @@ async fn a_plan_is_shown_and_then_carried_out_and_leaders_go_back_where_they_bel
         })
     })
     .await;
-    // Not on a node that is away, and again when it is back.
+    // Leadership returns to the preferred node after that node restarts.
     nodes.stop(fourth).await;
     nodes.run(fourth).await;
     until("the node leading again what it should", || async {

@@ -1,4 +1,4 @@
-//! Partitions whose replicas change: moved under load, replaced where they lost their data.
+//! Replica reassignment: moves under load, and replacement of replicas that lost their data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +17,7 @@ async fn reassign(nodes: &Nodes, place: usize, node_ids: &[u64], replace_node_id
     nodes.clients(place).cluster().reassign_partition(request).await.unwrap();
 }
 
-/// Waits until the metadata says that a reassignment is finished; the nodes with replicas.
+/// Waits until the reassignment is complete. Returns the ids of the nodes with replicas.
 async fn moved(nodes: &Nodes, place: usize) -> Vec<u64> {
     let partition = || nodes.broker(place).node().view().topics["orders"].partitions[0].clone();
     until("the move being finished", || async {
@@ -27,13 +27,13 @@ async fn moved(nodes: &Nodes, place: usize) -> Vec<u64> {
     partition().replicas.iter().map(|(_, node)| *node).collect()
 }
 
-/// Publishes to whoever leads until told to stop; what was acknowledged, in order.
+/// Publishes to the leader until `done` is set. Returns the acknowledged values in order.
 async fn publish_until(nodes: &Nodes, group: u64, done: &AtomicBool) -> Vec<String> {
     let mut acknowledged = Vec::new();
     let mut number = 0;
     while !done.load(Ordering::Acquire) {
         number += 1;
-        // Never the same twice: an attempt whose outcome is unknown may be in the log.
+        // Never reuse a value: an attempt with an unknown outcome may be in the log.
         let value = format!("{number}:{}", "x".repeat(20_000));
         let leader = nodes.leader(group).await;
         if nodes.produce(leader, "orders", v1::Acks::QuorumFsync, &value, 5_000).await.is_ok() {
@@ -118,7 +118,7 @@ async fn a_replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     .await;
     nodes.transfer("orders", 0, victim).await;
     assert_eq!(values(&nodes.fetch_all(victim, "orders").await), before);
-    // It is a replica like any other, also after a restart of everything.
+    // The new replica survives a full restart.
     nodes.stop_all().await;
     nodes.run_all().await;
     nodes.leader(group).await;

@@ -1,4 +1,5 @@
-//! Consumers that read from the replica in their own rack, and go back to the leader when that is gone.
+//! Consumers read from the replica in their rack and fall back to the leader when it is
+//! unavailable.
 
 use std::process::Command;
 use std::time::Duration;
@@ -21,7 +22,7 @@ async fn start() -> Processes {
     Processes::start_each(&["--set=raft.tick_ms=30"], rack).await
 }
 
-/// A client that looks soon for a nearer replica again.
+/// Returns a client with a short metadata refresh interval, so that it soon finds a nearer replica.
 async fn client(cluster: &Processes) -> Client {
     let servers: Vec<&str> = cluster.nodes.iter().map(|node| &*node.client_address).collect();
     let builder = Client::builder().servers(servers.join(",")).client_id("near");
@@ -29,7 +30,7 @@ async fn client(cluster: &Processes) -> Client {
     builder.request_timeout(Duration::from_secs(30)).connect().await.unwrap()
 }
 
-/// Creates the topic; the places of its leader and of a follower.
+/// Creates the topic. Returns the node indexes of its leader and of a follower.
 async fn create(cluster: &Processes, client: &Client, replicas: u32) -> (usize, usize) {
     let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(replicas);
     client.admin().create_topic(topic).await.unwrap();
@@ -41,7 +42,7 @@ async fn create(cluster: &Processes, client: &Client, replicas: u32) -> (usize, 
 }
 
 async fn subscribe(client: &Client, place: usize) -> Events {
-    // As quick as brokers allow that send a heartbeat every few seconds.
+    // As short as the broker's heartbeat interval of a few seconds allows.
     let consumer = client.consumer(TOPIC).rack(format!("rack-{place}"));
     soon("subscribing", consumer.heartbeat_timeout(Duration::from_secs(12)).subscribe())
         .await
@@ -72,7 +73,7 @@ impl Flow {
         producer.close().await.unwrap();
     }
 
-    /// Reads all that was published: each once, in order.
+    /// Reads all published events, asserting that each arrives once and in order.
     async fn read(&mut self) {
         while self.read < self.published {
             let event = soon("the next event", self.events.next()).await.unwrap();
@@ -88,7 +89,7 @@ impl Flow {
         }
     }
 
-    /// Publishes and reads until this node has sent some of it as a follower.
+    /// Publishes and reads until `node` has served some events as a follower.
     async fn flow_from(&mut self, node: &Process) {
         let before = node.figure(FROM_FOLLOWERS).await.unwrap_or(0.0);
         let mut rounds = 0;
@@ -115,7 +116,7 @@ async fn a_consumer_reads_from_its_rack_whatever_becomes_of_the_replica_there() 
         assert_eq!(cluster.nodes[place].figure(FROM_FOLLOWERS).await, Some(0.0));
     }
 
-    // It stands still with its connections open.
+    // The follower hangs with its connections open.
     cluster.nodes[near].pause();
     flow.publish(50).await;
     flow.read().await;
@@ -135,7 +136,7 @@ async fn a_consumer_reads_from_its_rack_whatever_becomes_of_the_replica_there() 
     cluster.run_all().await;
     flow.flow_from(&cluster.nodes[near]).await;
 
-    // The leader goes; what is read may lead next.
+    // The leader dies, and the nearby follower may succeed it.
     let leader = cluster.leader(&client, TOPIC, 0).await;
     cluster.nodes[leader].kill();
     flow.publish(50).await;
@@ -166,7 +167,7 @@ async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_move
     flow.publish(100).await;
     flow.read().await;
     assert_eq!(cluster.nodes[near].figure(FROM_FOLLOWERS).await, before);
-    // And to the rack again when there is a replica.
+    // The consumer returns to its rack once that has a replica again.
     let nodes = [leader as u64 + 1, near as u64 + 1];
     client.admin().reassign_partition(TOPIC, 0, &nodes, &[]).await.unwrap();
     flow.flow_from(&cluster.nodes[near]).await;
@@ -181,7 +182,7 @@ async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_b
     let mut cluster = start().await;
     let client = client(&cluster).await;
     let (_, near) = create(&cluster, &client, 3).await;
-    // It lives on, on a disk that can be filled.
+    // Move the follower to a disk that can be filled.
     let node = &mut cluster.nodes[near];
     node.terminate();
     node.ended().await;
@@ -206,11 +207,11 @@ async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_b
         }
     })
     .await;
-    // Some of this is nowhere but on the leader and the third node.
+    // Some of these events exist only on the leader and the third node.
     flow.publish(50).await;
     flow.read().await;
     assert!(!is_in_sync().await, "it is still behind");
-    // It lives, and is read again when it has caught up.
+    // The consumer returns to the follower once it has caught up.
     std::fs::remove_file(ballast).unwrap();
     flow.flow_from(&cluster.nodes[near]).await;
 }
@@ -224,7 +225,7 @@ async fn a_sleeping_follower_serves_all_that_was_committed_and_sleeps_on() {
         client: client.clone(),
         published: 0,
         read: 0,
-        // Without a rack the leader is read.
+        // Without a rack, the consumer reads from the leader.
         events: soon("subscribing", client.consumer(TOPIC).subscribe()).await.unwrap(),
     };
     flow.publish(200).await;
@@ -270,7 +271,7 @@ async fn a_fetch_may_be_answered_by_a_follower_and_what_only_the_leader_knows_is
         let answer = soon("an answer", clients.consumer().fetch(request)).await;
         answer.map(tonic::Response::into_inner)
     };
-    // The news of the commit is on its way to the follower: it waits for it.
+    // The fetch waits until the follower learns of the commit.
     for from in [0, 2] {
         let fetched = fetch(At::Offset(from), true, 30_000).await.unwrap();
         assert_eq!(fetched.records[0].offset, from);
@@ -281,12 +282,12 @@ async fn a_fetch_may_be_answered_by_a_follower_and_what_only_the_leader_knows_is
     .await;
     let bytes = cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap();
     assert!(bytes > 0.0);
-    // That a follower has not got so far is no error; that the leader has not is one.
+    // An offset beyond the end is an error only at the leader: a follower may just be behind.
     let beyond = fetch(At::Offset(1_000), true, 100).await.unwrap();
     assert!(beyond.records.is_empty() && beyond.next_offset == 1_000, "{beyond:?}");
     let refused = fetch(At::Offset(1_000), false, 100).await.unwrap_err();
     assert_eq!(reason(&refused), "OFFSET_OUT_OF_RANGE");
-    // What lies before the log is for the leader to judge, and where the partition ends is for it to say.
+    // Only the leader can reject an offset before the log start or resolve the end position.
     let trim = v1::TopicServiceTrimRequest {
         name: TOPIC.into(),
         partition: 0,

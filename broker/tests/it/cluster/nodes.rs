@@ -1,5 +1,4 @@
-//! Several nodes of one cluster in this process, which can be stopped and started again on the same directories and ports.
-//! Owns no assertion about behaviour.
+//! A test harness for an in-process cluster whose nodes restart on the same directories and ports.
 
 use std::path::PathBuf;
 
@@ -14,17 +13,17 @@ use tempfile::TempDir;
 
 use crate::harness::*;
 
-/// Nodes of one cluster. The node at place `n` has the id `n + 1`, as its place in the seed list says.
+/// The nodes of one cluster. The node at index `n` of the seed list has the id `n + 1`.
 pub(crate) struct Nodes {
     brokers: Vec<Option<Broker>>,
-    /// The highest feature level that each says it understands.
+    /// The highest feature level that each node advertises.
     levels: Vec<u32>,
     configs: Vec<Config>,
     dirs: Vec<TempDir>,
 }
 
 impl Nodes {
-    /// What three nodes need; none is started.
+    /// Configures three nodes without starting them.
     pub(crate) fn prepare(change: impl Fn(&mut Config)) -> Self {
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let dirs: Vec<TempDir> = seeds.iter().map(|_| tempfile::tempdir().unwrap()).collect();
@@ -42,15 +41,15 @@ impl Nodes {
         Self { brokers: seeds.iter().map(|_| None).collect(), levels, configs, dirs }
     }
 
-    /// Three nodes that serve.
+    /// Starts three nodes and waits until they are ready.
     pub(crate) async fn start(change: impl Fn(&mut Config)) -> Self {
         let mut nodes = Self::prepare(change);
         nodes.run_all().await;
         nodes
     }
 
-    /// Adds a node with an empty data directory and the seed list of the others, in which it is not; it joins when it is run. Its
-    /// place.
+    /// Configures an empty node that is not a seed, so that it joins when started. Returns its
+    /// index.
     pub(crate) fn prepare_another(&mut self) -> usize {
         let dir = tempfile::tempdir().unwrap();
         let mut config = self.configs[0].clone();
@@ -64,7 +63,7 @@ impl Nodes {
         self.brokers.len() - 1
     }
 
-    /// Adds a node and waits until it serves. It gets the next id.
+    /// Adds a node with the next id and waits until it is ready. Returns its index.
     pub(crate) async fn join_another(&mut self) -> usize {
         let place = self.prepare_another();
         self.run(place).await;
@@ -73,7 +72,7 @@ impl Nodes {
         place
     }
 
-    /// Starts those that do not run, and waits until all serve.
+    /// Starts the stopped nodes and waits until all are ready.
     pub(crate) async fn run_all(&mut self) {
         for place in 0..self.brokers.len() {
             if self.brokers[place].is_none() {
@@ -89,7 +88,7 @@ impl Nodes {
         }
     }
 
-    /// Starts one; it may not serve yet.
+    /// Starts a node without waiting for it to be ready.
     pub(crate) async fn run(&mut self, place: usize) {
         self.try_run(place).await.unwrap();
     }
@@ -103,24 +102,25 @@ impl Nodes {
         Ok(())
     }
 
-    /// Makes one pass for another version from its next start on.
+    /// Sets the feature level that a node advertises from its next start, to simulate another
+    /// version.
     pub(crate) fn set_level(&mut self, place: usize, level: u32) {
         self.levels[place] = level;
     }
 
-    /// Stops one; what it keeps on disk stays.
+    /// Stops a node and keeps its data directory.
     pub(crate) async fn stop(&mut self, place: usize) {
         let broker = self.brokers[place].take().expect("it runs");
         soon("stopping", broker.stop()).await;
     }
 
-    /// Stops all that run, at the same time.
+    /// Stops all running nodes concurrently.
     pub(crate) async fn stop_all(&mut self) {
         let running: Vec<Broker> = self.brokers.iter_mut().filter_map(Option::take).collect();
         soon("stopping", futures::future::join_all(running.iter().map(Broker::stop))).await;
     }
 
-    /// Empties the data directory of one that does not run.
+    /// Gives a stopped node an empty data directory.
     pub(crate) fn wipe(&mut self, place: usize) {
         assert!(self.brokers[place].is_none(), "it runs");
         self.dirs[place] = tempfile::tempdir().unwrap();
@@ -143,7 +143,7 @@ impl Nodes {
         Clients::of(self.broker(place).client_addr())
     }
 
-    /// Everything in a topic's first partition; the node must lead it.
+    /// Fetches all records of a topic's first partition through one node.
     pub(crate) async fn fetch_all(&self, place: usize, topic: &str) -> Vec<v1::FetchedRecord> {
         let (mut records, mut at) = (Vec::new(), start());
         let reading = async {
@@ -159,17 +159,18 @@ impl Nodes {
         soon("reading to the end", reading).await
     }
 
-    /// The cluster that a node belongs to; empty if none.
+    /// Returns a node's cluster id, which is empty until it belongs to a cluster.
     pub(crate) fn cluster_id(&self, place: usize) -> String {
         self.broker(place).node().view().cluster_id.clone()
     }
 
-    /// What a node says about being ready.
+    /// Returns a node's readiness checks, one per line.
     pub(crate) fn checks(&self, place: usize) -> String {
         self.broker(place).node().ready_state().checks.join("\n")
     }
 
-    /// Waits until a node that does not serve gives a reason that contains all of these.
+    /// Waits until a node's readiness checks contain all of `reasons`, and asserts that it is not
+    /// ready.
     pub(crate) async fn waits_for(&self, place: usize, reasons: &[&str]) {
         until(&format!("node {} saying {reasons:?}", place + 1), || async {
             let checks = self.checks(place);
@@ -179,12 +180,12 @@ impl Nodes {
         assert!(!self.broker(place).node().ready_state().ready);
     }
 
-    /// Where a partition's replica on a node keeps its data.
+    /// Returns the directory of a Raft group's replica on a node.
     pub(crate) fn group_dir(&self, place: usize, group: u64) -> PathBuf {
         self.configs[place].node.data_dir.join("groups").join(group.to_string())
     }
 
-    /// The Raft groups of a topic's partitions, as a node that runs knows them.
+    /// Returns the Raft group ids of a topic's partitions, from the first running node.
     pub(crate) fn groups(&self, topic: &str) -> Vec<u64> {
         let broker = self.brokers.iter().flatten().next().expect("one runs");
         let view = broker.node().view();
@@ -201,7 +202,7 @@ impl Nodes {
         self.replica(place, group).status()
     }
 
-    /// The place of the node that leads a group now, by its own word; the others must agree that it does.
+    /// Waits until a Raft group has one leader that all running nodes agree on. Returns its index.
     pub(crate) async fn leader(&self, group: u64) -> usize {
         let led = || {
             let running = (0..self.brokers.len()).filter(|place| self.brokers[*place].is_some());
@@ -226,9 +227,10 @@ impl Nodes {
         found.expect("it was found")
     }
 
-    /// Moves the leadership of a topic's partition to a node, which then answers clients.
+    /// Transfers the leadership of a partition to the node at index `to`.
     pub(crate) async fn transfer(&self, topic: &str, partition: u32, to: usize) {
-        // A node that has just started may lead a partition before it has the cluster's metadata, and says NOT_READY until then.
+        // A newly started node can lead before it has the metadata, and returns NOT_READY until
+        // then.
         until("the node having the metadata", || async { self.broker(to).node().is_caught_up() })
             .await;
         let group = self.groups(topic)[partition as usize];
@@ -239,14 +241,14 @@ impl Nodes {
                 to_node_id: to as u64 + 1,
             };
             let leader = self.leader(group).await;
-            // A target that has only just caught up may be refused once.
+            // A transfer to a replica that has only just caught up may be rejected.
             let _ = self.clients(leader).cluster().transfer_leadership(request).await;
             self.leader(group).await == to
         })
         .await;
     }
 
-    /// Publishes one batch to a partition at its leader, which must be at this place.
+    /// Publishes one batch to partition 0 at the given node, which does not forward it.
     pub(crate) async fn produce(
         &self,
         place: usize,
@@ -271,7 +273,7 @@ impl Nodes {
     }
 }
 
-/// What a producer stamps on its batches.
+/// The producer id, epoch and sequence number of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
     pub(crate) id: i64,
@@ -288,7 +290,7 @@ pub(crate) fn stamped(stamp: Stamp, value: &[u8]) -> bytes::Bytes {
 }
 
 impl ProduceStream {
-    /// The answer to the one batch that is outstanding.
+    /// Returns the outcome of the only batch in flight.
     pub(crate) async fn outcome(&mut self) -> Result<v1::ProduceAck, v1::ErrorDetail> {
         loop {
             match self.next().await {
@@ -296,7 +298,7 @@ impl ProduceStream {
                 Some(Ok(v1::produce_stream_response::Message::Failure(failure))) => {
                     return Err(failure.error.expect("a failure says why"));
                 }
-                // A node that stops says goodbye first and answers all the same.
+                // A stopping node sends `Goodbye` first, but still responds.
                 Some(Ok(v1::produce_stream_response::Message::Goodbye(_))) => {}
                 other => panic!("expected an answer, got {other:?}"),
             }
@@ -310,7 +312,7 @@ pub(crate) fn stable_leaders(config: &mut Config) {
     config.raft.election_ticks = 30;
 }
 
-/// Creates "orders" with one partition of small segments; its group.
+/// Creates "orders" with one partition and 1 MiB segments. Returns its Raft group id.
 pub(crate) async fn create_in_small_segments(nodes: &Nodes, replication_factor: u32) -> u64 {
     let create = v1::TopicServiceCreateRequest {
         name: "orders".into(),

@@ -1,5 +1,5 @@
-//! Faults on processes and directories of their own, where replicas share nothing that three nodes in one process would: rot, lost and
-//! old directories, retries across a kill, retention.
+//! Fault tests with one process per node, so that replicas share no state: corruption, lost and
+//! stale directories, retries across a kill, and retention.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ async fn create_in_small_segments(client: &Client) {
     client.admin().create_topic(topic).await.unwrap();
 }
 
-/// Files of which the first is not the newest, with a place in the payload of the second.
+/// Returns a sealed segment and a byte offset within one of its payloads.
 fn sealed_segment(node: &Process) -> (PathBuf, u64) {
     let files = segments(&partition_dir(node));
     assert!(files.len() > 3, "{files:?}");
@@ -37,14 +37,14 @@ async fn rot_that_a_start_or_the_scrub_finds_is_mended_from_the_others() {
     let before = read_all(&client, TOPIC).await;
     let leader = cluster.leader(&client, TOPIC, 0).await;
 
-    // Under a leader that runs.
+    // Corrupt the running leader.
     let dir = partition_dir(&cluster.nodes[leader]);
     let (file, at) = sealed_segment(&cluster.nodes[leader]);
     rot(&file, at);
     until("the scrub finding it", || async { was_repaired(&dir) }).await;
     assert_eq!(read_all(&client, TOPIC).await, before, "nothing else was served");
 
-    // While its node is away.
+    // Corrupt a follower while it is down.
     let victim = (leader + 1) % 3;
     cluster.nodes[victim].kill();
     let dir = partition_dir(&cluster.nodes[victim]);
@@ -71,7 +71,7 @@ async fn a_wiped_directory_waits_for_a_command_and_an_old_copy_ends_its_process(
     let copy = current.with_extension("copy");
     cluster.nodes[2].kill();
     assert!(Command::new("cp").arg("-a").arg(&current).arg(&copy).status().unwrap().success());
-    // The others see later starts than the copy knows of.
+    // The cluster records further starts of the node after the copy.
     for _ in 0..2 {
         cluster.run_all().await;
         cluster.nodes[2].kill();
@@ -79,7 +79,7 @@ async fn a_wiped_directory_waits_for_a_command_and_an_old_copy_ends_its_process(
     let newest = current.with_extension("newest");
     std::fs::rename(&current, &newest).unwrap();
     std::fs::rename(&copy, &current).unwrap();
-    // Starting it again and again, as a supervisor may, does not make it level.
+    // Repeated restarts, as by a supervisor, must not make the stale copy acceptable.
     for _ in 0..2 {
         cluster.nodes[2].run();
         assert_eq!(cluster.nodes[2].ended().await.code(), Some(2));
@@ -102,7 +102,7 @@ async fn a_wiped_directory_waits_for_a_command_and_an_old_copy_ends_its_process(
     assert_eq!(read_all(&client, TOPIC).await[0][..4], before[0]);
 }
 
-/// Sends a batch to the leader, wherever that is by now, until it is answered.
+/// Sends a batch to the current leader, retrying until the outcome is final.
 async fn send(cluster: &Processes, client: &Client, stamp: Stamp) -> Result<i64, String> {
     let message = v1::ProduceBatch {
         request_id: 1,
@@ -124,7 +124,7 @@ async fn send(cluster: &Processes, client: &Client, stamp: Stamp) -> Result<i64,
     .await
 }
 
-/// The offset or the reason of a refusal; to be continued where the node that was asked is gone or does not lead.
+/// Breaks with the offset or the reason of a final error. Continues if the attempt can be retried.
 async fn try_send(
     clients: &Clients,
     batch: v1::ProduceBatch,
@@ -136,7 +136,7 @@ async fn try_send(
         v1::produce_stream_request::Message::Batch(batch),
     ];
     let requests = messages.map(|message| v1::ProduceStreamRequest { message: Some(message) });
-    // The stream stays open on this side until it was answered.
+    // Keep the request stream open until the response arrives.
     let outbound = futures::stream::iter(requests).chain(futures::stream::pending());
     let Ok(answers) = clients.producer().produce_stream(outbound).await else {
         return ControlFlow::Continue(());
@@ -190,13 +190,13 @@ async fn a_batch_sent_again_after_each_kill_keeps_its_offset_and_a_zombie_is_fen
     assert_eq!(values, ["0-0", "0-1", "0-2", "1-0", "1-1", "1-2"]);
 }
 
-/// Where the topic's partition begins.
+/// Returns the partition's log start offset, or 0 if the request fails.
 async fn log_start(client: &Client) -> i64 {
     let topic = client.admin().get_topic(TOPIC).await;
     topic.map_or(0, |topic| topic.partitions[0].log_start_offset)
 }
 
-/// Lets retention keep about one segment.
+/// Limits retention to about one segment.
 async fn keep_little(client: &Client) {
     let set = [("retention.bytes".to_owned(), "1048576".to_owned())];
     client.admin().update_topic(TOPIC, set, []).await.unwrap();
@@ -215,7 +215,7 @@ async fn a_follower_that_stood_still_behind_retention_is_the_same_replica_afterw
     keep_little(&client).await;
     until("retention passing what the follower has", || async { log_start(&client).await > 6 })
         .await;
-    // The segments of a leader that waits for nobody are gone from its disk too.
+    // The leader deletes the segments without waiting for the paused follower.
     until("the first segments being gone", || async {
         segments(&partition_dir(&cluster.nodes[leader])).len() < 6
     })
@@ -225,7 +225,7 @@ async fn a_follower_that_stood_still_behind_retention_is_the_same_replica_afterw
     healthy(&client).await;
     cluster.lead(&client, TOPIC, behind).await;
     let after = read_all(&client, TOPIC).await;
-    // Retention may have gone on meanwhile.
+    // Retention may have deleted more in the meantime.
     assert!(!after[0].is_empty() && before[0].ends_with(&after[0]), "the same at the same offsets");
     let page = client.admin().fetch(TOPIC, 0, FetchOptions::default()).await.unwrap();
     assert!(page.log_start_offset > 6, "it begins where the others do");
@@ -255,17 +255,17 @@ async fn a_reader_that_retention_overtakes_reads_whole_events_and_is_told_what_i
                     assert_eq!(number, format!("{:08}", event.offset % 12).as_bytes());
                     assert!(rest.chunks(8).all(|chunk| chunk == number), "torn at {next}");
                     if next == 0 {
-                        // Far more than the few events that its credit lets come ahead of it.
+                        // Wait until far more is deleted than the reader's credit lets it prefetch.
                         until("the reader being overtaken", || async {
                             log_start(&client).await > 20
                         })
                         .await;
                     }
                     next = event.offset + 1;
-                    // Slower than it is written and deleted.
+                    // Read more slowly than events are written and deleted.
                     tokio::time::sleep(std::time::Duration::from_millis(30)).await;
                 }
-                // It goes on without a gap.
+                // The stream continues without a gap.
                 Err(ConsumeError::Stalled { .. }) => {}
                 Err(error) => {
                     assert_eq!(error.reason(), "OFFSET_OUT_OF_RANGE", "{error}");
@@ -284,7 +284,7 @@ async fn a_reader_that_retention_overtakes_reads_whole_events_and_is_told_what_i
     }
 }
 
-/// Stops a node without a word and starts it again; it answers before it has caught up.
+/// Kills and restarts a node without waiting, so that it receives requests before it has caught up.
 fn restart(cluster: &mut Processes, place: usize) {
     cluster.nodes[place].kill();
     cluster.nodes[place].run();
@@ -295,7 +295,7 @@ async fn nodes_that_start_with_old_news_end_no_publisher_and_no_reader() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
-    // What a node knows when it starts is what it had at an earlier start: that topic.
+    // A node starts with the metadata of an earlier start. Make that contain the old topic.
     for _ in 0..2 {
         (0..3).for_each(|place| restart(&mut cluster, place));
         cluster.run_all().await;
@@ -309,7 +309,7 @@ async fn nodes_that_start_with_old_news_end_no_publisher_and_no_reader() {
     let mut events = soon("subscribing", consumer.subscribe()).await.unwrap();
     for round in 0..9 {
         restart(&mut cluster, round % 3);
-        // Those who come now may ask that node first.
+        // A new client may contact the restarting node first.
         let newcomer = cluster.client().await;
         let theirs = newcomer.producer(TOPIC).build();
         for number in 0..10 {
@@ -327,7 +327,7 @@ async fn nodes_that_start_with_old_news_end_no_publisher_and_no_reader() {
     }
 }
 
-/// Reads so many events; what can go on does.
+/// Reads `count` events, ignoring retriable errors.
 async fn read(events: &mut Events, count: usize) {
     let mut left = count;
     while left > 0 {

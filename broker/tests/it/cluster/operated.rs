@@ -1,4 +1,4 @@
-//! What the tools of whoever operates a cluster see of its nodes: a scraper, and the service manager that started them.
+//! What operations tools see of a node: scraped metrics and service manager notifications.
 
 use highwater_client::{Client, GroupOffset};
 use highwater_testing::free_address;
@@ -31,7 +31,7 @@ async fn one_node_shows_how_far_a_group_is_behind_wherever_its_partitions_are_le
         pages
     };
     let expected = "highwater_group_lag_records{group=\"billing\",topic=\"orders\"} 27\n";
-    // A node may have been asked before the others had said who leads.
+    // A node may be scraped before it knows all partition leaders.
     until("the lag", || async { pages().await.contains(expected) }).await;
     let pages = pages().await;
     assert_eq!(pages.matches("highwater_group_lag_records{").count(), 1, "only its coordinator");

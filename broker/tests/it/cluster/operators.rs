@@ -1,11 +1,12 @@
-//! What operators ask for: nothing takes a group's complete, living majority away, and what is lost all the same can be brought back.
+//! Operator commands never remove a Raft group's live, up-to-date majority, and a lost majority can
+//! be recovered.
 
 use highwater_proto::v1;
 
 use super::nodes::*;
 use crate::harness::*;
 
-/// Asks for other nodes, or for a new replica in an old one's place; the refusal, if there is one.
+/// Requests a move or a replacement of replicas. Returns the error message on failure.
 async fn reassign(nodes: &Nodes, at: usize, to: &[u64], replace: &[u64]) -> Result<(), String> {
     let request = v1::ReassignPartitionRequest {
         topic: "orders".into(),
@@ -60,14 +61,15 @@ async fn replicas_are_replaced_one_after_the_other_and_never_the_last_complete_o
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
-    // All at once, as somebody does who does not read what is answered: those that are refused change nothing.
+    // Request all replacements concurrently, as a careless script might. Rejected ones change
+    // nothing.
     let nodes_ref = &nodes;
     let all = (1..=3).map(|node| async move { reassign(nodes_ref, 0, &[], &[node]).await });
     let answers = futures::future::join_all(all).await;
     assert!(answers.iter().any(Result::is_ok), "{answers:?}");
     safe(&nodes, 0).await;
     assert_eq!(read(&nodes, group).await, numbers(0..5));
-    // Each in its turn is fine.
+    // One at a time, all succeed.
     for node in 1..=3 {
         reassign(&nodes, 0, &[], &[node]).await.unwrap();
         safe(&nodes, 0).await;
@@ -112,7 +114,7 @@ async fn the_next_disk_is_taken_only_when_nothing_rests_on_it() {
             nodes.clients(other).cluster().add_node(request).await.is_ok()
         };
         until("the node being admitted again", add).await;
-        // From the first answer on "safe" means that the next node may go.
+        // As soon as the check reports safe, the next node can be wiped.
         safe(&nodes, other).await;
         let replica = nodes.replica(place, group);
         assert_eq!(replica.high_watermark(), 20, "node {id} is called safe without the events");
@@ -161,7 +163,7 @@ async fn a_partition_that_lost_its_majority_goes_on_with_the_copy_that_is_left()
     };
     let refused = recover(&nodes, 1).await.unwrap_err();
     assert!(refused.message().contains("majority of its replicas"), "{refused}");
-    // The directories of two of three replicas are gone; the nodes themselves go on.
+    // Two of three replicas lose their directories, but their nodes stay in the cluster.
     for place in [1, 2] {
         nodes.stop(place).await;
         std::fs::remove_dir_all(nodes.group_dir(place, group)).unwrap();

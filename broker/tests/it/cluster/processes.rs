@@ -1,4 +1,4 @@
-//! Three nodes as processes of their own, to be killed as a machine kills them. Owns no assertion about behaviour.
+//! A test harness that runs each node as a child process, so that it can be killed or paused.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 
 use crate::harness::*;
 
-/// The broker's binary as the tests were built with.
+/// The path of the broker binary under test.
 pub(crate) const BROKER: &str = env!("CARGO_BIN_EXE_broker");
 
-/// A command that starts the binary with only what the test says: nothing from the environment.
+/// Returns a command for the broker binary without inherited `HIGHWATER*` variables.
 pub(crate) fn broker_command() -> Command {
     command(Path::new(BROKER))
 }
@@ -35,19 +35,19 @@ fn command(binary: &Path) -> Command {
 /// One node as a process.
 pub(crate) struct Process {
     child: Option<Child>,
-    /// What is run.
+    /// The executable to run.
     pub(crate) binary: PathBuf,
     pub(crate) data_dir: PathBuf,
     log: PathBuf,
     flags: Vec<String>,
-    /// Of its environment, beside the test's own.
+    /// Additional environment variables.
     pub(crate) variables: Vec<(&'static str, PathBuf)>,
     pub(crate) client_address: String,
     http_address: String,
 }
 
 impl Process {
-    /// What a node needs; it is not started. The log goes beside the data directory.
+    /// Configures a node without starting it. Its log file is next to the data directory.
     pub(crate) fn prepare(data_dir: PathBuf, internal: &str, more: &[String]) -> Self {
         let (client_address, http_address) = (free_address(), free_address());
         let log = data_dir.with_extension("log");
@@ -76,24 +76,24 @@ impl Process {
         self.child.is_some()
     }
 
-    /// As a machine that loses its process: no goodbye.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
         let mut child = self.child.take().expect("it runs");
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Asks it to stop, without waiting.
+    /// Sends SIGTERM without waiting.
     pub(crate) fn terminate(&self) {
         self.signal("-TERM");
     }
 
-    /// Lets it stand still, with its connections open.
+    /// Sends SIGSTOP, which leaves the connections open.
     pub(crate) fn pause(&self) {
         self.signal("-STOP");
     }
 
-    /// Lets it go on.
+    /// Sends SIGCONT.
     pub(crate) fn resume(&self) {
         self.signal("-CONT");
     }
@@ -103,19 +103,19 @@ impl Process {
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
     }
 
-    /// A figure of its metrics.
+    /// Returns the value of a metric.
     pub(crate) async fn figure(&self, name: &str) -> Option<f64> {
         let page = http_try(&self.http_address, "/metrics").await?;
         let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line?.trim().parse().ok()
     }
 
-    /// What it says on its HTTP port; empty if nothing.
+    /// Returns the raw response to a GET on the HTTP port, or an empty string if there is none.
     pub(crate) async fn says(&self, path: &str) -> String {
         http_try(&self.http_address, path).await.unwrap_or_default()
     }
 
-    /// Memory that it has in RAM.
+    /// Returns the resident set size.
     pub(crate) fn resident_kib(&self) -> u64 {
         let pid = self.child.as_ref().expect("it runs").id();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -123,7 +123,7 @@ impl Process {
         resident.trim().trim_end_matches(" kB").parse().unwrap()
     }
 
-    /// Waits for the end of a process that was asked to stop, or ends by itself.
+    /// Waits for the process to exit.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let child = self.child.as_mut().expect("it runs");
         let mut status = None;
@@ -145,7 +145,7 @@ impl Process {
         .await;
     }
 
-    /// What it has logged so far.
+    /// Returns the log output so far.
     pub(crate) fn logged(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -175,7 +175,7 @@ async fn http_try(address: &str, path: &str) -> Option<String> {
     Some(answer)
 }
 
-/// Three nodes of one cluster. The node at place `n` has the id `n + 1`.
+/// Three nodes of one cluster. The node at index `n` has the id `n + 1`.
 pub(crate) struct Processes {
     pub(crate) nodes: Vec<Process>,
     dir: TempDir,
@@ -183,12 +183,12 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// Three that serve. `more` are flags for each.
+    /// Starts three nodes with the extra flags `more`, and waits until they are ready.
     pub(crate) async fn start(more: &[&str]) -> Self {
         Self::start_each(more, |_| Vec::new()).await
     }
 
-    /// The same, with flags that each has for itself, by its place.
+    /// Like `start`, with per-node flags that `own` returns for each index.
     pub(crate) async fn start_each(more: &[&str], own: impl Fn(usize) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
@@ -204,7 +204,7 @@ impl Processes {
         processes
     }
 
-    /// Another node, which joins the cluster by its seeds and gets the next id.
+    /// Starts another node, which joins through the seeds and gets the next id.
     pub(crate) async fn join_another(&mut self) {
         let dir = self.dir.path().join(format!("node-{}", self.nodes.len() + 1));
         let mut node = Process::prepare(dir, &free_address(), &self.flags);
@@ -213,7 +213,7 @@ impl Processes {
         self.nodes.push(node);
     }
 
-    /// Starts those that do not run and waits until all serve.
+    /// Starts the stopped nodes and waits until all are ready.
     pub(crate) async fn run_all(&mut self) {
         for node in &mut self.nodes {
             if !node.is_running() {
@@ -225,14 +225,14 @@ impl Processes {
         }
     }
 
-    /// A client that knows all nodes.
+    /// Returns a client configured with the addresses of all nodes.
     pub(crate) async fn client(&self) -> Client {
         let servers: Vec<&str> = self.nodes.iter().map(|node| &*node.client_address).collect();
         let builder = Client::builder().servers(servers.join(","));
         builder.request_timeout(Duration::from_secs(30)).connect().await.unwrap()
     }
 
-    /// The place of a partition's leader.
+    /// Returns the node index of a partition's leader.
     pub(crate) async fn leader(&self, client: &Client, topic: &str, partition: usize) -> usize {
         let mut found = None;
         soon("a leader", async {
@@ -250,7 +250,7 @@ impl Processes {
     pub(crate) async fn lead(&self, client: &Client, topic: &str, place: usize) {
         until("the leadership moving", || async {
             let to = place as u64 + 1;
-            // A target that has only just caught up may be refused once.
+            // A transfer to a replica that has only just caught up may be rejected.
             let _ = client.admin().transfer_leadership(topic, 0, Some(to)).await;
             self.leader(client, topic, 0).await == place
         })
@@ -258,7 +258,7 @@ impl Processes {
     }
 }
 
-/// Waits until nothing is wrong in the cluster, and nothing on its way.
+/// Waits until the cluster is healthy and has no operation in progress.
 pub(crate) async fn healthy(client: &Client) {
     until("a healthy cluster", || async {
         let health = client.admin().health().await;
@@ -267,7 +267,7 @@ pub(crate) async fn healthy(client: &Client) {
     .await;
 }
 
-/// Publishes `count` values, one after the other, of which three make more than a segment of the smallest size.
+/// Publishes `count` values sequentially. Three of them exceed a 1 MiB segment.
 pub(crate) async fn publish_large(client: &Client, topic: &str, count: u32) {
     let producer = client.producer(topic).build();
     for number in 0..count {
@@ -277,7 +277,7 @@ pub(crate) async fn publish_large(client: &Client, topic: &str, count: u32) {
     }
 }
 
-/// The directory of the one partition on a node, which is not the metadata group's.
+/// Returns the directory of a node's only replica apart from the metadata group.
 pub(crate) fn partition_dir(node: &Process) -> PathBuf {
     let groups = std::fs::read_dir(node.data_dir.join("groups")).unwrap();
     let mut dirs = groups.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("0"));
@@ -286,7 +286,7 @@ pub(crate) fn partition_dir(node: &Process) -> PathBuf {
     dir
 }
 
-/// Everything in a topic: key, value and offset of each record, by partition.
+/// Returns the offset, key and value of every record in a topic, by partition.
 pub(crate) async fn read_all(client: &Client, topic: &str) -> Vec<Vec<(i64, String, String)>> {
     let partitions = client.admin().get_topic(topic).await.unwrap().partitions.len();
     let text = |bytes: Option<bytes::Bytes>| {
@@ -300,7 +300,7 @@ pub(crate) async fn read_all(client: &Client, topic: &str) -> Vec<Vec<(i64, Stri
             loop {
                 let options = FetchOptions { start, ..FetchOptions::default() };
                 let Ok(page) = client.admin().fetch(topic, partition, options).await else {
-                    // The leader may be about to change; reading again does no harm.
+                    // The leader may be changing, and reads are safe to retry.
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 };
@@ -319,7 +319,7 @@ pub(crate) async fn read_all(client: &Client, topic: &str) -> Vec<Vec<(i64, Stri
     all
 }
 
-/// Runs the binary to its end and answers with its exit code and what it said on standard error.
+/// Runs the broker until it exits. Returns its exit code and output.
 pub(crate) async fn run_to_end(data_dir: &Path, more: &[String]) -> (Option<i32>, String) {
     let mut process = Process::prepare(data_dir.to_owned(), &free_address(), more);
     let log = tempfile::NamedTempFile::new().unwrap();

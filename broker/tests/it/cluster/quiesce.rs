@@ -1,4 +1,4 @@
-//! Groups in which nothing happens: they sleep, and wake when they are needed.
+//! Idle Raft groups quiesce and wake on demand.
 
 use highwater_client::{Client, NewTopic};
 
@@ -11,7 +11,7 @@ const PARTITIONS: u32 = 6;
 async fn all_asleep(nodes: &[Process]) {
     until("all replicas sleeping", || async {
         for node in nodes.iter().filter(|node| node.is_running()) {
-            // The metadata group, which never sleeps, is not among them.
+            // The count excludes the metadata group, which never quiesces.
             if node.figure("highwater_replicas_asleep").await != Some(f64::from(PARTITIONS)) {
                 return false;
             }
@@ -32,7 +32,8 @@ async fn publish(client: &Client, events: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sleeping_groups_wake_for_publishers_and_when_their_leader_is_gone() {
-    // Were it not for the nodes that watch one another, followers would sleep on for 60 election timeouts, 72 seconds here.
+    // Without node-level heartbeats, followers would sleep for 60 election timeouts, 72 seconds
+    // here.
     let mut cluster =
         Processes::start(&["--set=raft.tick_ms=60", "--set=raft.election_ticks=20"]).await;
     let client = cluster.client().await;
@@ -41,14 +42,14 @@ async fn sleeping_groups_wake_for_publishers_and_when_their_leader_is_gone() {
     publish(&client, 50).await;
     all_asleep(&cluster.nodes).await;
 
-    // Its connections stand; it only says nothing any more.
+    // The paused leader's connections stay open, but it sends nothing.
     let paused = cluster.leader(&client, TOPIC, 0).await;
     cluster.nodes[paused].pause();
     publish(&client, 50).await;
     cluster.nodes[paused].resume();
     all_asleep(&cluster.nodes).await;
 
-    // Those that are left sleep without it, and let it catch up when it is back.
+    // The remaining replicas quiesce without the dead node, which catches up when it returns.
     let killed = cluster.leader(&client, TOPIC, 1).await;
     cluster.nodes[killed].kill();
     publish(&client, 50).await;

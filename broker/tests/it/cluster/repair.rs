@@ -1,4 +1,4 @@
-//! Rot on one node's disk: it is found, never served, and mended with the entries of the others.
+//! Corruption on one node is detected, never served, and repaired from the other replicas.
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::nodes::*;
 use super::processes::*;
 use crate::harness::*;
 
-/// Four of these make more than a segment.
+/// Four values of this size exceed one segment.
 const VALUE_BYTES: usize = 300 << 10;
 
 pub(super) fn segments(dir: &Path) -> Vec<PathBuf> {
@@ -24,7 +24,7 @@ pub(super) fn segments(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Flips one byte, as a disk might.
+/// Flips one bit of the byte at `at`.
 pub(super) fn rot(path: &Path, at: u64) {
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
@@ -57,8 +57,8 @@ async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
     let dir = nodes.group_dir(victim, group);
     let files = segments(&dir);
     assert!(files.len() > 3);
-    // In a payload of a sealed segment, whose index file vouches for it; in the header of another segment; and in the
-    // metadata group's log.
+    // Corrupt a payload in a sealed segment, the header of another segment, and the metadata log.
+    // Without its index file, the sealed segment is scanned at startup.
     rot(&files[1], 128 + 200_000);
     std::fs::remove_file(files[1].with_extension("index")).unwrap();
     rot(&files[2], 20);
@@ -82,7 +82,7 @@ async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
     nodes.stop_all().await;
 }
 
-/// How long nobody must lead: several election timeouts.
+/// How long the partition must stay leaderless: several election timeouts.
 const LEADERLESS: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,13 +103,14 @@ async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let before = nodes.fetch_all(leader, "orders").await;
     nodes.stop(victim).await;
     nodes.stop(leader).await;
-    // What the one that is behind never had, so that nobody who is there can mend it.
+    // Corrupt entries that the lagging replica lacks, so that no running node can repair them.
     let dir = nodes.group_dir(victim, group);
     let files = segments(&dir);
     let rotten = &files[files.len() - 2];
     rot(rotten, 128 + 200_000);
     std::fs::remove_file(rotten.with_extension("index")).unwrap();
-    // On a busy machine a summary may speak for it by now: the log would open without a look, and the scrub find it later.
+    // On a busy machine a summary may already cover the segment. The log would then open without
+    // scanning it, and only the scrubber would find the corruption.
     _ = std::fs::remove_file(dir.join("sealed"));
     nodes.run(victim).await;
     nodes.run(behind).await;
@@ -117,7 +118,7 @@ async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
         nodes.broker(behind).node().replica(group).is_some()
     })
     .await;
-    // By its log it would win: there is nothing to wait for but that it does not.
+    // Its longer log would win an election, so check for a while that no leader emerges.
     for _ in 0..30 {
         for place in [victim, behind] {
             let replica = nodes.broker(place).node().replica(group);
@@ -177,7 +178,7 @@ async fn a_replica_that_cannot_be_repaired_is_replaced_once_the_others_are_well(
         .await;
     let old = nodes.replica(victim, group).replica_id();
     nodes.stop(victim).await;
-    // What no entry can mend: whose replica this is.
+    // The replica's identity file cannot be repaired from log entries.
     rot(&nodes.group_dir(victim, group).join("replica"), 40);
     nodes.stop(other).await;
     nodes.run(victim).await;
@@ -221,7 +222,7 @@ async fn rot_that_nobody_can_mend_is_shown_and_never_served_or_cut() {
     let dir = nodes.group_dir(place, group);
     let files = segments(&dir);
     rot(&files[1], 128 + 200_000);
-    // A reader comes upon it.
+    // A read hits the corruption.
     let offset = v1::position::At::Offset(3);
     until("the rot being refused", || async {
         let fetched = nodes.clients(place).fetch("orders", 0, offset).await;
@@ -255,7 +256,7 @@ async fn a_replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and
     client.admin().create_topic(NewTopic::new("before").partitions(3)).await.unwrap();
     let victim = 2;
     cluster.nodes[victim].kill();
-    // What no entry can mend: whose replica this is.
+    // The replica's identity file cannot be repaired from log entries.
     let dir = cluster.nodes[victim].data_dir.clone();
     rot(&dir.join("groups/0/replica"), 40);
     cluster.run_all().await;
@@ -264,15 +265,15 @@ async fn a_replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and
         aside.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     assert_eq!(aside, ["0-unknown"], "the old one is kept");
     healthy(&client).await;
-    // The new one votes: without another one there is no majority but with it.
+    // With another node down, a majority needs the new replica's vote.
     cluster.nodes[0].kill();
     until("a topic created by the new majority", || async {
-        // A try whose answer was lost has created it all the same.
+        // An attempt whose response was lost may have created the topic.
         let _ = client.admin().create_topic(NewTopic::new("after").partitions(1)).await;
         client.admin().get_topic("after").await.is_ok()
     })
     .await;
-    // Also after everything has started again.
+    // Both topics survive a full restart.
     for node in &mut cluster.nodes[1..] {
         node.kill();
     }
@@ -291,7 +292,7 @@ async fn a_replica_of_the_metadata_group_waits_for_an_operator_where_that_is_wan
     rot(&nodes.group_dir(1, 0).join("replica"), 40);
     nodes.run(1).await;
     nodes.waits_for(1, &["not possible", "cluster.replace_damaged is off", "add-node"]).await;
-    // Told otherwise, it goes on without being touched.
+    // With the setting on, the replica is replaced automatically.
     nodes.stop(1).await;
     nodes.config(1).cluster.replace_damaged = true;
     nodes.run(1).await;

@@ -1,4 +1,4 @@
-//! Machines and versions are replaced one after the other while events are published; every acknowledged event is found afterwards.
+//! Rolling replacement of machines and rolling upgrades under load lose no acknowledged event.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,11 +12,11 @@ use super::processes::*;
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
-/// The binaries of the first release, packed; they are not part of the project.
+/// An archive of the first release's binaries, kept outside the repository.
 const FIRST_RELEASE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data/bin-6109f82.tar.zst");
 
-/// Nodes of one cluster, of which any may be gone.
+/// The current nodes of a cluster whose membership changes.
 struct Members {
     dir: PathBuf,
     nodes: Vec<Member>,
@@ -29,7 +29,7 @@ struct Member {
 }
 
 impl Members {
-    /// Three that serve, run from this binary.
+    /// Starts three nodes from `binary` and waits until they are ready.
     async fn start(dir: &Path, binary: &Path) -> Self {
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let mut members = Self { dir: dir.to_owned(), nodes: Vec::new() };
@@ -51,7 +51,7 @@ impl Members {
         self.nodes.push(Member { id, internal, process });
     }
 
-    /// A new node joins, by what members there are.
+    /// Adds a node that uses the current members as seeds.
     async fn join(&mut self, id: u64) {
         let seeds: Vec<String> = self.nodes.iter().map(|node| node.internal.clone()).collect();
         self.add(id, free_address(), &seeds, Path::new(BROKER));
@@ -66,7 +66,7 @@ impl Members {
     }
 }
 
-/// Publishes one event after the other until told to stop; those that were acknowledged.
+/// Publishes sequentially until `done` is set. Returns the acknowledged values.
 async fn publish(client: &Client, done: &AtomicBool) -> Vec<String> {
     let producer = client.producer(TOPIC).build();
     let mut acknowledged = Vec::new();
@@ -83,7 +83,7 @@ async fn publish(client: &Client, done: &AtomicBool) -> Vec<String> {
     acknowledged
 }
 
-/// Every acknowledged event is there, once.
+/// Asserts that every acknowledged event is stored exactly once.
 async fn assert_found(client: &Client, acknowledged: &[String]) {
     assert!(acknowledged.len() > 100, "{}", acknowledged.len());
     let read = read_all(client, TOPIC).await;
@@ -111,7 +111,7 @@ async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
             assert_eq!(old.process.ended().await.code(), Some(2), "node {} has left", old.id);
             healthy(&client).await;
         }
-        // One dies for good and another takes its place, where nobody knows a founder any more.
+        // Replace a dead node, now that none of the original nodes is left.
         let mut dead = members.nodes.remove(1);
         dead.process.kill();
         members.join(10).await;
@@ -125,7 +125,7 @@ async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
     assert_found(&members.client().await, &acknowledged).await;
 }
 
-/// Unpacks the first release; `None` where it is not at hand.
+/// Unpacks the first release. Returns `None` if the archive is missing.
 fn first_release(to: &Path) -> Option<PathBuf> {
     if !Path::new(FIRST_RELEASE).exists() {
         eprintln!("skipped: there is no {FIRST_RELEASE}");
@@ -154,7 +154,7 @@ async fn nodes_of_the_first_release_are_upgraded_one_after_the_other_under_load(
             process.ready().await;
             healthy(&client).await;
             if place == 0 {
-                // Old nodes let a new one in, and go on with it.
+                // A new node can join while most nodes run the old version.
                 members.join(4).await;
                 healthy(&client).await;
             }

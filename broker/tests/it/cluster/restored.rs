@@ -1,4 +1,4 @@
-//! Records that are put back at the offsets that they had, with gaps between them, on every replica.
+//! Restored records keep their original offsets, including gaps, on every replica.
 
 use bytes::Bytes;
 use highwater_client::{AdminError, NewTopic, StoredBatch};
@@ -8,10 +8,10 @@ use super::processes::*;
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
-/// More offsets than one batch can leave out.
+/// An offset gap larger than one batch can span.
 const FAR: i64 = 5_000_000_000;
 
-/// A batch as a broker stores it, of which only the records at these places are left.
+/// Builds a stored batch, compacted to the records at the relative offsets in `kept`.
 fn stored(base_offset: i64, records: usize, kept: &[i64]) -> StoredBatch {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(1, 0, 0);
@@ -55,7 +55,7 @@ async fn records_come_back_at_their_offsets_on_every_replica() {
     let second = [stored(FAR, 2, &[0, 1])];
     admin.restore_batches(TOPIC, 0, 600, &second, FAR + 10).await.unwrap();
 
-    // What would come twice, or elsewhere, is refused, and leaves nothing behind.
+    // Duplicate or misplaced batches are rejected and write nothing.
     let refused = |from, batch, to| {
         let (admin, batches) = (admin.clone(), [batch]);
         async move {
@@ -72,7 +72,7 @@ async fn records_come_back_at_their_offsets_on_every_replica() {
 
     let mut expected = vec![501, 502, 510, FAR, FAR + 1];
     assert_eq!(offsets(&read_all(&client, TOPIC).await[0]), expected);
-    // Whoever leads, it goes on behind them.
+    // Every leader appends after the restored range.
     for place in 0..3 {
         cluster.lead(&client, TOPIC, place).await;
         let next = FAR + 10 + i64::try_from(place).unwrap();

@@ -1,4 +1,4 @@
-//! Rights on a cluster: the same on every node, and gone from every node when they are taken away.
+//! Permissions and revocations apply on every node of a cluster.
 
 use futures::StreamExt;
 use highwater_client::{Auth, Client, NewTopic, Right, Start, reason};
@@ -29,7 +29,7 @@ async fn a_key_that_is_revoked_opens_no_node_any_more_and_ends_what_it_had_opene
         until("the key", || async { at(place).connect().await.is_ok() }).await;
         let client = at(place).connect().await.unwrap();
         for partition in 0..3 {
-            // Whoever does not lead asks the same question before it passes a call on.
+            // A follower authenticates the caller before it forwards a request.
             let clients = nodes.clients(place);
             let refused = clients.fetch("orders", partition, start()).await.unwrap_err();
             assert_eq!(crate::harness::reason(&refused), "NOT_AUTHENTICATED");

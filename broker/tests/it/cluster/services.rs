@@ -1,4 +1,4 @@
-//! The registry of services on three nodes: whichever is asked, and whoever leads the metadata group.
+//! The service registry on three nodes, through any node and across metadata leader changes.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ async fn move_metadata_leader(nodes: &Nodes) {
     let before = nodes.leader(METADATA_GROUP).await;
     until("another leader of the metadata group", || async {
         let leader = nodes.leader(METADATA_GROUP).await;
-        // A target that has only just caught up may be refused once.
+        // A transfer to a replica that has only just caught up may be rejected.
         let _ = nodes.replica(leader, METADATA_GROUP).transfer_leadership(0).await;
         nodes.leader(METADATA_GROUP).await != before
     })
@@ -91,7 +91,7 @@ async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
     let came = next().await;
     assert!(!came.is_whole);
     assert_eq!(came.instances, [instance("a", LEASE)]);
-    // Whoever registered through a node sees it there at once.
+    // A registration is immediately visible on the node that received it.
     assert_eq!(listed(&one, SERVICE).await, ["a"]);
     register(&one, v1::ServiceInstance { service: "other".into(), ..instance("z", LEASE) })
         .await
@@ -99,7 +99,7 @@ async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
     everywhere(&nodes, &["a"]).await;
     assert_eq!(listed(&one, "").await, ["z", "a"], "by service");
 
-    // Renewed at every node in turn, for longer than the lease; "b" is not.
+    // Renew "a" at each node in turn for longer than the lease, and let "b" expire.
     let since = SystemClock::new();
     register(&other, instance("b", LEASE)).await.unwrap();
     assert_eq!(next().await.instances[0].id, "b");
@@ -126,7 +126,7 @@ async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
     let refused = register(&one, instance("no spaces", LEASE)).await.unwrap_err();
     assert_eq!(reason(&refused), "INVALID_ARGUMENT");
     nodes.stop_all().await;
-    // A watch ends with its node, so that the client looks for another one.
+    // A watch ends when its node stops, so that the client reconnects elsewhere.
     assert!(soon("the end", watch.message()).await.is_ok_and(|end| end.is_none()));
 }
 
@@ -134,7 +134,7 @@ async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
 async fn a_new_leader_of_the_metadata_gives_every_lease_its_whole_duration() {
     let mut nodes = Nodes::start(|_| {}).await;
     register(&nodes.clients(0), instance("a", LEASE)).await.unwrap();
-    // Nobody renews; but no leader leads for as long as the lease lasts.
+    // The lease is never renewed, but every leader is replaced before it would expire.
     let since = SystemClock::new();
     while since.monotonic() < 2 * LEASE {
         let since_move = SystemClock::new();
@@ -143,12 +143,12 @@ async fn a_new_leader_of_the_metadata_gives_every_lease_its_whole_duration() {
         let is_there = listed(&nodes.clients(leader), SERVICE).await == ["a"];
         assert!(is_there || since_move.monotonic() >= LEASE, "it expired too early");
         if !is_there {
-            // The machine stood still.
+            // The test machine stalled for a whole lease.
             register(&nodes.clients(0), instance("a", LEASE)).await.unwrap();
         }
         tokio::time::sleep(LEASE / 10).await;
     }
-    // This one does.
+    // The last leader stays long enough to expire the lease.
     everywhere(&nodes, &[]).await;
     nodes.stop_all().await;
 }
@@ -181,7 +181,8 @@ async fn services_wait_for_the_last_node_of_an_older_version_and_are_kept_over_r
     nodes.stop_all().await;
 }
 
-/// An instance that answers each question with its own name, for as long as this lives.
+/// Starts an instance that replies to every request with its own name. Returns its stream's sender
+/// and its task.
 async fn answering(
     clients: &Clients,
     name: &'static str,
@@ -234,12 +235,12 @@ async fn a_question_goes_to_the_nodes_own_instance_and_else_to_another_nodes() {
     for _ in 0..5 {
         assert_eq!(asked(&clients[0]).await.unwrap(), "near");
     }
-    // Who says goodbye is gone for everybody, and the others are there.
+    // An instance that leaves is removed on all nodes, and requests go to the remaining one.
     near.send(v1::ServeRequest { message: Some(Say::Leave(v1::ServeLeave {})) }).await.unwrap();
     soon("the end of the stream", near_task).await.unwrap();
     everywhere(&nodes, &["far"]).await;
     assert_eq!(asked(&clients[0]).await.unwrap(), "far");
-    // A node that goes leaves nobody behind who could have the question.
+    // The instances connected to a stopped node receive no more requests.
     nodes.stop(1).await;
     soon("the end of the stream", far_task).await.unwrap();
     until("nobody being there", || async {

@@ -1,4 +1,4 @@
-//! Nodes that show one another certificates: a cluster like any other, which nobody else can talk to.
+//! Mutual TLS between nodes: the cluster works as usual and rejects all other peers.
 
 use highwater_broker::StartError;
 use highwater_broker::cluster::FEATURE_LEVEL;
@@ -18,7 +18,7 @@ use super::nodes::*;
 use crate::certs::{self, Authority, Issued};
 use crate::harness::*;
 
-/// An authority, and a folder for what it issues.
+/// A CA and a directory for the certificates that it issues.
 pub(super) struct Office {
     authority: Authority,
     dir: TempDir,
@@ -30,7 +30,7 @@ impl Office {
         Self { authority: Authority::new(dir.path(), "authority"), dir }
     }
 
-    /// The certificate of a node.
+    /// Issues the certificate of a node.
     pub(super) fn node(&self, id: u64) -> Issued {
         self.authority.issue(self.dir.path(), &format!("node-{id}"), &certs::node(id))
     }
@@ -41,7 +41,7 @@ impl Office {
         config.internal_tls.ca_file = Some(self.authority.file.clone());
     }
 
-    /// Three nodes that show certificates of this authority and serve.
+    /// Starts three nodes with certificates from this CA.
     pub(super) async fn three(&self) -> Nodes {
         let mut nodes = Nodes::prepare(|_| {});
         for place in 0..3 {
@@ -59,7 +59,7 @@ async fn nodes_that_show_certificates_are_a_cluster_and_a_fourth_joins_it() {
     let mut nodes = office.three().await;
     nodes.clients(0).create_topic("orders", 3).await;
     for place in 0..3 {
-        // Whoever is asked passes the call on to the leader.
+        // Every node forwards the request to the leader.
         for partition in 0..3 {
             nodes.clients(place).publish("orders", partition, &["x"]).await;
         }
@@ -99,10 +99,10 @@ async fn a_node_without_certificates_neither_joins_nor_is_asked() {
     nodes.stop_all().await;
 }
 
-/// A stream that must live on for what was sent on it to arrive.
+/// Both halves of a stream, which must stay open until the sent messages arrive.
 type Standing = (mpsc::Sender<internal::ExchangeRequest>, Streaming<internal::ExchangeResponse>);
 
-/// Somebody who wants to be taken for a node.
+/// A client that impersonates a node.
 struct Intruder {
     address: String,
     tls: Option<ClientTlsConfig>,
@@ -130,7 +130,7 @@ impl Intruder {
         soon("connecting", endpoint.connect()).await.map_err(|error| format!("{error:?}"))
     }
 
-    /// Says hello and then the batch; the stream, if hello was answered.
+    /// Sends `hello` and then `batch`. Returns the stream if the node accepts the hello.
     async fn say(
         &self,
         hello: internal::PeerHello,
@@ -150,7 +150,8 @@ impl Intruder {
     }
 }
 
-/// A request for a vote that no lease holds up, from a replica of the metadata group on one node to that on another.
+/// Builds a vote request between two nodes' metadata replicas. It poses as a leadership transfer to
+/// bypass the leader lease.
 fn vote(nodes: &Nodes, from: u64, to: u64, term: u64) -> internal::PeerBatch {
     let members = nodes.replica(0, 0).members();
     let on = |node: u64| *members.nodes.iter().find(|(_, at)| **at == node).unwrap().0;
@@ -175,7 +176,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
     let dir = nodes.config(2).node.data_dir.clone();
     let second_dir = nodes.config(1).node.data_dir.clone();
     let address = nodes.config(0).listen.internal.clone();
-    // It must not say itself what others say in its name.
+    // Stop the impersonated node, so that only the intruder sends in its name.
     nodes.stop(2).await;
     let identity = Identity::load(&RealDisk::new(), &dir).unwrap().unwrap();
     let hello = |node_id: u64| internal::PeerHello {
@@ -203,7 +204,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
     let why = intruder(Some(&second)).say(hello(3), evil()).await.unwrap_err();
     assert!(why.contains("its certificate is node 2's"), "{why}");
 
-    // A member, which must not speak for a replica of another one.
+    // A real member must not send messages for another node's replica.
     let own = Identity::load(&RealDisk::new(), &second_dir).unwrap().unwrap();
     let own = internal::PeerHello {
         node_id: 2,
@@ -234,7 +235,8 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
     };
     soon("the call", unknown).await.expect_err("not even what everybody else is told");
 
-    // The node's own certificate opens: what was refused above was refused for the reason meant. Only this vote's term counts.
+    // Control: the node's own certificate works, so the failures above were due to the
+    // certificates. Only this vote's term takes effect.
     let third = office.node(3);
     let batch = vote(&nodes, 3, 1, 1_000);
     let _stream = intruder(Some(&third)).say(hello(3), batch).await.expect("it is the node");
@@ -290,7 +292,7 @@ async fn the_authority_of_a_cluster_is_replaced_while_it_serves() {
     std::fs::write(old, &both).unwrap();
     let address = nodes.config(0).listen.internal.clone();
     let third = successor.node(3);
-    // Asked with the certificate of either authority, a node answers once it knows both.
+    // Once the node has reloaded the CA file, it accepts certificates from both CAs.
     let is_let_in = async |authority: &Authority, issued: &Issued| {
         let Ok(channel) = Intruder::new(&address, authority, Some(issued)).connect().await else {
             return false;
@@ -299,7 +301,7 @@ async fn the_authority_of_a_cluster_is_replaced_while_it_serves() {
         NodeServiceClient::new(channel).get_founding_state(request).await.is_ok()
     };
     until("the second authority being known", || is_let_in(&office.authority, &third)).await;
-    // One that names another node is not used.
+    // A certificate for another node id is not loaded.
     let stranger = successor.node(7);
     let own = office.dir.path().join("node-1-cert.pem");
     std::fs::copy(&stranger.certificate, &own).unwrap();
@@ -324,7 +326,7 @@ async fn the_authority_of_a_cluster_is_replaced_while_it_serves() {
     for partition in 0..3 {
         nodes.clients(0).publish("orders", partition, &["x"]).await;
     }
-    // Its connections are all new.
+    // A restart makes all of the node's connections use the new certificates.
     nodes.stop(1).await;
     nodes.run_all().await;
     for partition in 0..3 {

@@ -1,4 +1,4 @@
-//! Topics over three nodes: where replicas and leaders go, and what is left of a topic that was deleted.
+//! Topics on three nodes: replica and leader placement, and cleanup after deletion.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ async fn a_deleted_topic_leaves_every_disk_and_its_name_comes_back_as_another_to
             assert!(nodes.group_dir(place, *group).is_dir());
         }
     }
-    // One node is away meanwhile.
+    // One node is down during the deletion.
     nodes.stop(2).await;
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     until("the deletion", || async {
@@ -86,7 +86,7 @@ async fn a_deleted_topic_leaves_every_disk_and_its_name_comes_back_as_another_to
     assert_ne!(second.id, first.id);
     nodes.run_all().await;
     until("the data being deleted by who comes back", || async { gone(&nodes, 2) }).await;
-    // Who holds the old id is told, wherever the partition is led, and writes nothing.
+    // A request with the old topic id fails and writes nothing.
     let leader = nodes.leader(nodes.groups("orders")[0]).await;
     let mut stream = nodes.clients(leader).produce_stream(v1::ProduceInit::default()).await;
     stream.initialized().await;

@@ -1,4 +1,5 @@
-//! Another version, node by node: both work together, and what only the newer one understands waits for the last of the older.
+//! Rolling upgrades: mixed versions work together, and the feature level rises only after the last
+//! node is upgraded.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,7 +16,7 @@ fn levels(nodes: &Nodes, places: &[usize]) -> Vec<u32> {
     places.iter().map(|place| nodes.broker(*place).node().feature_level()).collect()
 }
 
-/// One that passes for the next version is restarted after the other.
+/// Restarts a node with another feature level.
 async fn restart(nodes: &mut Nodes, place: usize, level: u32) {
     nodes.stop(place).await;
     nodes.set_level(place, level);
@@ -52,7 +53,7 @@ async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_las
     for value in &acknowledged {
         assert!(rest.any(|found| found == value), "{value} is lost or out of order: {found:?}");
     }
-    // It stays through a restart of all, which read it from their disks.
+    // The level is persisted and survives a full restart.
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT; 3]);
@@ -68,7 +69,7 @@ async fn a_node_of_a_version_that_is_too_old_is_told_so_and_changes_nothing() {
     nodes.run_all().await;
     assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT; 3], "founders decide for the lowest among them");
     create(&nodes, 1, 3).await;
-    // Back to the version before: its own metadata say that it must not.
+    // After a downgrade, the node finds the higher level in its own metadata and exits.
     nodes.stop(2).await;
     nodes.set_level(2, FEATURE_LEVEL);
     nodes.run(2).await;
@@ -76,7 +77,7 @@ async fn a_node_of_a_version_that_is_too_old_is_told_so_and_changes_nothing() {
     let expected = format!("the cluster is at {NEXT}");
     assert!(why.contains("node 3") && why.contains(&expected), "{why}");
     assert!(nodes.broker(2).node().is_misconfigured());
-    // With an empty directory it is not let in either.
+    // An empty node of the old version cannot join either.
     nodes.stop(2).await;
     let fourth = nodes.prepare_another();
     nodes.set_level(fourth, FEATURE_LEVEL);

@@ -1,4 +1,5 @@
-//! What clients go by in an answer, as a real Kafka gives it: `scripts/kafka-diff` found each of these to differ once.
+//! Details of responses that clients rely on. `scripts/kafka-diff` once found each to differ from
+//! Apache Kafka.
 
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
@@ -26,7 +27,7 @@ use kafka_protocol::messages::{
 use super::*;
 
 impl Wire {
-    /// The offset that is found for a time or a place, or the code for why there is none.
+    /// Sends ListOffsets for a timestamp or sentinel. Returns the offset or the error code.
     async fn offset(&mut self, version: i16, time: i64) -> Result<i64, i16> {
         let partition = ListOffsetsPartition::default().with_timestamp(time);
         let topic = ListOffsetsTopic::default()
@@ -39,7 +40,7 @@ impl Wire {
         if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
     }
 
-    /// Deletes records before this one; answers with where the log begins then, or a code.
+    /// Deletes the records before `offset`. Returns the new log start offset or the error code.
     async fn delete_before(&mut self, offset: i64) -> Result<i64, i16> {
         let partition = DeleteRecordsPartition::default().with_offset(offset);
         let topic = DeleteRecordsTopic::default()
@@ -52,7 +53,7 @@ impl Wire {
         if done.error_code == 0 { Ok(done.low_watermark) } else { Err(done.error_code) }
     }
 
-    /// Codes and numbers of partitions, by the order of the answer.
+    /// Creates topics. Returns each one's error code and partition count, in response order.
     async fn create(&mut self, topics: Vec<CreatableTopic>, is_dry: bool) -> Vec<(i16, i32)> {
         let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(is_dry);
         let answer = self.ask(ApiKey::CreateTopics, 7, RequestKind::CreateTopics(request)).await;
@@ -60,7 +61,7 @@ impl Wire {
         answer.topics.iter().map(|it| (it.error_code, it.num_partitions)).collect()
     }
 
-    /// Value, type and source of a topic's setting.
+    /// Returns the value, type and source of a topic's setting.
     async fn setting(&mut self, topic: &str, key: &str) -> (String, i8, i8) {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(2)
@@ -73,7 +74,7 @@ impl Wire {
         (found.value.clone().unwrap().to_string(), found.config_type, found.config_source)
     }
 
-    /// Sets (0), unsets (1), adds to (2) or takes from (3) a setting.
+    /// Sets (0), deletes (1), appends to (2) or subtracts from (3) a setting.
     async fn change(&mut self, topic: &str, key: &str, operation: i8, value: &str) -> i16 {
         let config = AlterableConfig::default()
             .with_name(text(key))
@@ -109,13 +110,13 @@ async fn deleted_records_are_not_found_by_their_time_and_deleting_them_again_is_
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let mut wire = Wire::to(&broker).await;
-    // All in one batch, which stays on the disk while its last record does.
+    // One batch, which stays on disk until its last record is deleted.
     wire.produce("orders", -1, batch(&["a", "b", "c"])).await;
     assert_eq!((wire.offset(7, 1_000).await, wire.delete_before(2).await), (Ok(0), Ok(2)));
     assert_eq!((wire.offset(7, 1_000).await, wire.delete_before(1).await), (Ok(2), Ok(2)));
     assert_eq!((wire.delete_before(-1).await, wire.offset(7, 1_000).await), (Ok(3), Ok(-1)));
     assert_eq!(wire.delete_before(4).await, Err(1));
-    // The record with the latest time is known by that name from version 7 on.
+    // MAX_TIMESTAMP (-3) requires version 7.
     assert_eq!((wire.offset(6, -3).await, wire.offset(7, -3).await), (Err(35), Ok(-1)));
 }
 
@@ -125,7 +126,7 @@ async fn what_cannot_be_written_is_not_sent_again_and_the_record_to_blame_is_nam
     let mut wire = Wire::to(&broker).await;
     let compacted = with(topic("keyed", 1, 1), "cleanup.policy", "compact");
     assert_eq!(wire.create(vec![compacted], false).await, [(0, 1)]);
-    // Damage on the way is worth another try (2), and these are not.
+    // These get INVALID_RECORD (87), because clients would retry CORRUPT_MESSAGE (2).
     assert_eq!(wire.produce("keyed", -1, Bytes::new()).await.0, 87);
     let request = produce("keyed", -1, batch(&["without a key"]));
     let ResponseKind::Produce(answer) = wire.ask(ApiKey::Produce, 9, request).await else {
@@ -226,7 +227,7 @@ async fn progress_with_too_much_to_say_is_refused_and_what_members_read_is_kept(
     let ResponseKind::OffsetCommit(answer) = answer else { unreachable!() };
     let codes: Vec<i16> = answer.topics[0].partitions.iter().map(|it| it.error_code).collect();
     assert_eq!(codes, [0, 12]);
-    // What the member wants cannot be read here: it may be this topic.
+    // The member's subscription cannot be decoded, so it might include this topic.
     let topic = OffsetDeleteRequestTopic::default()
         .with_name(topic_name("orders"))
         .with_partitions(vec![OffsetDeleteRequestPartition::default()]);

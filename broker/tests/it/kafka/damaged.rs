@@ -1,5 +1,5 @@
-//! Requests of every API and version with bytes changed, as a broken client or a line noise would send them: each ends as a request or as a
-//! connection, and nobody else notices.
+//! Fuzzes every API and version with mutated requests. Each gets a response or closes its
+//! connection, without affecting other clients.
 
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use uuid::Uuid;
 use super::versions::{offered, request};
 use super::*;
 
-/// Changed copies of each request.
+/// The number of mutated copies of each request.
 const COPIES: u64 = 24;
-/// How long to wait for those that wait for others by design.
+/// How long to wait for a response, since some requests block by design.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// Numbers that are the same in each run.
+/// A deterministic pseudorandom number generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -26,7 +26,7 @@ impl Numbers {
     }
 }
 
-/// Panics within the broker, which its tasks would keep to themselves.
+/// Records the locations of broker panics, which their tasks would otherwise swallow.
 fn panics() -> Arc<Mutex<Vec<String>>> {
     static FOUND: Mutex<Option<Arc<Mutex<Vec<String>>>>> = Mutex::new(None);
     static HOOK: Once = Once::new();
@@ -48,7 +48,7 @@ fn panics() -> Arc<Mutex<Vec<String>>> {
     found
 }
 
-/// The frame of a request, with its length.
+/// Encodes a request after a placeholder for its length.
 fn frame(key: ApiKey, version: i16, id: Uuid) -> Vec<u8> {
     let header = RequestHeader::default()
         .with_request_api_key(key as i16)
@@ -60,7 +60,7 @@ fn frame(key: ApiKey, version: i16, id: Uuid) -> Vec<u8> {
     bytes.to_vec()
 }
 
-/// Changes something behind API and version, and makes the length fit.
+/// Mutates the bytes after the API key and version, and sets the length prefix.
 fn damage(frame: &mut Vec<u8>, numbers: &mut Numbers) {
     const HEAD: usize = 8;
     for _ in 0..=numbers.next(3) {
@@ -83,7 +83,7 @@ fn damage(frame: &mut Vec<u8>, numbers: &mut Numbers) {
     frame[..4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Sends a frame, and a good request behind it; waits until both are answered, or the connection has ended, or for a while.
+/// Sends a frame followed by a valid request. Waits for both responses, a close or the timeout.
 async fn throw(address: SocketAddr, frame: Vec<u8>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let ask = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
@@ -96,7 +96,7 @@ async fn throw(address: SocketAddr, frame: Vec<u8>) {
         }
         std::io::Result::Ok(())
     };
-    // Whatever came of it was the broker's to decide.
+    // Any outcome is acceptable.
     let _ = tokio::time::timeout(PATIENCE, thrown).await;
 }
 
@@ -106,7 +106,7 @@ async fn whatever_bytes_a_request_has_nobody_else_notices() {
     let broker = TestBroker::start_with(|config| {
         config.kafka.listen = Some("127.0.0.1:0".into());
         config.kafka.first_rebalance_ms = 0;
-        // Some of them ask for thousands.
+        // Some mutated requests ask for thousands of partitions.
         config.limits.partitions = 100;
     })
     .await;

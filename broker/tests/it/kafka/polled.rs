@@ -1,4 +1,4 @@
-//! Members of groups that say everything in one call after the other (KIP-848).
+//! Group members that use the heartbeat-based consumer protocol (KIP-848).
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use uuid::Uuid;
 
 use super::*;
 
-/// A member as its client keeps it: it gives up at once what it is not to have any more.
+/// A client's member state. It releases revoked partitions immediately.
 struct Member {
     wire: Wire,
     id: &'static str,
     epoch: i32,
     topic: Uuid,
     has: BTreeSet<i32>,
-    /// Whether it has changed since the last call.
+    /// Whether the owned partitions have changed since the last heartbeat.
     has_changed: bool,
 }
 
@@ -43,7 +43,7 @@ impl Member {
             .with_topic_partitions(self.has_changed.then(|| vec![has]))
     }
 
-    /// One call; answers with its code.
+    /// Sends one heartbeat and returns its error code.
     async fn call(&mut self, epoch: i32) -> i16 {
         let request = RequestKind::ConsumerGroupHeartbeat(self.request(epoch));
         let answer = self.wire.ask(ApiKey::ConsumerGroupHeartbeat, 1, request).await;
@@ -81,7 +81,7 @@ impl Member {
     }
 }
 
-/// Both call until they have so many partitions, and none of them is with both.
+/// Sends heartbeats until the members own `counts` partitions, and asserts that they share none.
 async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
     for _ in 0..500 {
         for member in [&mut *one, &mut *other] {
@@ -110,7 +110,7 @@ async fn members_that_only_call_share_partitions_and_progress_with_everybody() {
     assert!(second.has.is_empty(), "somebody still reads them");
     share(&mut first, &mut second, (2, 2)).await;
 
-    // Progress is taken from who owns a partition, and is the same for every other door.
+    // Only a partition's owner can commit, and the offset is visible over gRPC.
     let (own, others) = (*first.has.first().unwrap(), *second.has.first().unwrap());
     assert_eq!(first.commit(own, 7).await, 0);
     assert_eq!(first.commit(others, 7).await, NOT_OWNED);
@@ -119,7 +119,7 @@ async fn members_that_only_call_share_partitions_and_progress_with_everybody() {
     let progress: Vec<_> = progress.iter().map(|it| (it.partition as i32, it.offset)).collect();
     assert_eq!(progress, [(own, 7)]);
 
-    // Who is in another epoch begins anew, and so does who is no member.
+    // A wrong epoch fences the member, which must then rejoin.
     assert_eq!(second.call(second.epoch + 7).await, FENCED_EPOCH);
     assert_eq!(second.call(second.epoch).await, UNKNOWN_MEMBER);
     (second.has, second.has_changed) = (BTreeSet::new(), true);

@@ -1,4 +1,5 @@
-//! Every API in every version that is offered: a request is understood, and its answer is whole in the eyes of another implementation.
+//! Every advertised API version accepts a request, and an independent codec fully decodes its
+//! response.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource as Replaced;
@@ -36,7 +37,7 @@ use super::*;
 
 const SALT: &[u8] = b"sixteen bytes of";
 
-/// A password as Kafka's tools stretch it before anybody sees it.
+/// Salts a password as Kafka's tools do before sending it.
 fn salted(password: &str) -> [u8; 32] {
     let mut out = [0; 32];
     let iterations = std::num::NonZeroU32::new(4_096).unwrap();
@@ -45,7 +46,7 @@ fn salted(password: &str) -> [u8; 32] {
     out
 }
 
-/// A request for each API that has something in each of its lists. Newer versions name the topic "orders" by its id.
+/// Builds a request with every list populated. Newer versions refer to "orders" by its id.
 pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
     let orders = || topic_name("orders");
     let group = || GroupId(text(&format!("g{version}")));
@@ -198,7 +199,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
             let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
             RequestKind::SaslHandshake(request)
         }
-        // While rights do not count, nobody is refused for a password.
+        // With authorization off, any password is accepted.
         ApiKey::SaslAuthenticate => RequestKind::SaslAuthenticate(
             SaslAuthenticateRequest::default()
                 .with_auth_bytes(Bytes::from_static(b"\0ann\0password")),
@@ -313,7 +314,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
     }
 }
 
-/// What must have gone well where it is asked like this.
+/// Asserts that the response to a request built by `request` reports success.
 fn check(version: i16, response: &ResponseKind) {
     let code = match response {
         ResponseKind::Produce(it) => it.responses[0].partition_responses[0].error_code,
@@ -341,7 +342,7 @@ fn check(version: i16, response: &ResponseKind) {
             ..4 => it.error_code,
             _ => it.coordinators[1].error_code,
         },
-        // From 4 on a newcomer is given an id first.
+        // From version 4, a new member first gets MEMBER_ID_REQUIRED.
         ResponseKind::JoinGroup(it) => it.error_code - if version < 4 { 0 } else { 79 },
         ResponseKind::DescribeGroups(it) => {
             assert_eq!((&*it.groups[1].group_state, &*it.groups[2].group_state), ("Empty", "Dead"));
@@ -384,13 +385,14 @@ fn check(version: i16, response: &ResponseKind) {
         ResponseKind::DescribeCluster(it) => it.error_code,
         ResponseKind::SaslHandshake(it) => it.error_code,
         ResponseKind::SaslAuthenticate(it) => it.error_code,
-        // Members that are none, groups that are gone, and rights that there are none of.
+        // The other requests may fail: they refer to unknown members, groups or ACLs.
         _ => 0,
     };
     assert_eq!(code, 0, "{version}: {response:?}");
 }
 
-/// Every API and version that is offered, as far as the other implementation has it. What deletes comes behind what needs what is deleted.
+/// Returns every advertised API version that the codec supports. Deletions come after the requests
+/// that need the deleted data.
 pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
     let asked = request(ApiKey::ApiVersions, 0, Uuid::nil());
     let answer = wire.ask(ApiKey::ApiVersions, 0, asked).await;
@@ -399,7 +401,8 @@ pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
         offered.api_keys.iter().partition(|it| [15, 16, 20, 21, 42, 47].contains(&it.api_key));
     let versions = early.into_iter().chain(late).flat_map(|api| {
         let key = ApiKey::try_from(api.api_key).unwrap();
-        // Produce is offered from 0 on for clients that would think that there is no compression.
+        // Produce is advertised from version 0 only because some clients would otherwise disable
+        // compression.
         let from = match key {
             ApiKey::Produce => 3,
             // Version 0 changes the framing of what follows; `sasl.rs` covers it.
@@ -407,7 +410,7 @@ pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
             _ => api.min_version,
         };
         let to = match key {
-            // These it has up to here, whatever it says.
+            // The codec supports these only up to version 9, although it claims more.
             ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
             _ => key.valid_versions().max,
         };

@@ -32,16 +32,16 @@ use crate::kafka::sasl::{Failure, Sasl};
 /// An expiry time in the year 2100.
 const NEVER: i64 = 4_102_444_800;
 
-/// By path: status, further lines of the head, and body.
+/// The status code, extra headers and body for each path.
 type Pages = BTreeMap<String, (u16, String, String)>;
 
-/// A provider on this machine that signs tokens, and publishes its key over HTTPS.
+/// A local identity provider that signs tokens and publishes its key over HTTPS.
 struct Provider {
     issuer: String,
     authority: Authority,
     pair: Ed25519KeyPair,
     pages: Arc<Mutex<Pages>>,
-    /// The heads of the requests.
+    /// The heads of the requests received.
     asked: Arc<Mutex<Vec<String>>>,
     dir: TempDir,
 }
@@ -81,7 +81,7 @@ impl Provider {
         Self { issuer, authority, pair, pages, asked, dir }
     }
 
-    /// A broker that takes this provider's tokens.
+    /// Starts a broker that accepts this provider's tokens.
     async fn guarded(&self) -> Guarded {
         self.guarded_with(|_| {}).await
     }
@@ -96,7 +96,7 @@ impl Provider {
         .await
     }
 
-    /// A token for this user that ended, or will end, so many seconds from now.
+    /// Signs a token for `user` that expires `seconds` from now, which may be negative.
     fn token(&self, user: &str, seconds: i64) -> String {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
         let claims =
@@ -158,7 +158,7 @@ async fn serve(
     }
 }
 
-/// Pulsar CVE-2023-31007: who has come in with a token leaves with it.
+/// Pulsar CVE-2023-31007: a session ends when its token expires.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_names_a_user_at_every_door_until_it_ends() {
     let provider = Provider::start().await;
@@ -184,7 +184,7 @@ async fn a_token_names_a_user_at_every_door_until_it_ends() {
     let (code, why, _) = wire.show_token(&provider.token("ada", 3_600)).await;
     assert!(code != 0 && why.contains("User:shop"), "a connection stays its user's: {code} {why}");
 
-    // Clocks may differ by a minute: these are its last seconds.
+    // With the allowed clock skew of a minute, this token is valid for a few more seconds.
     let short = connect(&provider.token("shop", -54)).await.unwrap();
     let mut events = short.consumer("orders").start(Start::Earliest).subscribe().await.unwrap();
     for _ in 0..2 {
@@ -198,7 +198,7 @@ async fn a_token_names_a_user_at_every_door_until_it_ends() {
     }
 }
 
-/// Kafka CVE-2025-27817: whoever answers does not send the broker elsewhere.
+/// Kafka CVE-2025-27817: a provider cannot redirect the broker to another URL.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redirect_is_not_followed() {
     let provider = Provider::start().await;

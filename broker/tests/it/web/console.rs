@@ -1,4 +1,4 @@
-//! The console's pages: what they say, what they change, and what they must never do with text of users.
+//! The console's pages: content, forms and escaping of user input.
 
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;
@@ -15,7 +15,7 @@ impl Site {
         answer.body
     }
 
-    /// Sends a form as a browser does; answers where it leads.
+    /// Submits a form as a browser would, and returns the redirect target.
     async fn submit(&self, path: &str, form: &str) -> String {
         let head = "content-type: application/x-www-form-urlencoded\r\norigin: http://localhost\r\nsec-fetch-site: same-origin\r\n";
         let answer = self.ask("POST", path, head, form).await;
@@ -129,7 +129,7 @@ async fn events_come_by_themselves_and_too_many_are_left_out() {
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     let mut live = site.follow("/topics/orders/live", "").await;
-    // The stream begins where the topic ends when it is opened.
+    // The stream starts at the end of the topic, so keep publishing until a row arrives.
     let first = async {
         loop {
             clients.publish("orders", 0, &["<b>one</b>"]).await;
@@ -168,7 +168,7 @@ async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
     let group = text(&site.page("/groups/billing").await);
     assert!(group.contains("2 events behind; the oldest was published"), "{group}");
     assert!(text(&site.page("/topics/orders").await).contains("billing 1 2"), "who reads it");
-    // The same words as on the command line.
+    // The console uses the same wording as the CLI.
     let known = site.rust_client().await.admin().describe_group("billing").await.unwrap();
     assert!(group.contains(&known.partitions[0].flow.to_string()), "{group}");
     let refused = site.ask("GET", "/groups/billing/reset?topic=orders&to=start", "", "").await;
@@ -187,7 +187,7 @@ async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
     assert!(text(&site.page(&moved).await).contains("3 events behind"));
 }
 
-/// What could act in a page, in an attribute, in a URL or in a shell.
+/// Text that would execute if left unescaped in HTML, an attribute, a URL or a shell.
 const HOSTILE: &str = "<script>alert(1)</script>\"'><img src=x onerror=alert(1)> $(id) </textarea>";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +227,7 @@ async fn a_user_is_made_given_rights_and_a_key_and_removed() {
     assert_eq!(site.submit(&user, "do=remove").await, "/users");
     assert_eq!(site.ask("GET", &user, "", "").await.code, 404);
 
-    // Known by its certificate alone.
+    // A user that has only permissions, as with client certificate authentication.
     let right = "word=publish&kind=topic&name=orders";
     let granted = "publish topic orders".parse().unwrap();
     client.admin().grant("sensor", &granted).await.unwrap();

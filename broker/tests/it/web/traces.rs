@@ -1,4 +1,4 @@
-//! What a collector is told of calls: OTLP over HTTP, to a listener that stands in for one.
+//! Trace export over OTLP/HTTP to a mock collector.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::*;
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
 
-/// Takes messages, and keeps the spans in them.
+/// A mock collector that stores the spans it receives.
 struct Collector {
     address: String,
     spans: Arc<Mutex<Vec<Value>>>,
@@ -25,7 +25,7 @@ impl Collector {
         Self { address, spans }
     }
 
-    /// The span of this name, as soon as it has come.
+    /// Waits for a span with this name and returns it.
     async fn span(&self, name: &str) -> Value {
         let find = || self.spans.lock().iter().find(|span| span["name"] == name).cloned();
         until(&format!("there is a span {name}"), async || find().is_some()).await;

@@ -218,7 +218,8 @@ impl World {
         }
     }
 
-    /// Administrative commands get no delay at all: they fail as soon as the revocation has returned.
+    /// Administrative commands get no delay at all: they fail as soon as the revocation has
+    /// returned.
     async fn abuse_revoked_keys(&self, index: usize) {
         let denied = self.expectations().into_iter().filter(|it| it.1 == Outcome::Denied);
         let keys = denied.filter(|(credential, _)| credential.secret.starts_with("hwk_"));

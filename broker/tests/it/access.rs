@@ -78,7 +78,7 @@ fn refused<T: std::fmt::Debug>(outcome: Result<T, AdminError>, names: &str) {
 }
 
 #[tokio::test]
-async fn each_service_does_what_it_may_and_is_told_what_it_may_not() {
+async fn users_are_limited_to_their_permissions() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["publish topic orders.*"]).await;
     guarded.user("billing", &["consume topic orders.eu", "consume group billing"]).await;
@@ -119,7 +119,7 @@ async fn each_service_does_what_it_may_and_is_told_what_it_may_not() {
 }
 
 #[tokio::test]
-async fn what_rests_on_a_key_or_a_right_ends_with_it() {
+async fn subscription_ends_when_its_key_or_permission_is_revoked() {
     let guarded = Guarded::start().await;
     guarded.user("billing", &["consume topic orders"]).await;
     guarded.user("shop", &["publish topic orders", "consume topic orders"]).await;
@@ -146,7 +146,7 @@ async fn what_rests_on_a_key_or_a_right_ends_with_it() {
 }
 
 #[tokio::test]
-async fn clients_of_kafka_log_in_and_are_held_to_the_same_rights() {
+async fn kafka_clients_log_in_and_have_the_same_permissions() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["publish topic orders"]).await;
     for topic in ["orders", "salaries"] {
@@ -212,7 +212,7 @@ const FOR_ALL: [&str; 11] = [
 ];
 
 #[tokio::test]
-async fn every_method_asks_who_calls_and_what_it_may() {
+async fn every_method_requires_authentication_and_authorization() {
     let guarded = Guarded::start().await;
     guarded.user("guest", &[]).await;
     let key = async |user: &str| guarded.local.admin().create_key(user, None).await.unwrap().key;
@@ -238,7 +238,7 @@ async fn every_method_asks_who_calls_and_what_it_may() {
 }
 
 #[tokio::test]
-async fn who_did_what_and_who_was_refused_is_kept_where_nobody_can_change_it() {
+async fn audit_log_records_changes_and_denials_and_is_read_only() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["publish topic orders", "consume topic *"]).await;
     let (ada, _) = guarded.with_key("ada").await;
@@ -292,7 +292,7 @@ async fn who_did_what_and_who_was_refused_is_kept_where_nobody_can_change_it() {
 }
 
 #[tokio::test]
-async fn whoever_moves_more_than_its_quota_is_slowed_down_and_nobody_else() {
+async fn quota_throttles_only_the_user_that_exceeds_it() {
     let guarded = Guarded::start().await;
     guarded.user("greedy", &["publish topic orders", "consume topic orders"]).await;
     guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
@@ -336,7 +336,7 @@ async fn whoever_moves_more_than_its_quota_is_slowed_down_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_others_reach_and_that_asks_nobody_says_so() {
+async fn health_warns_about_a_reachable_cluster_without_authentication() {
     let notices = async |advertise: Option<&str>, auth: Auth| {
         let broker = TestBroker::start_with(|config| {
             config.listen.advertise = advertise.map(str::to_owned);
@@ -364,7 +364,7 @@ fn own_address() -> Option<std::net::IpAddr> {
 }
 
 #[tokio::test]
-async fn a_secret_that_others_can_read_is_not_taken() {
+async fn credentials_over_remote_plaintext_are_rejected_by_default() {
     let Some(address) = own_address() else {
         println!("skipped: this machine has no address but loopback");
         return;

@@ -7,7 +7,7 @@ use v1::position::At;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn illegal_topic_names_are_refused() {
+async fn illegal_topic_names_are_rejected() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     for name in ["", ".", "..", "a/b", "../x", "ä", "a b", &"x".repeat(250)] {
@@ -21,7 +21,7 @@ async fn illegal_topic_names_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_longer_than_a_header_may_be_is_refused_and_not_repeated() {
+async fn oversized_name_is_rejected_without_being_echoed() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let long = "\u{e4}".repeat(10 << 10);
@@ -50,7 +50,7 @@ async fn a_name_longer_than_a_header_may_be_is_refused_and_not_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_brokers_own_topics_cannot_be_written_or_changed() {
+async fn internal_topics_are_read_only() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let name = "__consumer_offsets".to_owned();
@@ -122,7 +122,7 @@ async fn unknown_topics_and_partitions_are_not_found_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_produce_call_that_makes_no_sense_is_refused() {
+async fn invalid_produce_request_is_rejected() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -143,7 +143,7 @@ async fn a_produce_call_that_makes_no_sense_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oversized_records_batches_and_requests_are_refused_and_the_connection_lives() {
+async fn oversized_records_batches_and_requests_fail_without_closing_the_connection() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -194,7 +194,7 @@ async fn streams_that_do_not_begin_with_init_end_with_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reading_as_a_group_and_too_many_partitions_are_refused() {
+async fn reading_as_a_group_and_too_many_partitions_are_rejected() {
     let broker = TestBroker::start_with(|config| config.limits.subscribe_partitions = 2).await;
     let clients = broker.clients();
     clients.create_topic("orders", 3).await;
@@ -234,7 +234,7 @@ async fn reading_as_a_group_and_too_many_partitions_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_is_named_with_the_flag_that_mends_it() {
+async fn port_in_use_error_names_the_flag() {
     let broker = TestBroker::start().await;
     for flag in ["--listen", "--internal-listen", "--http-listen"] {
         let dir = tempfile::tempdir().unwrap();
@@ -254,7 +254,7 @@ async fn a_port_in_use_is_named_with_the_flag_that_mends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_in_use_or_of_another_node_is_refused() {
+async fn directory_in_use_or_of_another_node_is_rejected() {
     let broker = TestBroker::start_with(|config| config.node.id = Some(3)).await;
     let error = TestBroker::start_error(quick_config(&broker.dir)).await;
     assert!(matches!(&error, StartError::Config { key: "node.data_dir", .. }), "{error}");
@@ -269,7 +269,7 @@ async fn a_directory_in_use_or_of_another_node_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_that_cannot_be_written_is_an_error_with_its_name() {
+async fn unwritable_data_directory_is_named_in_the_error() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a-file");
     std::fs::write(&file, "x").unwrap();

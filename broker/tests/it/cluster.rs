@@ -101,7 +101,7 @@ impl Three {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_takes_produce_fetch_trim_and_describe() {
+async fn any_node_serves_produce_fetch_trim_and_describe() {
     let three = Three::start().await;
     let created = three.clients(0).create_topic("orders", 3).await;
     assert_eq!(created.replication_factor, 3);
@@ -171,7 +171,7 @@ async fn streams_to_the_wrong_node_learn_the_leaders_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_moves_the_leader_and_redirects_who_reads() {
+async fn leadership_transfer_redirects_subscribers() {
     let three = Three::start().await;
     three.clients(0).create_topic("orders", 1).await;
     let leader = three.leader_of("orders", 0).await;
@@ -197,7 +197,7 @@ async fn a_transfer_moves_the_leader_and_redirects_who_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_node_is_a_problem_with_a_name_and_the_others_serve() {
+async fn stopped_node_is_reported_while_the_others_serve() {
     let mut three = Three::start().await;
     three.clients(0).create_topic("orders", 3).await;
     three.clients(0).publish("orders", 0, &["before"]).await;

@@ -31,7 +31,7 @@ fn wanted(partition: u32, at: At) -> v1::SubscribePartition {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fetch_starts_where_the_position_says() {
+async fn fetch_starts_at_the_requested_position() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -102,7 +102,7 @@ async fn fetch_is_bounded_in_records_and_bytes_and_continues_without_a_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_fetch_wakes_up_when_something_is_published() {
+async fn waiting_fetch_wakes_up_when_something_is_published() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -126,7 +126,7 @@ async fn a_waiting_fetch_wakes_up_when_something_is_published() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subscription_reads_what_is_there_and_then_what_comes() {
+async fn subscription_delivers_stored_and_then_new_records() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -220,7 +220,7 @@ async fn all_partitions_of_a_subscription_get_their_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seek_continues_elsewhere_and_says_so() {
+async fn seek_moves_the_cursor_and_is_confirmed() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -242,7 +242,7 @@ async fn a_seek_continues_elsewhere_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_ends_every_partition_and_then_the_stream() {
+async fn drain_ends_every_partition_and_then_the_stream() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -257,7 +257,7 @@ async fn a_drain_ends_every_partition_and_then_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_with_one_partition_is_said_and_the_others_go_on() {
+async fn error_in_one_partition_does_not_stop_the_others() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -286,7 +286,7 @@ async fn what_is_wrong_with_one_partition_is_said_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_closes_its_side_goes_on_listening() {
+async fn half_closed_subscription_keeps_delivering() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -301,7 +301,7 @@ async fn a_client_that_closes_its_side_goes_on_listening() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_ends_its_partitions() {
+async fn deleted_topic_ends_its_partitions() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;

@@ -109,7 +109,7 @@ async fn health_turns_to_serving_and_back_when_the_broker_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_is_also_told_over_http2_in_plain_text() {
+async fn health_is_served_over_plaintext_http2() {
     let broker = TestBroker::start().await;
     let channel = Clients::of(broker.broker.http_addr()).channel();
     for (path, code, text) in [("/readyz", 200, "ready\n"), ("/nothing", 404, "")] {
@@ -121,7 +121,7 @@ async fn health_is_also_told_over_http2_in_plain_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http_tells_liveness_readiness_and_figures() {
+async fn http_serves_liveness_readiness_and_metrics() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -163,7 +163,7 @@ async fn http_tells_liveness_readiness_and_figures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_seeds_do_not_answer_is_alive_but_not_ready_and_says_why() {
+async fn node_with_unreachable_seeds_is_live_but_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = quick_config(&dir);
     // Nothing listens on the discard port.
@@ -187,7 +187,7 @@ async fn a_node_whose_seeds_do_not_answer_is_alive_but_not_ready_and_says_why() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_is_told_at_once_and_after_every_change() {
+async fn metadata_watch_sends_the_current_state_and_every_change() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let watch = v1::WatchMetadataRequest { topics: vec!["orders".into()], ..Default::default() };
@@ -217,7 +217,7 @@ async fn metadata_is_told_at_once_and_after_every_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_describes_itself_and_is_healthy() {
+async fn cluster_describes_itself_and_is_healthy() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -235,7 +235,7 @@ async fn the_cluster_describes_itself_and_is_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_listener_tells_its_own_addresses() {
+async fn every_listener_advertises_its_own_addresses() {
     let broker = TestBroker::start_with(|config| {
         let listener = highwater_broker::config::NamedListener {
             bind: "127.0.0.1:0".into(),
@@ -270,7 +270,7 @@ async fn connections_beyond_the_limit_are_closed_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_says_nothing_gives_its_place_back() {
+async fn silent_connection_times_out_and_frees_its_slot() {
     let dir = tempfile::tempdir().unwrap();
     let authority = crate::certs::Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &crate::certs::local());

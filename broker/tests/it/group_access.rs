@@ -106,7 +106,7 @@ fn join(group: &str, member_id: &str, topics: &[&str]) -> v1::JoinInit {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_names_a_topic_exactly_if_the_caller_sees_the_group_and_the_topic() {
+async fn response_names_a_topic_exactly_if_the_caller_sees_the_group_and_the_topic() {
     let (guarded, mut admin) = start().await;
     let users = users_with_all_combinations(&guarded).await;
     let groups = ["idle", "stream", "classic", "kip-848"];
@@ -249,7 +249,7 @@ impl Change {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_the_topic() {
+async fn offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_the_topic() {
     let (guarded, admin) = start().await;
     let mut users = users_with_all_combinations(&guarded).await;
     seed(&guarded, "billing").await;
@@ -278,7 +278,7 @@ async fn an_offset_changes_exactly_if_the_caller_has_permission_on_the_group_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_reveals_neither_the_offsets_nor_the_existence_of_a_hidden_topic() {
+async fn dry_run_reveals_neither_the_offsets_nor_the_existence_of_a_hidden_topic() {
     let (guarded, _) = start().await;
     seed(&guarded, "billing").await;
     let user = User::add(&guarded, "support", &["admin group billing", "see topic orders"]).await;
@@ -296,7 +296,7 @@ async fn a_dry_run_reveals_neither_the_offsets_nor_the_existence_of_a_hidden_top
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_replaces_another_does_not_inherit_hidden_topics() {
+async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
     let (guarded, admin) = start().await;
     seed(&guarded, "billing").await;
     let user = User::add(&guarded, "shop", &["consume group *", "consume topic orders"]).await;
@@ -381,7 +381,7 @@ async fn describe_on_the_cluster_lists_all_groups_to_kafka_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_classic_member_is_not_sent_the_hidden_topics_of_other_members() {
+async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
     let (guarded, mut admin) = start().await;
     seed(&guarded, "billing").await;
     let mut user = User::add(&guarded, "shop", &["consume group *", "consume topic orders"]).await;
@@ -418,7 +418,7 @@ async fn a_classic_member_is_not_sent_the_hidden_topics_of_other_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
+async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
     let (guarded, mut admin) = start().await;
     seed(&guarded, "billing").await;
     let mut user = User::add(&guarded, "shop", &["consume group *", "see topic orders"]).await;

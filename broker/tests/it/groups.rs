@@ -40,7 +40,7 @@ async fn describe(clients: &Clients, group: &str) -> v1::GroupServiceDescribeRes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_share_the_partitions_and_only_what_moves_is_touched() {
+async fn rebalance_revokes_only_the_partitions_that_move() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 6).await;
@@ -66,7 +66,7 @@ async fn members_share_the_partitions_and_only_what_moves_is_touched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_is_the_owners_and_only_grows() {
+async fn only_the_owner_commits_and_offsets_only_advance() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -93,7 +93,7 @@ async fn progress_is_the_owners_and_only_grows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_keeps_its_partitions_over_a_lost_connection_but_not_over_its_session() {
+async fn member_keeps_its_partitions_across_reconnects_until_its_session_expires() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -121,7 +121,7 @@ async fn a_member_keeps_its_partitions_over_a_lost_connection_but_not_over_its_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_stream_of_a_member_and_a_second_process_with_its_static_id_fence_the_first() {
+async fn second_stream_of_a_member_and_a_second_process_with_its_static_id_fence_the_first() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -151,7 +151,7 @@ async fn a_second_stream_of_a_member_and_a_second_process_with_its_static_id_fen
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heartbeats_are_answered_and_keep_a_member_that_makes_no_progress_only_so_long() {
+async fn member_without_progress_is_fenced_despite_heartbeats() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -216,7 +216,7 @@ async fn groups_are_listed_reset_and_deleted_only_without_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_and_progress_are_there_after_a_restart() {
+async fn members_and_offsets_survive_a_restart() {
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 2).await;
@@ -240,7 +240,7 @@ async fn members_and_progress_are_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_grows_is_shared_anew_and_one_that_is_made_again_is_read_anew() {
+async fn recreated_topic_is_reassigned_and_read_from_the_start() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -256,7 +256,7 @@ async fn a_topic_that_grows_is_shared_anew_and_one_that_is_made_again_is_read_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_is_younger_than_its_group_is_read_from_its_beginning() {
+async fn partition_added_after_the_group_is_read_from_the_start() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -285,7 +285,7 @@ async fn a_partition_that_is_younger_than_its_group_is_read_from_its_beginning()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_waits_for_the_next_topic_of_a_name_also_over_a_restart() {
+async fn group_reads_a_topic_recreated_after_a_restart_from_the_start() {
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 1).await;
@@ -319,7 +319,7 @@ async fn a_group_waits_for_the_next_topic_of_a_name_also_over_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_retention_has_passed_goes_on_at_the_first_event_that_is_left() {
+async fn group_behind_retention_resumes_at_the_log_start() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -341,7 +341,7 @@ async fn a_group_that_retention_has_passed_goes_on_at_the_first_event_that_is_le
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_was_done_in_a_topic_counts_in_the_next_one_of_its_name() {
+async fn commits_for_a_deleted_topic_do_not_apply_to_its_successor() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let first = clients.create_topic("orders", 1).await.id;
@@ -377,7 +377,7 @@ async fn nothing_that_was_done_in_a_topic_counts_in_the_next_one_of_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_knows_less_of_the_topics_than_the_one_before_waits() {
+async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 2).await;
@@ -417,7 +417,7 @@ async fn a_coordinator_that_knows_less_of_the_topics_than_the_one_before_waits()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_is_forgotten_when_nobody_has_been_in_the_group_for_long() {
+async fn offsets_of_an_empty_group_expire() {
     let broker = TestBroker::start_with(|config| config.groups.offsets_retention_ms = 1_000).await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -440,7 +440,7 @@ async fn progress_is_forgotten_when_nobody_has_been_in_the_group_for_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn how_far_dead_letters_were_put_back_is_known_for_as_long_as_they_are_there() {
+async fn offsets_of_returned_dead_letters_do_not_expire() {
     let broker = TestBroker::start_with(|config| config.groups.offsets_retention_ms = 1_000).await;
     let clients = broker.clients();
     let topic = "billing.dead-letter".to_owned();
@@ -459,7 +459,7 @@ async fn how_far_dead_letters_were_put_back_is_known_for_as_long_as_they_are_the
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_is_refused() {
+async fn invalid_joins_and_commits_are_rejected() {
     let broker = TestBroker::start_with(|config| config.groups.members = 1).await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -509,7 +509,7 @@ async fn what_cannot_be_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_survives_compaction_and_a_restart() {
+async fn offsets_survive_compaction_and_a_restart() {
     let TestBroker { broker, dir } =
         TestBroker::start_with(|config| config.topics.retention_check_ms = 50).await;
     let clients = Clients::of(broker.client_addr());

@@ -209,7 +209,7 @@ pub(crate) fn produce(topic: &str, acks: i16, batch: Bytes) -> RequestKind {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_in_by_one_door_goes_out_by_the_other() {
+async fn records_are_shared_between_kafka_and_grpc() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -237,7 +237,7 @@ async fn what_comes_in_by_one_door_goes_out_by_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_waits_for_records_and_says_what_is_out_of_range() {
+async fn fetch_waits_for_records_and_reports_out_of_range() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let (mut reader, mut writer) = (Wire::to(&broker).await, Wire::to(&broker).await);
@@ -260,7 +260,7 @@ async fn a_fetch_waits_for_records_and_says_what_is_out_of_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written_once() {
+async fn producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written_once() {
     use highwater_proto::batch::{BatchBuilder, Compression};
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
@@ -294,7 +294,7 @@ async fn a_producer_of_another_cluster_continues_and_a_batch_sent_twice_is_writt
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_shares_out_among_itself_and_its_progress_is_the_same_for_everybody() {
+async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -360,7 +360,7 @@ async fn a_group_shares_out_among_itself_and_its_progress_is_the_same_for_everyb
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_a_request_ends_its_connection_and_no_other() {
+async fn malformed_request_closes_only_its_connection() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let mut well = Wire::to(&broker).await;

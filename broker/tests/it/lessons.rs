@@ -75,7 +75,7 @@ const OPENS: [(&str, &[&str]); 9] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_right_opens_what_it_is_for_and_nothing_else() {
+async fn permission_allows_exactly_its_methods() {
     let guarded = Guarded::start().await;
     let channel = guarded.broker.clients().channel();
     let mut codes: BTreeMap<String, Vec<Code>> = BTreeMap::new();
@@ -123,7 +123,7 @@ const KAFKA_FOR_ALL: [ApiKey; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_api_of_kafka_asks_what_somebody_may() {
+async fn every_kafka_api_is_authorized() {
     let guarded = Guarded::start().await;
     guarded.user("guest", &[]).await;
     let topic = guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
@@ -149,7 +149,7 @@ async fn every_api_of_kafka_asks_what_somebody_may() {
 /// Kafka CVE-2018-17196 and etcd CVE-2026-33343: a malformed or multi-part request must not bypass
 /// authorization.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_judged_before_it_is_read_and_each_of_its_parts_for_itself() {
+async fn request_is_authorized_before_validation_and_per_topic() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["publish topic orders"]).await;
     for topic in ["orders", "salaries"] {
@@ -186,7 +186,7 @@ async fn a_request_is_judged_before_it_is_read_and_each_of_its_parts_for_itself(
 /// Kafka CVE-2018-1288 and NATS CVE-2022-24450: clients can impersonate neither brokers nor other
 /// users.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_reach_nothing_that_is_for_nodes_and_say_nothing_that_changes_who_they_are() {
+async fn clients_can_neither_call_internal_methods_nor_spoof_their_identity() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["publish topic orders"]).await;
     let key = async |user: &str| guarded.local.admin().create_key(user, None).await.unwrap().key;
@@ -209,7 +209,7 @@ async fn clients_reach_nothing_that_is_for_nodes_and_say_nothing_that_changes_wh
 
 /// Kafka CVE-2022-34917: unauthenticated clients cannot cause large allocations.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_not_said_who_it_is_cannot_send_much() {
+async fn unauthenticated_client_cannot_send_a_large_request() {
     let guarded = Guarded::start().await;
     let mut stranger =
         TcpStream::connect(guarded.broker.broker.kafka_addr().unwrap()).await.unwrap();
@@ -220,7 +220,7 @@ async fn who_has_not_said_who_it_is_cannot_send_much() {
 
 /// Redpanda CVE-2026-82266: a cluster bootstrapped with authorization on is never briefly open.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_begins_closed_answers_nobody_before_its_first_administrator() {
+async fn cluster_bootstrapped_with_auth_on_rejects_anonymous_clients() {
     let broker = TestBroker::start_with(|config| {
         config.auth.is_initially_on = true;
         config.kafka.listen = Some("127.0.0.1:0".into());
@@ -245,7 +245,7 @@ async fn a_cluster_that_begins_closed_answers_nobody_before_its_first_administra
 
 /// RabbitMQ CVE-2024-51988: all protocols enforce the same permissions.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_door_asks_for_the_same_rights() {
+async fn every_protocol_requires_the_same_permissions() {
     let guarded = Guarded::start().await;
     guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let address = guarded.broker.broker.web_addr().unwrap();
@@ -281,7 +281,7 @@ async fn every_door_asks_for_the_same_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_too_many_is_refused_until_another_has_ended() {
+async fn connection_over_the_quota_is_rejected_until_another_closes() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &[]).await;
     let key = guarded.local.admin().create_key("shop", None).await.unwrap().key;
@@ -304,7 +304,7 @@ async fn a_connection_too_many_is_refused_until_another_has_ended() {
 /// Kafka CVE-2025-27817 and CVE-2026-110985: an issuer cannot be a file URL, and a provider needs
 /// usable keys.
 #[test]
-fn an_identity_provider_that_proves_nothing_is_refused_at_the_start() {
+fn insecure_identity_provider_is_rejected_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("keys.json");
     std::fs::write(&path, r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#).unwrap();
@@ -331,7 +331,7 @@ fn an_identity_provider_that_proves_nothing_is_refused_at_the_start() {
 
 /// A rejected secret appears in no response and no metric.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_secret_is_repeated_nowhere() {
+async fn rejected_secret_is_never_echoed() {
     let guarded = Guarded::start().await;
     let marker = "Zm9yZ290dGVu-marker";
     let key = format!("hwk_000000000000_{marker}");

@@ -75,7 +75,7 @@ async fn keys_decide_the_partition_and_each_partition_gets_one_ack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_answers_in_order_per_partition() {
+async fn stream_acknowledges_in_order_per_partition() {
     const BATCHES: u64 = 300;
     let broker = TestBroker::start().await;
     let clients = broker.clients();
@@ -105,7 +105,7 @@ async fn a_stream_answers_in_order_per_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_bad_batch_fails_alone_and_the_stream_goes_on() {
+async fn invalid_batch_fails_without_ending_the_stream() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -145,7 +145,7 @@ async fn one_bad_batch_fails_alone_and_the_stream_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_batch_of_an_idempotent_producer_gets_its_first_answer() {
+async fn retried_idempotent_batch_gets_its_original_offset() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -181,7 +181,7 @@ async fn a_repeated_batch_of_an_idempotent_producer_gets_its_first_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_level_of_acks_says_what_it_reached() {
+async fn ack_reports_the_level_reached() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -198,7 +198,7 @@ async fn every_level_of_acks_says_what_it_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_than_the_bound_in_flight_is_slowed_down_and_nothing_is_lost() {
+async fn in_flight_limit_applies_backpressure_without_loss() {
     const BATCHES: u64 = 40;
     let broker = TestBroker::start_with(|config| {
         config.limits.in_flight_bytes_per_connection = 4 << 20;
@@ -224,7 +224,7 @@ async fn more_than_the_bound_in_flight_is_slowed_down_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_broker_says_goodbye_and_ends_the_stream() {
+async fn stopping_broker_sends_goodbye_and_ends_the_stream() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -244,7 +244,7 @@ async fn a_stopping_broker_says_goodbye_and_ends_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_created_by_writing_only_where_that_is_configured() {
+async fn topics_are_auto_created_only_if_configured() {
     let request = || v1::ProduceRequest {
         topic: "new".into(),
         records: vec![record("x")],
@@ -268,7 +268,7 @@ async fn topics_are_created_by_writing_only_where_that_is_configured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topics_codec_is_what_batches_are_stored_with() {
+async fn batches_are_stored_with_the_codec_of_their_topic() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let request = v1::TopicServiceCreateRequest {

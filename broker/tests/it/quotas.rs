@@ -174,7 +174,7 @@ async fn reading_waits_until_the_quota_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_stream_stops_at_the_quota() {
+async fn event_stream_stops_at_the_quota() {
     let (guarded, _) = setup().await;
     fill(&guarded, 2).await;
     guarded.local.admin().set_auth(Auth::Open).await.unwrap();
@@ -216,7 +216,7 @@ async fn responses_are_cut_to_the_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_larger_than_the_quota_is_delivered_in_parts() {
+async fn batch_larger_than_the_quota_is_delivered_in_parts() {
     const RATE: usize = 200_000;
     let (guarded, _) = setup().await;
     fill(&guarded, 1).await;
@@ -310,7 +310,7 @@ async fn throttled_uploads_hold_no_memory_that_other_users_need() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_request_has_no_effect_once_its_key_is_revoked() {
+async fn throttled_request_has_no_effect_once_its_key_is_revoked() {
     let (guarded, _) = setup().await;
     let key = guarded.local.admin().create_key("shop", None).await.unwrap();
     set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
@@ -328,7 +328,7 @@ async fn a_throttled_request_has_no_effect_once_its_key_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_producer_outlasts_its_timeouts() {
+async fn throttled_producer_outlasts_its_timeouts() {
     let (guarded, _) = setup().await;
     let (client, _) = guarded.with_key("shop").await;
     let timeout = Duration::from_secs(6);

@@ -43,7 +43,7 @@ async fn round_trip(builder: ClientBuilder) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_trusts_the_authority_gets_in_and_others_do_not() {
+async fn only_a_client_that_trusts_the_ca_connects() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let other = Authority::new(dir.path(), "other");
@@ -58,7 +58,7 @@ async fn a_client_that_trusts_the_authority_gets_in_and_others_do_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listener_may_stay_plain_beside_encrypted_ones() {
+async fn listener_may_stay_plain_beside_encrypted_ones() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
@@ -82,7 +82,7 @@ async fn a_listener_may_stay_plain_beside_encrypted_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_for_another_host_is_not_believed() {
+async fn certificate_for_another_host_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let elsewhere = [rcgen::SanType::DnsName("elsewhere.example".try_into().unwrap())];
@@ -93,7 +93,7 @@ async fn a_certificate_for_another_host_is_not_believed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_clients_need_a_certificate_only_one_of_the_right_authority_opens() {
+async fn mutual_tls_accepts_only_certificates_of_the_client_ca() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let clients = Authority::new(dir.path(), "clients");
@@ -108,7 +108,7 @@ async fn where_clients_need_a_certificate_only_one_of_the_right_authority_opens(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_never_finish_their_handshake_keep_nobody_out() {
+async fn stalled_handshakes_do_not_block_other_clients() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
@@ -122,7 +122,7 @@ async fn connections_that_never_finish_their_handshake_keep_nobody_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_authority_of_a_file_counts_for_broker_and_client() {
+async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
     let dir = tempfile::tempdir().unwrap();
     let first = Authority::new(dir.path(), "first");
     let second = Authority::new(dir.path(), "second");
@@ -146,7 +146,7 @@ async fn every_authority_of_a_file_counts_for_broker_and_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_key_is_never_part_of_a_message() {
+async fn private_key_is_never_part_of_a_message() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
@@ -190,7 +190,7 @@ async fn start_error(change: impl FnOnce(&mut Config)) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_are_no_good_are_named_with_their_key_at_the_start() {
+async fn invalid_tls_files_are_reported_with_their_setting_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
@@ -238,7 +238,7 @@ async fn refused_files(broker: &TestBroker, expected: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_certificates_are_for_new_connections_and_bad_ones_for_none() {
+async fn reload_applies_valid_certificates_to_new_connections_only() {
     let dir = tempfile::tempdir().unwrap();
     let first = Authority::new(dir.path(), "first");
     let second = Authority::new(dir.path(), "second");

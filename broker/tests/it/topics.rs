@@ -12,7 +12,7 @@ fn config(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_lives_from_create_to_delete() {
+async fn topic_lives_from_create_to_delete() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let request = v1::TopicServiceCreateRequest {
@@ -49,7 +49,7 @@ async fn a_topic_lives_from_create_to_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_created_again_is_another_topic() {
+async fn topic_created_again_is_another_topic() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let first = clients.create_topic("orders", 1).await;
@@ -70,7 +70,7 @@ async fn a_topic_created_again_is_another_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_taken_only_once() {
+async fn duplicate_topic_name_is_rejected() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -115,7 +115,7 @@ async fn configuration_is_changed_key_by_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_smaller_record_limit_holds_at_once() {
+async fn lower_record_size_limit_applies_immediately() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -136,7 +136,7 @@ async fn a_smaller_record_limit_holds_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trim_moves_the_start_and_only_forward() {
+async fn trim_moves_the_start_and_only_forward() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -174,7 +174,7 @@ async fn options_list_every_key_with_default_and_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_of_many_partitions_is_there_again_after_a_restart() {
+async fn topic_of_many_partitions_is_there_again_after_a_restart() {
     const PARTITIONS: u32 = 100;
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());
@@ -202,7 +202,7 @@ async fn a_topic_of_many_partitions_is_there_again_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limit_of_size_holds_as_soon_as_a_segment_is_full() {
+async fn size_retention_applies_as_soon_as_a_segment_is_full() {
     let broker =
         TestBroker::start_with(|config| config.topics.retention_check_ms = 86_400_000).await;
     let clients = broker.clients();

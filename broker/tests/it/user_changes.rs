@@ -5,7 +5,7 @@ use highwater_client::Quota;
 use crate::access::{Guarded, PASSWORD};
 
 #[tokio::test]
-async fn a_withdrawal_fails_unless_the_permission_is_gone() {
+async fn withdrawal_fails_unless_the_permission_is_gone() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &["consume topic orders.*", "consume topic orders.eu"]).await;
     let admin = guarded.local.admin();

@@ -171,7 +171,7 @@ struct Placed {
 const EVENTS: &str = "/v1/topics/orders/events";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_is_the_same_through_http_and_for_the_rust_client() {
+async fn event_is_the_same_through_http_and_for_the_rust_client() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 1).await;
     let placed = Placed { order: "o-1".into(), note: "Café \"A\"".into() };
@@ -218,7 +218,7 @@ async fn an_event_is_the_same_through_http_and_for_the_rust_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_goes_on_exactly_where_it_was_cut_off() {
+async fn stream_resumes_exactly_after_the_last_event_id() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 3).await;
     // Disconnect before the first event. Events published in the meantime must not be lost.
@@ -254,7 +254,7 @@ async fn a_stream_goes_on_exactly_where_it_was_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_back_too_late_is_told_what_is_gone() {
+async fn cursor_before_the_log_start_gets_a_reset() {
     let site = Site::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -287,7 +287,7 @@ async fn who_comes_back_too_late_is_told_what_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_are_problems_with_the_reasons_of_grpc() {
+async fn errors_are_problem_documents_with_grpc_reason_codes() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 2).await;
     let json = "accept: application/json\r\n";
@@ -341,7 +341,7 @@ async fn refusals_are_problems_with_the_reasons_of_grpc() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_reads_on_where_it_said_that_it_was_done() {
+async fn group_resumes_at_its_committed_cursor() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 2).await;
     for number in 0..5 {
@@ -389,7 +389,7 @@ async fn a_group_reads_on_where_it_said_that_it_was_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_is_asked_and_what_it_says_is_no_page_of_ours() {
+async fn service_reply_is_proxied_as_an_attachment() {
     let site = Site::start().await;
     let client = site.rust_client().await;
     let answer = |asked: Payload| async move {
@@ -417,7 +417,7 @@ async fn a_service_is_asked_and_what_it_says_is_no_page_of_ours() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_description_of_the_api_is_true() {
+async fn openapi_document_matches_the_api() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 1).await;
     let document = site.page_of("/v1/openapi.json").await;

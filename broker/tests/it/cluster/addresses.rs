@@ -49,7 +49,7 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_have_changed_places_are_told_apart_with_and_without_certificates() {
+async fn nodes_that_swap_addresses_keep_their_ids_with_and_without_tls() {
     for has_certificates in [false, true] {
         let mut nodes = Nodes::prepare(|_| {});
         let office = tempfile::tempdir().unwrap();
@@ -79,7 +79,7 @@ async fn nodes_that_have_changed_places_are_told_apart_with_and_without_certific
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_finds_nobody_says_whom_it_asked_and_what_to_do() {
+async fn isolated_node_reports_the_unreachable_seeds() {
     let mut nodes = Nodes::start(|_| {}).await;
     let missing = nodes.seeds()[0].clone();
     nodes.stop_all().await;
@@ -97,7 +97,7 @@ async fn refused(nodes: &Nodes, place: usize, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_just_started_says_nothing_of_the_cluster_that_may_be_old() {
+async fn restarted_node_serves_no_stale_metadata() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 2, 3).await;
     nodes.clients(0).create_topic("again", 1).await;
@@ -153,7 +153,7 @@ async fn refused_id(nodes: &Nodes, id: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_cluster_at_the_addresses_of_nodes_that_left_is_named() {
+async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     let mut nodes = Nodes::start(|_| {}).await;
     let cluster = nodes.cluster_id(0);
     let founders = nodes.seeds();

@@ -22,7 +22,7 @@ fn take_away_the_end(path: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_that_cannot_be_read_stops_the_node_with_the_files_name_and_the_others_serve() {
+async fn unreadable_page_stops_the_node_and_names_the_file() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     let topic = NewTopic::new(TOPIC).partitions(1).config("segment.bytes", "1048576");
@@ -62,7 +62,7 @@ fn live_journal(data_dir: &Path) -> (PathBuf, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_hard_states_rotted_refuses_to_vote_and_the_others_serve() {
+async fn node_with_corrupt_hard_states_exits_while_the_others_serve() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
@@ -103,7 +103,7 @@ async fn answers(clients: &Clients, records: i64) -> Vec<(i64, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn index_files_that_are_gone_or_wrong_change_no_answer_and_are_written_again() {
+async fn missing_or_corrupt_index_files_are_rebuilt() {
     const RECORDS: i64 = 24;
     let quiet = |config: &mut Config| config.storage.scrub_bytes_per_s = 0;
     let TestBroker { mut broker, dir: data_dir } = TestBroker::start_with(quiet).await;

@@ -54,7 +54,7 @@ fn first_index_on_disk(nodes: &Nodes, place: usize, group: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_behind_retention_catches_up_by_snapshot_and_is_the_same_replica() {
+async fn follower_behind_retention_catches_up_by_snapshot() {
     let mut nodes = Nodes::start(|config| config.topics.retention_check_ms = 50).await;
     let create = v1::TopicServiceCreateRequest {
         name: "orders".into(),

@@ -98,7 +98,7 @@ async fn is_level(nodes: &Nodes, place: usize, with: usize, group: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_was_away_while_the_others_compacted_has_the_same_live_records() {
+async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
     let leader = nodes.leader(group).await;
@@ -130,7 +130,7 @@ async fn a_follower_that_was_away_while_the_others_compacted_has_the_same_live_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_that_is_cut_short_begins_again_and_leaves_no_half_log() {
+async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
     let leader = nodes.leader(group).await;
@@ -163,7 +163,7 @@ async fn a_transfer_that_is_cut_short_begins_again_and_leaves_no_half_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_replica_that_is_replaced_gets_the_compacted_segments() {
+async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
     let leader = nodes.leader(group).await;
@@ -203,7 +203,7 @@ async fn a_wiped_replica_that_is_replaced_gets_the_compacted_segments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_compacted_and_deleted_keeps_to_its_size_and_is_whole_after_a_restart() {
+async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
     // Each key is written twice, so compaction alone leaves 5 MiB.
     let settings = [
         ("cleanup.policy", "compact,delete"),

@@ -22,7 +22,7 @@ async fn ask(three: &Three, place: usize, method: &str, path: &str, body: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_nodes_console_shows_every_group_and_moves_it() {
+async fn console_of_any_node_lists_and_resets_every_group() {
     let three = Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     three.clients(0).create_topic("orders", 1).await;
     three.clients(0).publish("orders", 0, &["a", "b"]).await;
@@ -67,7 +67,7 @@ async fn stored(three: &Three, commit: &v1::CommitOffsetsRequest) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_does_not_show_unavailable_partitions_and_coordinators_as_empty() {
+async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty() {
     let mut three =
         Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     three.clients(0).create_topic("orders", 1).await;

@@ -29,7 +29,7 @@ async fn new_producer(nodes: &Nodes) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_sent_again_is_recognised_on_a_new_leader_and_after_a_restart_of_all() {
+async fn retry_is_deduplicated_by_a_new_leader_and_after_a_full_restart() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
@@ -66,7 +66,7 @@ async fn a_batch_sent_again_is_recognised_on_a_new_leader_and_after_a_restart_of
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gaps_strangers_and_old_epochs_are_refused_also_by_the_next_leader() {
+async fn every_leader_rejects_gaps_unknown_producers_and_old_epochs() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];

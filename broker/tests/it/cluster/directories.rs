@@ -15,7 +15,7 @@ use crate::certs::{Authority, local};
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_in_use_or_of_another_node_ends_with_2_and_the_key() {
+async fn locked_or_foreign_directory_exits_with_2_and_names_the_setting() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     let mut process = Process::prepare(data_dir.clone(), &free_address(), &["--node-id=3".into()]);
@@ -35,7 +35,7 @@ async fn a_directory_in_use_or_of_another_node_ends_with_2_and_the_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_that_takes_long_can_be_ended() {
+async fn sigterm_interrupts_a_slow_startup() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     std::fs::create_dir(&data_dir).unwrap();
@@ -51,7 +51,7 @@ async fn a_start_that_takes_long_can_be_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_ends_with_2_before_any_file_is_touched() {
+async fn port_in_use_exits_with_2_before_touching_any_file() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();
@@ -85,7 +85,7 @@ fn config_check_reads_the_files_that_the_configuration_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_cannot_be_written_ends_with_an_error_that_names_it() {
+async fn unwritable_directory_exits_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a-file");
     std::fs::write(&file, "not a directory").unwrap();
@@ -95,7 +95,7 @@ async fn a_directory_that_cannot_be_written_ends_with_an_error_that_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_of_another_cluster_is_refused_by_name_and_the_process_ends_with_2() {
+async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
     let mut nodes = Nodes::start(|_| {}).await;
     let cluster = nodes.cluster_id(0);
     nodes.clients(0).create_topic("orders", 1).await;
@@ -120,7 +120,7 @@ async fn a_directory_of_another_cluster_is_refused_by_name_and_the_process_ends_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_brought_back_from_an_old_copy_is_refused_while_the_others_go_on() {
+async fn stale_copy_of_a_directory_is_rejected_while_the_others_serve() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     nodes.stop(2).await;
@@ -179,7 +179,7 @@ fn noted(data_dir: &Path, group: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shortened_log_and_one_that_lagged_wait_for_the_complete_copy() {
+async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client

@@ -7,7 +7,7 @@ use super::nodes::*;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_of_three_away_every_level_of_acks_is_reached() {
+async fn every_acks_level_succeeds_with_one_node_down() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
@@ -22,7 +22,7 @@ async fn with_one_of_three_away_every_level_of_acks_is_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_two_of_three_away_no_quorum_is_claimed_and_what_was_acknowledged_stays() {
+async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() {
     // A leader without followers steps down after an election timeout. Make that long enough to
     // send requests while it still leads.
     let mut nodes = Nodes::start(|config| config.raft.tick_ms = 100).await;

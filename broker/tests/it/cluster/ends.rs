@@ -26,7 +26,7 @@ fn fetch(at: v1::position::At) -> v1::FetchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stood_still_tells_no_old_end_and_no_false_out_of_range() {
+async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
     let cluster = Processes::start(&["--set=raft.tick_ms=30"]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();

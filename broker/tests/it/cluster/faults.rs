@@ -92,7 +92,7 @@ async fn assert_kept(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendE
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_killed_under_load_costs_nothing_but_a_pause() {
+async fn killing_a_leader_under_load_loses_nothing() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     create_topic(&client).await;
@@ -116,7 +116,7 @@ async fn a_leader_killed_under_load_costs_nothing_but_a_pause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_hands_over_without_an_election_and_exits_with_0() {
+async fn stopping_node_transfers_leadership_and_exits_with_0() {
     // Without a leadership transfer, no election would start for over a minute and the producer
     // would time out.
     let mut cluster =
@@ -136,7 +136,7 @@ async fn a_node_that_stops_hands_over_without_an_election_and_exits_with_0() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_acknowledged_survives_the_kill_of_all_and_a_stop_of_all() {
+async fn acknowledged_events_survive_killing_and_stopping_all_nodes() {
     let mut cluster = Processes::start(&["--set=node.shutdown_ms_max=1000"]).await;
     let client = cluster.client().await;
     create_topic(&client).await;
@@ -167,7 +167,7 @@ async fn everything_acknowledged_survives_the_kill_of_all_and_a_stop_of_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_joins_and_another_leaves_while_coordinator_and_leader_are_killed() {
+async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     create_topic(&client).await;
@@ -220,7 +220,7 @@ async fn a_node_joins_and_another_leaves_while_coordinator_and_leader_are_killed
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_under_load_loses_nothing_and_nobody_is_told() {
+async fn rolling_restart_under_load_causes_no_loss_or_error() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     create_topic(&client).await;
@@ -237,7 +237,7 @@ async fn a_rolling_restart_under_load_loses_nothing_and_nobody_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clusters_health_says_why_replicas_lag_and_what_a_partition_without_a_leader_lacks() {
+async fn health_explains_under_replicated_and_leaderless_partitions() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();

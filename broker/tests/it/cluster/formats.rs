@@ -115,7 +115,7 @@ fn copy() -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_directory_of_the_first_release_opens_and_goes_on_where_it_stopped() {
+async fn data_directory_of_the_first_release_opens_with_its_state() {
     let dir = copy();
     for batches in [BATCHES, BATCHES + 1] {
         let broker = start_on(dir.path()).await;
@@ -157,7 +157,7 @@ fn refusal(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_start_with_a_file_of_a_newer_release_and_names_it() {
+async fn file_of_a_newer_release_prevents_startup_and_is_named() {
     let dir = copy();
     let is_refused = async |path: &Path| {
         let error = TestBroker::start_error(config(dir.path())).await.to_string();
@@ -179,7 +179,7 @@ async fn a_node_does_not_start_with_a_file_of_a_newer_release_and_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_with_a_file_of_a_newer_release_is_out_of_service_and_stays_as_it_is() {
+async fn partition_with_a_file_of_a_newer_release_stays_offline_and_unmodified() {
     let dir = copy();
     let group = dir.path().join("groups/1");
     for path in [group.join("replica"), checkpoints(&group).pop().unwrap()] {

@@ -32,7 +32,7 @@ fn assert_one_cluster(nodes: &Nodes) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_founded_before_the_last_seed_is_there_whatever_the_order_of_start() {
+async fn bootstrap_waits_for_all_seeds_in_any_start_order() {
     for order in [[2, 1, 0], [0, 2, 1]] {
         let mut nodes = Nodes::prepare(|_| {});
         let missing = nodes.seeds()[order[2]].clone();
@@ -66,7 +66,7 @@ async fn nothing_is_founded_before_the_last_seed_is_there_whatever_the_order_of_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_different_seed_lists_found_nothing_and_both_are_named() {
+async fn conflicting_seed_lists_block_bootstrap_and_are_reported() {
     let mut nodes = Nodes::prepare(|_| {});
     let right = nodes.seeds();
     let turned: Vec<String> = right.iter().rev().cloned().collect();
@@ -90,7 +90,7 @@ async fn two_different_seed_lists_found_nothing_and_both_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_seed_says_so_and_neither_votes_nor_founds_while_the_others_go_on() {
+async fn wiped_seed_neither_votes_nor_bootstraps() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
@@ -133,7 +133,7 @@ async fn promise(nodes: &Nodes, place: usize, founding: &internal::Founding) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_between_promise_and_confirmation_is_completed_with_the_promised_cluster() {
+async fn bootstrap_resumes_after_a_crash_between_promise_and_confirmation() {
     for is_confirmed in [false, true] {
         let mut nodes = Nodes::prepare(|_| {});
         // Run one node at a time, so that they cannot bootstrap on their own.
@@ -170,7 +170,7 @@ async fn a_crash_between_promise_and_confirmation_is_completed_with_the_promised
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promises_that_do_not_fit_are_refused_and_not_kept() {
+async fn invalid_promises_are_rejected_and_not_stored() {
     let mut nodes = Nodes::prepare(|_| {});
     nodes.run(1).await;
     let own = member(&nodes, 1).await;
@@ -212,7 +212,7 @@ fn as_localhost(address: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_recognises_itself_by_what_answers_however_it_is_spelt() {
+async fn node_recognises_its_own_seed_under_any_host_name() {
     let own = free_address();
     let other_spelling = as_localhost(&own);
     for seeds in [vec![other_spelling.clone()], vec![own.clone(), other_spelling.clone()]] {
@@ -243,7 +243,7 @@ async fn seed_lists_that_differ_in_spelling_alone_are_one_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_that_tells_others_an_address_where_it_is_not_founds_nothing() {
+async fn wrong_advertised_address_blocks_bootstrap() {
     let mut nodes = Nodes::prepare(|_| {});
     let (nowhere, elsewhere) = (free_address(), nodes.seeds()[0].clone());
     for advertised in [nowhere, elsewhere] {

@@ -99,7 +99,7 @@ async fn first_values(clients: &Clients, topic: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_refuses_publishing_and_nothing_else_until_there_is_room() {
+async fn full_disk_rejects_only_writes_until_space_is_freed() {
     let Some(disk) = SmallDisk::mount("32m") else {
         eprintln!("skipped: mounting a small file system is not allowed here");
         return;

@@ -25,7 +25,7 @@ const LOG: &str = "TEST_MEMBER_LOG";
 /// killed.
 #[tokio::test]
 #[ignore = "the other tests here start it as a process"]
-async fn a_member_process() {
+async fn member_process() {
     let (Ok(servers), Ok(log)) = (std::env::var(SERVERS), std::env::var(LOG)) else { return };
     // All members append to one file, so that its order is the order in which events were handled.
     let mut log = std::fs::File::options().append(true).open(log).unwrap();
@@ -50,7 +50,7 @@ impl MemberProcess {
     fn start(cluster: &Processes, log: &Path) -> Self {
         let servers: Vec<&str> = cluster.nodes.iter().map(|node| &*node.client_address).collect();
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "cluster::group_faults::a_member_process", "--ignored"]);
+        command.args(["--exact", "cluster::group_faults::member_process", "--ignored"]);
         command.env(SERVERS, servers.join(",")).env(LOG, log);
         Self(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap())
     }
@@ -149,7 +149,7 @@ fn assert_in_order(handled: &[(u32, u32, i64)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_and_coordinators_that_are_killed_cost_no_event_and_no_order() {
+async fn killing_members_and_coordinators_skips_and_reorders_nothing() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS)).await.unwrap();

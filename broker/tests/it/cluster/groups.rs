@@ -42,7 +42,7 @@ async fn join(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_goes_on_where_it_was_when_its_coordinator_stops() {
+async fn group_keeps_its_state_when_its_coordinator_stops() {
     let three = Three::start().await;
     three.clients(0).create_topic("orders", 4).await;
     let (place, mut a) = join(|place| three.clients(place), &[0, 1, 2], "a").await;
@@ -108,7 +108,7 @@ async fn every_node_lists_the_groups_it_coordinates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_has_lost_its_majority_tells_members_nothing() {
+async fn coordinator_without_a_majority_rejects_heartbeats() {
     // The node stays leader for at least six seconds after it loses contact with the others.
     let mut nodes = Nodes::start(|config| config.raft.election_ticks = 200).await;
     nodes.clients(0).create_topic("orders", 1).await;

@@ -188,7 +188,7 @@ async fn publish(client: &Client, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_make_no_sense_cost_their_connection_and_nothing_else() {
+async fn malformed_bytes_affect_only_their_connection() {
     let (node, _dir, internal, client) = one_node().await;
     publish(&client, "before").await;
     let mut cases = vec![b"GET / HTTP/1.1\r\n\r\n".to_vec(), vec![0x16, 3, 1, 0, 0]];
@@ -229,7 +229,7 @@ async fn bytes_that_make_no_sense_cost_their_connection_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_idle_connections_cost_memory_in_proportion_and_nobody_elses_service() {
+async fn ten_thousand_idle_connections_use_bounded_memory_and_block_no_client() {
     let limit = getrlimit(Resource::Nofile);
     let (current, maximum) = (limit.maximum, limit.maximum);
     setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();

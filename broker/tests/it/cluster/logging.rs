@@ -16,7 +16,7 @@ async fn logged_with(directives: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directive_for_a_span_or_a_field_leaves_other_lines_alone() {
+async fn directive_for_a_span_or_a_field_leaves_other_lines_alone() {
     let logged = logged_with("info,[Connection]=off").await;
     assert!(logged.contains("stopped"), "{logged}");
     let logged = logged_with("off,[{file_system}]=info").await;

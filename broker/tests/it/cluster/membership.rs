@@ -83,7 +83,7 @@ pub(super) async fn publish_until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_node_joins_by_its_seeds_alone_and_is_a_member_like_any_other() {
+async fn new_node_joins_through_its_seeds_as_a_full_member() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 2, 3).await;
     let fourth = nodes.join_another().await;
@@ -123,7 +123,7 @@ async fn a_fresh_node_joins_by_its_seeds_alone_and_is_a_member_like_any_other() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_leaves_under_load_while_the_coordinator_changes_and_never_comes_back() {
+async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 3, 3).await;
     nodes.join_another().await;
@@ -176,7 +176,7 @@ async fn a_node_leaves_under_load_while_the_coordinator_changes_and_never_comes_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_node_is_replaced_by_a_fresh_one() {
+async fn dead_node_is_replaced_by_a_fresh_one() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 3, 3).await;
     nodes.clients(0).publish("orders", 0, &["kept"]).await;
@@ -198,7 +198,7 @@ async fn a_dead_node_is_replaced_by_a_fresh_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_node_is_refused_and_welcomed_by_a_command() {
+async fn wiped_node_is_rejected_until_add_node() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 2, 3).await;
     nodes.clients(0).publish("orders", 0, &["kept"]).await;
@@ -223,7 +223,7 @@ async fn a_wiped_node_is_refused_and_welcomed_by_a_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_gets_more_partitions_but_never_fewer() {
+async fn topic_gets_more_partitions_but_never_fewer() {
     let nodes = Nodes::start(|_| {}).await;
     create(&nodes, 1, 2).await;
     let mut watch = nodes.clients(1).cluster();
@@ -256,7 +256,7 @@ async fn a_topic_gets_more_partitions_but_never_fewer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_is_shown_and_then_carried_out_and_leaders_go_back_where_they_belong() {
+async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     let mut nodes = Nodes::start(|config| config.cluster.leader_balance_ms = 200).await;
     create(&nodes, 8, 2).await;
     let fourth = nodes.join_another().await;

@@ -44,7 +44,7 @@ async fn publish_until(nodes: &Nodes, group: u64, done: &AtomicBool) -> Vec<Stri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_moves_away_from_its_leader_under_load() {
+async fn partition_moves_away_from_its_leader_under_load() {
     let nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 2).await;
     let leader = nodes.leader(group).await;
@@ -88,7 +88,7 @@ fn moved_from(nodes: &Nodes) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
+async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
@@ -134,7 +134,7 @@ async fn a_replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_in_service_is_set_aside_when_it_is_replaced() {
+async fn replica_in_service_is_set_aside_when_it_is_replaced() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;

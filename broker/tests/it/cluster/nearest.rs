@@ -104,7 +104,7 @@ impl Flow {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_reads_from_its_rack_whatever_becomes_of_the_replica_there() {
+async fn consumer_survives_failures_of_the_replica_in_its_rack() {
     let mut cluster = start().await;
     let client = client(&cluster).await;
     let (leader, near) = create(&cluster, &client, 3).await;
@@ -144,7 +144,7 @@ async fn a_consumer_reads_from_its_rack_whatever_becomes_of_the_replica_there() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_moved_away() {
+async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_moved_away() {
     let cluster = start().await;
     let client = client(&cluster).await;
     let (leader, near) = create(&cluster, &client, 2).await;
@@ -174,7 +174,7 @@ async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_move
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_behind() {
+async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_behind() {
     let Some(disk) = SmallDisk::mount("96m") else {
         eprintln!("skipped: mounting a small file system is not allowed here");
         return;
@@ -217,7 +217,7 @@ async fn a_consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sleeping_follower_serves_all_that_was_committed_and_sleeps_on() {
+async fn quiesced_follower_serves_committed_records_without_waking() {
     let cluster = start().await;
     let client = client(&cluster).await;
     let (leader, near) = create(&cluster, &client, 3).await;
@@ -253,7 +253,7 @@ async fn a_sleeping_follower_serves_all_that_was_committed_and_sleeps_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_may_be_answered_by_a_follower_and_what_only_the_leader_knows_is_not() {
+async fn follower_serves_fetches_but_leaves_range_checks_to_the_leader() {
     let cluster = start().await;
     let client = client(&cluster).await;
     let (_, near) = create(&cluster, &client, 3).await;
@@ -306,7 +306,7 @@ async fn a_fetch_may_be_answered_by_a_follower_and_what_only_the_leader_knows_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_a_group_reads_from_its_rack_too() {
+async fn member_of_a_group_reads_from_its_rack_too() {
     let mut cluster = start().await;
     let client = client(&cluster).await;
     let (_, near) = create(&cluster, &client, 3).await;

@@ -29,7 +29,7 @@ fn sealed_segment(node: &Process) -> (PathBuf, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rot_that_a_start_or_the_scrub_finds_is_mended_from_the_others() {
+async fn corruption_found_at_startup_or_by_the_scrubber_is_repaired() {
     let mut cluster = Processes::start(&["--set=storage.scrub_bytes_per_s=1073741824"]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
@@ -61,7 +61,7 @@ async fn rot_that_a_start_or_the_scrub_finds_is_mended_from_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_directory_waits_for_a_command_and_an_old_copy_ends_its_process() {
+async fn wiped_node_waits_for_add_node_and_stale_copy_exits() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
@@ -161,7 +161,7 @@ async fn try_send(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_sent_again_after_each_kill_keeps_its_offset_and_a_zombie_is_fenced() {
+async fn batch_sent_again_after_each_kill_keeps_its_offset_and_a_zombie_is_fenced() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
@@ -203,7 +203,7 @@ async fn keep_little(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_stood_still_behind_retention_is_the_same_replica_afterwards() {
+async fn paused_follower_behind_retention_catches_up() {
     let cluster = Processes::start(&["--set=topics.retention_check_ms=50"]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
@@ -232,7 +232,7 @@ async fn a_follower_that_stood_still_behind_retention_is_the_same_replica_afterw
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_that_retention_overtakes_reads_whole_events_and_is_told_what_is_gone() {
+async fn reader_overtaken_by_retention_gets_intact_events_and_an_error() {
     let cluster = Processes::start(&["--set=topics.retention_check_ms=20"]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
@@ -291,7 +291,7 @@ fn restart(cluster: &mut Processes, place: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_start_with_old_news_end_no_publisher_and_no_reader() {
+async fn nodes_starting_with_stale_metadata_fail_no_producer_or_consumer() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();

@@ -9,7 +9,7 @@ use super::processes::Process;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_node_shows_how_far_a_group_is_behind_wherever_its_partitions_are_led() {
+async fn only_the_coordinator_exports_group_lag_across_all_leaders() {
     let three = Three::start().await;
     three.clients(0).create_topic("orders", 3).await;
     let client = Client::connect(&three.brokers[0].client_addr().to_string()).await.unwrap();
@@ -41,7 +41,7 @@ async fn one_node_shows_how_far_a_group_is_behind_wherever_its_partitions_are_le
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_does_not_wait_for_other_nodes_but_says_that_the_node_does() {
+async fn service_manager_is_notified_while_the_node_waits_for_peers() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();

@@ -45,7 +45,7 @@ fn numbers(values: std::ops::Range<u32>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_copy_of_a_partition_cannot_be_replaced() {
+async fn only_copy_of_a_partition_cannot_be_replaced() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 1).await;
     publish(&nodes, group, 0..5).await;
@@ -57,7 +57,7 @@ async fn the_only_copy_of_a_partition_cannot_be_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_are_replaced_one_after_the_other_and_never_the_last_complete_ones() {
+async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
@@ -79,7 +79,7 @@ async fn replicas_are_replaced_one_after_the_other_and_never_the_last_complete_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_is_not_sent_to_a_dead_node_and_can_be_sent_elsewhere() {
+async fn reassignment_to_a_dead_node_is_rejected() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
@@ -100,7 +100,7 @@ async fn a_partition_is_not_sent_to_a_dead_node_and_can_be_sent_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_disk_is_taken_only_when_nothing_rests_on_it() {
+async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..20).await;
@@ -124,7 +124,7 @@ async fn the_next_disk_is_taken_only_when_nothing_rests_on_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_takes_the_place_of_a_node_that_is_alive() {
+async fn add_node_is_rejected_for_a_live_node() {
     let mut nodes = Nodes::start(|_| {}).await;
     let request = v1::AddNodeRequest { node_id: 2 };
     let refused = nodes.clients(0).cluster().add_node(request).await.unwrap_err();
@@ -150,7 +150,7 @@ async fn whether_a_node_may_be_stopped_depends_on_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_lost_its_majority_goes_on_with_the_copy_that_is_left() {
+async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
@@ -187,7 +187,7 @@ async fn a_partition_that_lost_its_majority_goes_on_with_the_copy_that_is_left()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_metadata_group_comes_back_from_one_node() {
+async fn metadata_group_is_recovered_from_one_node() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;

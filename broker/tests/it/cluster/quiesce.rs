@@ -63,7 +63,7 @@ async fn sleeping_groups_wake_for_publishers_and_when_their_leader_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_where_a_sleeping_partition_ends_wakes_it_and_who_asks_how_it_is_does_not() {
+async fn describing_a_topic_wakes_its_partitions_but_a_health_check_does_not() {
     let cluster = Processes::start(&["--set=raft.tick_ms=30"]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS)).await.unwrap();

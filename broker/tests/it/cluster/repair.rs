@@ -44,7 +44,7 @@ async fn publish(nodes: &Nodes, leader: usize, batches: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
+async fn corruption_found_at_startup_is_repaired_without_loss() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
@@ -86,7 +86,7 @@ async fn rot_found_at_the_start_is_mended_and_nothing_is_lost() {
 const LEADERLESS: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
+async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
@@ -142,7 +142,7 @@ async fn a_damaged_replica_does_not_lead_though_its_log_is_the_longest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rot_under_a_leader_is_found_by_the_scrub_and_mended() {
+async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
     let mut nodes = Nodes::start(|config| {
         stable_leaders(config);
         config.storage.scrub_bytes_per_s = 1 << 30;
@@ -166,7 +166,7 @@ async fn rot_under_a_leader_is_found_by_the_scrub_and_mended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_cannot_be_repaired_is_replaced_once_the_others_are_well() {
+async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
@@ -211,7 +211,7 @@ async fn a_replica_that_cannot_be_repaired_is_replaced_once_the_others_are_well(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rot_that_nobody_can_mend_is_shown_and_never_served_or_cut() {
+async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     let mut nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 0).await;
     let group = create_in_small_segments(&nodes, 1).await;
     let holds = |place: usize| nodes.broker(place).node().replica(group).is_some();
@@ -250,7 +250,7 @@ async fn rot_that_nobody_can_mend_is_shown_and_never_served_or_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_votes() {
+async fn replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_votes() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new("before").partitions(3)).await.unwrap();
@@ -286,7 +286,7 @@ async fn a_replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_of_the_metadata_group_waits_for_an_operator_where_that_is_wanted() {
+async fn damaged_metadata_replica_waits_if_automatic_replacement_is_off() {
     let mut nodes = Nodes::start(|config| config.cluster.replace_damaged = false).await;
     nodes.stop(1).await;
     rot(&nodes.group_dir(1, 0).join("replica"), 40);

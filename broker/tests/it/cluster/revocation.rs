@@ -28,7 +28,7 @@ async fn create_unreplicated(rig: &mut Rig) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_stops_serving_until_it_rejoins() {
+async fn node_that_is_cut_off_stops_serving_until_it_rejoins() {
     let mut rig = Rig::start(|_| {}).await;
     let index = create_unreplicated(&mut rig).await;
     let ada = rig.enforce("ada").await;
@@ -66,7 +66,7 @@ async fn a_node_that_is_cut_off_stops_serving_until_it_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_missed_auth_on_does_not_stay_open() {
+async fn node_that_missed_auth_on_does_not_stay_open() {
     let mut rig = Rig::start(|_| {}).await;
     let anonymous = async |rig: &Rig| {
         rig.access(2).get_auth(v1::GetAuthRequest {}).await.map(drop).map_err(|it| it.code())
@@ -92,7 +92,7 @@ async fn a_node_that_missed_auth_on_does_not_stay_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_users_serves_without_a_metadata_majority() {
+async fn cluster_without_users_serves_without_a_metadata_majority() {
     let mut rig = Rig::start(|_| {}).await;
     let index = create_unreplicated(&mut rig).await;
     for other in (0..3).filter(|other| *other != index) {

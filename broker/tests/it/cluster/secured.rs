@@ -7,7 +7,7 @@ use super::tls::Office;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_revoked_opens_no_node_any_more_and_ends_what_it_had_opened() {
+async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
     let office = Office::new();
     let mut nodes = office.three().await;
     let socket = nodes.config(0).node.data_dir.join("admin.sock");

@@ -77,7 +77,7 @@ async fn move_metadata_leader(nodes: &Nodes) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
+async fn any_node_serves_the_registry_and_a_watch_reports_changes() {
     let mut nodes = Nodes::start(|_| {}).await;
     let leader = nodes.leader(METADATA_GROUP).await;
     let (one, other) = (nodes.clients((leader + 1) % 3), nodes.clients((leader + 2) % 3));
@@ -131,7 +131,7 @@ async fn any_node_takes_every_call_and_a_watch_sees_who_comes_and_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_of_the_metadata_gives_every_lease_its_whole_duration() {
+async fn new_metadata_leader_restarts_every_lease() {
     let mut nodes = Nodes::start(|_| {}).await;
     register(&nodes.clients(0), instance("a", LEASE)).await.unwrap();
     // The lease is never renewed, but every leader is replaced before it would expire.
@@ -154,7 +154,7 @@ async fn a_new_leader_of_the_metadata_gives_every_lease_its_whole_duration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_wait_for_the_last_node_of_an_older_version_and_are_kept_over_restarts() {
+async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
     let mut nodes = Nodes::prepare(|_| {});
     for place in 0..3 {
         nodes.set_level(place, 1);
@@ -222,7 +222,7 @@ async fn asked(clients: &Clients) -> Result<String, Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_goes_to_the_nodes_own_instance_and_else_to_another_nodes() {
+async fn request_prefers_a_local_instance_and_falls_back_to_a_remote_one() {
     let mut nodes = Nodes::start(|_| {}).await;
     let clients: Vec<Clients> = (0..3).map(|place| nodes.clients(place)).collect();
     assert_eq!(reason(&asked(&clients[0]).await.unwrap_err()), "NO_RESPONDERS");

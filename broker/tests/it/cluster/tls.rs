@@ -54,7 +54,7 @@ impl Office {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_show_certificates_are_a_cluster_and_a_fourth_joins_it() {
+async fn cluster_forms_and_grows_with_mutual_tls() {
     let office = Office::new();
     let mut nodes = office.three().await;
     nodes.clients(0).create_topic("orders", 3).await;
@@ -80,7 +80,7 @@ async fn nodes_that_show_certificates_are_a_cluster_and_a_fourth_joins_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_certificates_neither_joins_nor_is_asked() {
+async fn node_without_a_certificate_cannot_join() {
     let office = Office::new();
     let mut nodes = office.three().await;
     let fourth = nodes.prepare_another();
@@ -246,7 +246,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_that_other_nodes_would_refuse_is_named_at_the_start() {
+async fn invalid_node_certificate_is_reported_at_startup() {
     let office = Office::new();
     let foreign = Office::new();
     let issued = office.node(1);
@@ -277,7 +277,7 @@ async fn a_certificate_that_other_nodes_would_refuse_is_named_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_authority_of_a_cluster_is_replaced_while_it_serves() {
+async fn cluster_ca_is_rotated_without_downtime() {
     let (office, successor) = (Office::new(), Office::new());
     let mut nodes = Nodes::prepare(|_| {});
     for place in 0..3 {

@@ -50,7 +50,7 @@ async fn replicas_and_leaders_of_new_topics_are_spread_evenly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_leaves_every_disk_and_its_name_comes_back_as_another_topic() {
+async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() {
     let mut nodes = Nodes::start(|_| {}).await;
     let clients = nodes.clients(0);
     let first = clients.create_topic("orders", 2).await;

@@ -125,7 +125,7 @@ async fn expect_truncation(events: &mut Events) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subscription_beyond_the_new_end_continues_there() {
+async fn subscription_beyond_the_new_end_continues_there() {
     let mut scenario = Scenario::start().await;
     let mut events = subscribe_and_read_ten(scenario.servers()).await;
     scenario.recover().await;
@@ -136,7 +136,7 @@ async fn a_subscription_beyond_the_new_end_continues_there() {
 }
 
 #[test]
-fn a_subscription_that_returns_after_the_log_has_grown_past_it_rereads_those_offsets() {
+fn subscription_that_returns_after_the_log_has_grown_past_it_rereads_those_offsets() {
     let cluster = Runtime::new().unwrap();
     // Runs only within `block_on`, so the consumer is suspended during the recovery.
     let consumer = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -176,7 +176,7 @@ async fn committed_offsets_beyond_the_truncation_are_rewound_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_group_member_gets_the_events_that_took_its_offsets() {
+async fn running_group_member_gets_the_events_that_took_its_offsets() {
     let mut scenario = Scenario::start().await;
     let client = Client::builder().servers(scenario.servers()).connect().await.unwrap();
     let mut events = client.consumer("orders").group("billing").subscribe().await.unwrap();
@@ -212,7 +212,7 @@ async fn epoch_end(wire: &mut Wire, current: i32, epoch: i32) -> (i16, i32, i64)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
+async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     let mut scenario = Scenario::start().await;
     let (mut wire, old) = scenario.wire_to_leader().await;
     let producer = wire.producer_id().await;
@@ -246,7 +246,7 @@ async fn a_kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_commit_of_a_truncated_record_counts_only_up_to_the_truncation() {
+async fn late_commit_of_a_truncated_record_counts_only_up_to_the_truncation() {
     let mut scenario = Scenario::start().await;
     let (_, old) = scenario.wire_to_leader().await;
     scenario.recover().await;

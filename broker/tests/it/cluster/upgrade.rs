@@ -61,7 +61,7 @@ async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_las
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_a_version_that_is_too_old_is_told_so_and_changes_nothing() {
+async fn node_below_the_cluster_feature_level_is_rejected() {
     let mut nodes = Nodes::prepare(|_| {});
     for place in 0..3 {
         nodes.set_level(place, NEXT);

@@ -106,7 +106,7 @@ fn with(topic: CreatableTopic, key: &str, value: &str) -> CreatableTopic {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_records_are_not_found_by_their_time_and_deleting_them_again_is_no_error() {
+async fn deleted_records_are_not_found_by_timestamp_and_deletion_is_idempotent() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let mut wire = Wire::to(&broker).await;
@@ -121,7 +121,7 @@ async fn deleted_records_are_not_found_by_their_time_and_deleting_them_again_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_written_is_not_sent_again_and_the_record_to_blame_is_named() {
+async fn invalid_record_is_not_retriable_and_is_identified() {
     let broker = start().await;
     let mut wire = Wire::to(&broker).await;
     let compacted = with(topic("keyed", 1, 1), "cleanup.policy", "compact");
@@ -137,7 +137,7 @@ async fn what_cannot_be_written_is_not_sent_again_and_the_record_to_blame_is_nam
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_that_could_not_be_are_refused_as_kafka_refuses_them() {
+async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
     let broker = start().await;
     let mut wire = Wire::to(&broker).await;
     let placed = |name: &str, places: &[(i32, i32)]| {
@@ -179,7 +179,7 @@ async fn topics_that_could_not_be_are_refused_as_kafka_refuses_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_that_only_kafka_has_are_kept_and_lists_gain_and_lose_items() {
+async fn kafka_only_settings_are_stored_and_lists_support_append_and_subtract() {
     let broker = start().await;
     let mut wire = Wire::to(&broker).await;
     let windowed = with(topic("windowed", 1, 1), "cleanup.policy", "compact,delete");
@@ -198,7 +198,7 @@ async fn settings_that_only_kafka_has_are_kept_and_lists_gain_and_lose_items() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_with_too_much_to_say_is_refused_and_what_members_read_is_kept() {
+async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected() {
     let broker = start().await;
     broker.clients().create_topic("orders", 2).await;
     let mut wire = Wire::to(&broker).await;

@@ -84,7 +84,7 @@ async fn assert_ends(session: Option<Wire>) {
 }
 
 #[tokio::test]
-async fn a_password_change_for_one_mechanism_ends_the_old_password_everywhere() {
+async fn password_change_for_one_mechanism_ends_the_old_password_everywhere() {
     let guarded = Guarded::start().await;
     guarded.user("shop", &[]).await;
     let mut admin = as_admin(&guarded).await;

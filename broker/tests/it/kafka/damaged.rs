@@ -101,7 +101,7 @@ async fn throw(address: SocketAddr, frame: Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_bytes_a_request_has_nobody_else_notices() {
+async fn mutated_requests_cause_no_panic_and_affect_no_other_client() {
     let panics = panics();
     let broker = TestBroker::start_with(|config| {
         config.kafka.listen = Some("127.0.0.1:0".into());

@@ -46,7 +46,7 @@ fn base_offsets(found: &PartitionData) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_out_of_range_is_reported_while_another_partition_has_data() {
+async fn offset_out_of_range_is_reported_while_another_partition_has_data() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 3).await;
@@ -66,7 +66,7 @@ async fn an_offset_out_of_range_is_reported_while_another_partition_has_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_is_returned_at_once_although_whole_batches_miss_min_bytes() {
+async fn backlog_is_returned_at_once_although_whole_batches_miss_min_bytes() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
@@ -83,7 +83,7 @@ async fn a_backlog_is_returned_at_once_although_whole_batches_miss_min_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wait_gathers_batches_of_all_partitions_until_min_bytes() {
+async fn wait_gathers_batches_of_all_partitions_until_min_bytes() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;

@@ -27,7 +27,7 @@ async fn delete_orders(broker: &TestBroker) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_producer_must_start_at_sequence_zero() {
+async fn new_producer_must_start_at_sequence_zero() {
     let broker = start().await;
     let mut wire = Wire::to(&broker).await;
     let older_than_the_topic = wire.producer_id().await;
@@ -55,7 +55,7 @@ async fn only_producers_from_before_a_deletion_continue_in_the_new_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forgotten_producer_cannot_skip_a_batch_that_was_rejected() {
+async fn forgotten_producer_cannot_skip_a_batch_that_was_rejected() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let mut wire = Wire::to(&broker).await;

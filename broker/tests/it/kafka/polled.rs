@@ -97,7 +97,7 @@ async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_only_call_share_partitions_and_progress_with_everybody() {
+async fn members_share_partitions_and_their_offsets_are_visible_over_grpc() {
     const FENCED_EPOCH: i16 = 110;
     const NOT_OWNED: i16 = 113;
     const UNKNOWN_MEMBER: i16 = 25;

@@ -154,7 +154,7 @@ async fn every_password_mechanism_works_after_both_handshake_versions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authorization_id_must_name_the_user_itself() {
+async fn authorization_id_must_name_the_user_itself() {
     let guarded = shop().await;
     for mechanism in PASSWORD_MECHANISMS {
         let mut sasl = Sasl::start(&guarded.broker, mechanism, 1).await;
@@ -190,7 +190,7 @@ async fn login_responses_follow_those_of_earlier_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_is_pipelined_after_a_login_runs_as_its_user() {
+async fn request_that_is_pipelined_after_a_login_runs_as_its_user() {
     let guarded = shop().await;
     let mut wire = Wire::to(&guarded.broker).await;
     wire.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
@@ -205,7 +205,7 @@ async fn a_request_that_is_pipelined_after_a_login_runs_as_its_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scram_challenge_does_not_outlive_a_password_change() {
+async fn scram_challenge_does_not_outlive_a_password_change() {
     let guarded = shop().await;
     let mut sasl = Sasl::start(&guarded.broker, "SCRAM-SHA-512", 1).await;
     let (proof, _) = sasl.scram_proof("", "shop", PASSWORD).await.unwrap();
@@ -214,7 +214,7 @@ async fn a_scram_challenge_does_not_outlive_a_password_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_raw_token_closes_the_connection() {
+async fn invalid_raw_token_closes_the_connection() {
     let guarded = shop().await;
     for bytes in [&[0, 0, 0, 0][..], &[0xff; 4], &[0, 8, 0, 1], &[0, 0, 0, 1, 0xff]] {
         let Sasl { mut wire, .. } = Sasl::start(&guarded.broker, "PLAIN", 0).await;

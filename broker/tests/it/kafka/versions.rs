@@ -420,7 +420,7 @@ pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_version_that_is_offered_is_answered_in_its_own_form() {
+async fn every_advertised_version_gets_a_valid_response() {
     let broker = start().await;
     let topic = broker.clients().create_topic("orders", 1).await;
     let id = Uuid::parse_str(&topic.id).unwrap();
@@ -435,7 +435,7 @@ async fn every_version_that_is_offered_is_answered_in_its_own_form() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_kafkas_tools_say_of_a_user_counts_at_every_door() {
+async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     let broker = start().await;
     let mut wire = Wire::to(&broker).await;
     for key in [ApiKey::AlterUserScramCredentials, ApiKey::AlterClientQuotas] {

@@ -160,7 +160,7 @@ async fn serve(
 
 /// Pulsar CVE-2023-31007: a session ends when its token expires.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_names_a_user_at_every_door_until_it_ends() {
+async fn token_authenticates_over_grpc_and_kafka_until_it_expires() {
     let provider = Provider::start().await;
     let guarded = provider.guarded().await;
     let admin = guarded.local.admin();
@@ -200,7 +200,7 @@ async fn a_token_names_a_user_at_every_door_until_it_ends() {
 
 /// Kafka CVE-2025-27817: a provider cannot redirect the broker to another URL.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_redirect_is_not_followed() {
+async fn redirect_is_not_followed() {
     let provider = Provider::start().await;
     let elsewhere = format!("location: {}/keys\r\n", provider.issuer);
     let first = "/.well-known/openid-configuration";
@@ -258,7 +258,7 @@ async fn present(guarded: &Guarded, token: &str) -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_is_retriable_and_known_keys_keep_working() {
+async fn outage_is_retriable_and_known_keys_keep_working() {
     let provider = Provider::start().await;
     provider.fail();
     let guarded = provider.guarded().await;
@@ -276,7 +276,7 @@ async fn an_outage_is_retriable_and_known_keys_keep_working() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_key_works_at_the_first_login_and_a_withdrawn_one_stops_working() {
+async fn new_key_works_at_the_first_login_and_a_withdrawn_one_stops_working() {
     let provider = Provider::start().await;
     let guarded = provider.guarded().await;
     let (old, new) = (provider.token_of_key("one"), provider.token_of_key("two"));
@@ -349,7 +349,7 @@ async fn keys_are_fetched_through_the_proxy_of_the_environment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() {
+async fn key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() {
     let provider = Provider::start().await;
     let jwks_file = provider.dir.path().join("keys.json");
     std::fs::write(&jwks_file, provider.key_set(&["one"])).unwrap();
@@ -374,7 +374,7 @@ async fn a_key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_account_is_a_user_like_any_other_but_has_no_password() {
+async fn service_account_is_a_user_like_any_other_but_has_no_password() {
     const NAME: &str = "system:serviceaccount:shop:billing";
     let provider = Provider::start().await;
     let guarded = provider.guarded().await;

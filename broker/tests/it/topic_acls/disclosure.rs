@@ -143,7 +143,7 @@ async fn alter_configs_alone_reveals_no_offsets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_watch_ends_without_another_update_once_its_topic_is_hidden() {
+async fn metadata_watch_ends_without_another_update_once_its_topic_is_hidden() {
     let (broker, mut admin) = start().await;
     admin.ensure_topic("shop.orders").await;
     let shop = admin.add_user(&broker, "shop", &[Topic(Describe)]).await;
@@ -164,7 +164,7 @@ async fn a_metadata_watch_ends_without_another_update_once_its_topic_is_hidden()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_audit_log_names_the_deciding_operation_and_cannot_be_trimmed() {
+async fn audit_log_names_the_deciding_operation_and_cannot_be_trimmed() {
     let (broker, mut admin) = start().await;
     admin.ensure_topic("shop.orders").await;
     let shop = admin.add_user(&broker, "shop", &[Topic(Alter), Cluster(Create)]).await;

@@ -154,22 +154,22 @@ const BROKER: i8 = 4;
 const INVALID_REQUEST: i16 = 42;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rule_on_a_topic_allows_only_its_operation() {
+async fn rule_on_a_topic_allows_only_its_operation() {
     check(&TOPIC_OPERATIONS.map(|operation| vec![Topic(operation)])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rule_on_the_cluster_allows_only_its_operation() {
+async fn rule_on_the_cluster_allows_only_its_operation() {
     check(&CLUSTER_OPERATIONS.map(|operation| vec![Cluster(operation)])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_rule_blocks_only_its_operation() {
+async fn deny_rule_blocks_only_its_operation() {
     check(&TOPIC_OPERATIONS.map(|operation| vec![Topic(All), Deny(operation)])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_rule_stops_a_publisher_from_creating_a_topic() {
+async fn deny_rule_stops_a_publisher_from_creating_a_topic() {
     let broker = Guarded::start_with(|config| config.topics.auto_create = true).await;
     let mut admin = Session::open(&broker, "ada").await;
     let shop = admin.add_user(&broker, "shop", &[Topic(Write)]).await;

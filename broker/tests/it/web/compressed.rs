@@ -37,7 +37,7 @@ fn subscription_to(topic: &str) -> v1::SubscribeInit {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_batch_is_decompressed_once_for_all_kinds_of_readers() {
+async fn large_batch_is_decompressed_once_for_all_kinds_of_readers() {
     const RECORDS: i64 = 3_500;
     let site = Site::start().await;
     let clients = site.broker.clients();

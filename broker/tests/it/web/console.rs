@@ -59,7 +59,7 @@ async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn somebody_without_a_command_line_makes_a_topic_and_publishes_an_event_twice() {
+async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
     let site = Site::start().await;
     assert!(text(&site.page("/").await).contains("The cluster is healthy"));
     let topic =
@@ -93,7 +93,7 @@ async fn somebody_without_a_command_line_makes_a_topic_and_publishes_an_event_tw
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_found_by_place_and_by_what_is_in_them() {
+async fn events_are_found_by_offset_and_content() {
     let site = Site::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -124,7 +124,7 @@ async fn events_are_found_by_place_and_by_what_is_in_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_come_by_themselves_and_too_many_are_left_out() {
+async fn live_view_streams_events_and_drops_the_excess() {
     let site = Site::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -153,7 +153,7 @@ async fn events_come_by_themselves_and_too_many_are_left_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
+async fn group_page_explains_lag_and_resets_offsets_after_a_preview() {
     let site = Site::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -191,7 +191,7 @@ async fn a_group_says_why_it_lags_and_is_moved_after_a_preview() {
 const HOSTILE: &str = "<script>alert(1)</script>\"'><img src=x onerror=alert(1)> $(id) </textarea>";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_is_made_given_rights_and_a_key_and_removed() {
+async fn console_manages_users_permissions_and_keys() {
     let site = Site::start().await;
     let user =
         site.submit("/users", "user=billing&password=&word=consume&kind=topic&name=orders").await;
@@ -237,7 +237,7 @@ async fn a_user_is_made_given_rights_and_a_key_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_that_was_given_up_goes_back_once() {
+async fn dead_letters_are_returned_once() {
     let site = Site::start().await;
     let client = site.rust_client().await;
     for topic in ["orders", "billing.dead-letter"] {
@@ -279,7 +279,7 @@ async fn all_that_was_given_up_goes_back_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn text_of_users_stays_text_on_every_page() {
+async fn user_input_is_escaped_on_every_page() {
     let site = Site::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -345,7 +345,7 @@ async fn text_of_users_stays_text_on_every_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_tells_browsers_what_a_page_may_do() {
+async fn every_response_has_security_headers() {
     let site = Site::start().await;
     let css = site.page("/").await;
     let css = css
@@ -379,7 +379,7 @@ async fn every_answer_tells_browsers_what_a_page_may_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_console_that_strangers_can_reach_only_shows() {
+async fn publicly_reachable_console_is_read_only() {
     let broker = TestBroker::start_with(|config| {
         config.web.listen = Some("0.0.0.0:0".into());
         config.web.advertise = Some("localhost:7424".into());

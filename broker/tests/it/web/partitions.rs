@@ -15,7 +15,7 @@ async fn site_with_one_partition() -> Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_cursor_reads_added_partitions_from_their_start() {
+async fn old_cursor_reads_added_partitions_from_their_start() {
     let site = site_with_one_partition().await;
     let whole = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
     let single = site.page_of(&format!("{EVENTS}?partition=0")).await;
@@ -49,7 +49,7 @@ async fn waiting_readers_see_added_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_started_at_the_end_misses_nothing_in_added_partitions() {
+async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
     let site = site_with_one_partition().await;
     let clients = site.broker.clients();
     clients.publish("orders", 0, &["old"]).await;
@@ -65,7 +65,7 @@ async fn a_group_that_started_at_the_end_misses_nothing_in_added_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cursor_grows_beyond_the_limit_for_new_cursors() {
+async fn cursor_grows_beyond_the_limit_for_new_cursors() {
     let site = site_with_one_partition().await;
     let next = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
     grow(&site, 257).await;

@@ -69,7 +69,7 @@ async fn take(listener: TcpListener, spans: Arc<Mutex<Vec<Value>>>) {
 }
 
 #[tokio::test]
-async fn a_recorded_trace_goes_on_in_the_broker() {
+async fn broker_continues_a_sampled_trace() {
     let collector = Collector::start().await;
     let broker = TestBroker::start_with(|config| {
         config.web.listen = Some("127.0.0.1:0".into());

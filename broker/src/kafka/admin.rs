@@ -1,6 +1,4 @@
 //! DescribeCluster, DescribeLogDirs and ElectLeaders.
-//!
-//! Owns: the fields. Never: elections, or directories.
 
 use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{Malformed, Reader, Writer};
@@ -88,7 +86,7 @@ impl Kafka {
                 out.tags();
             });
             if version >= 4 {
-                // How much the disk holds is not told by this call.
+                // Total and usable bytes are not reported.
                 out.i64(-1);
                 out.i64(-1);
             }

@@ -1,15 +1,16 @@
-//! What of Kafka's protocol is served: each API with its versions.
+//! The table of supported Kafka APIs, with their versions and size limits.
 //!
-//! Owns: the one table that announces, routes and bounds. A client takes the highest version that it and the table have in common, so that an
-//! upper bound promises a behaviour. Never: what an API does.
+//! A client uses the highest version that both sides support, so raising an upper bound promises
+//! that version's behaviour.
 
 /// One API.
 #[derive(Debug)]
 pub(super) struct Api {
     pub(super) key: i16,
-    /// As the metrics call it.
+    /// The metric label.
     pub(super) name: &'static str,
-    /// The lowest version that is announced. Clients take a broker for one without compression that does not know Produce from 0 on.
+    /// The lowest advertised version. Some clients disable compression unless Produce v0 is
+    /// advertised.
     pub(super) announced_from: i16,
     /// Versions that are served.
     pub(super) from: i16,
@@ -20,9 +21,9 @@ pub(super) struct Api {
     pub(super) bytes_max: usize,
 }
 
-/// For everything that carries no records.
+/// The size limit of requests without records.
 const USUAL: usize = 1 << 20;
-/// What members of groups say to one another may be large.
+/// The size limit of requests with group metadata or assignments.
 const LARGE: usize = 4 << 20;
 /// A request may hold a batch for each of many partitions.
 const RECORDS: usize = 64 << 20;
@@ -34,8 +35,8 @@ const fn api(key: i16, name: &'static str, from: i16, to: i16, flexible_from: i1
 pub(super) const PRODUCE: i16 = 0;
 pub(super) const API_VERSIONS: i16 = 18;
 
-/// Every API that is served, by key. Topics are named by their ids from Produce 13, Fetch 13, Metadata 10, OffsetCommit 10, OffsetFetch 10 and
-/// DeleteTopics 6 on: all of these go together.
+/// Every API that is served, by key. Topics are named by their ids from Produce 13, Fetch 13,
+/// Metadata 10, OffsetCommit 10, OffsetFetch 10 and DeleteTopics 6 on: all of these go together.
 pub(super) const APIS: &[Api] = &[
     Api { announced_from: 0, bytes_max: RECORDS, ..api(PRODUCE, "Kafka/Produce", 3, 13, 9) },
     api(1, "Kafka/Fetch", 4, 16, 12),

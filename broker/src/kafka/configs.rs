@@ -1,6 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
-//!
-//! Owns: Kafka's ways to say "all of it" and "this one". Never: what a key takes; `topic_config` has that.
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Keys and values are validated in
+//! `topic_config`.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +21,10 @@ const GROUP: i8 = 32;
 const SET: i8 = 1;
 const DEFAULT: i8 = 5;
 
-/// Why something about a configuration is refused: a code, and words.
+/// An error code and its message.
 type Refusal = (i16, String);
 
-/// What a change is about, and what is to become of each key.
+/// One resource of an alter request, with its changes.
 #[derive(Default)]
 struct Change {
     kind: i8,
@@ -102,7 +101,7 @@ impl Kafka {
                 out.boolean(kind == BROKER);
                 out.i8(source(&setting));
                 out.boolean(false);
-                // Every value that it has somewhere, the one that counts first.
+                // The synonyms: the value from every source, highest precedence first.
                 let own = setting.is_set.then_some((setting.value.as_str(), SET));
                 let values = own.into_iter().chain([(setting.default_value, DEFAULT)]);
                 let values: Vec<_> = values.filter(|_| with_synonyms).collect();

@@ -1,7 +1,8 @@
-//! One connection: requests in, answers out in the order of the requests.
+//! One Kafka connection: framing, ordering of responses, and per-client limits.
 //!
-//! A batch is in its partition's queue before the next request is looked at, and many may wait for the disk; everything else is done one after the
-//! other, as clients expect. Owns: frames, their order, and every bound on what a client may hold. Never: what a request does.
+//! A Produce request is enqueued before the next request is read, and many may wait for the disk
+//! concurrently. Other requests run one at a time, as clients expect. Responses are sent in request
+//! order.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -24,20 +25,21 @@ use crate::error::BrokerError;
 use crate::net::{self, Socket, turned_on};
 use crate::service::Throttle;
 
-/// Requests under way on a connection; with more it is not read.
+/// The limit on requests in flight. At the limit, the connection stops reading.
 const UNDER_WAY_MAX: usize = 100;
-/// A connection on which nothing happens is let go. Clients close theirs after 9 minutes: a broker that is quicker causes errors at random.
+/// The idle timeout. Clients close theirs after 9 minutes, and a shorter timeout here would cause
+/// sporadic errors.
 const IDLE_MAX: Duration = Duration::from_secs(11 * 60);
-/// How long a client may take to read anything. An answer holds on to the log.
+/// How long a client may read nothing. An unsent response keeps log data in memory.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
-/// Room that is taken at once for a request that is on its way.
+/// The initial buffer size for an incoming request.
 const READ_BYTES: usize = 64 << 10;
-/// Longest request of a client that has yet to say who it is: nothing much is kept for strangers.
+/// The request size limit before authentication.
 const STRANGERS_BYTES_MAX: usize = 512 << 10;
-/// The same once half of that has come: most batches are smaller.
+/// The buffer size once half of `READ_BYTES` has arrived. Most batches fit into it.
 const WHOLE_BYTES: usize = 1 << 20;
 
-/// See the module.
+/// The state of one client connection.
 pub(super) struct Connection {
     kafka: Arc<Kafka>,
     client: Arc<Client>,
@@ -45,7 +47,7 @@ pub(super) struct Connection {
     socket: Socket,
     arrived: BytesMut,
     answers: VecDeque<BoxFuture<'static, Answer>>,
-    /// The request that is being taken in: it may have to wait for a quota, and its batches for room.
+    /// The request being admitted, which may wait for a quota or for in-flight memory.
     begun: Option<BoxFuture<'static, Result<BoxFuture<'static, Answer>, Malformed>>>,
 }
 
@@ -144,7 +146,7 @@ impl Connection {
         }
     }
 
-    /// Lets in whoever has said who it is, and has not too many connections.
+    /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
         self.kafka.service.check_proven(&self.kafka.caller)?;
         self.kafka.service.take_seat(&self.kafka.caller, &self.client.seat)
@@ -200,7 +202,7 @@ async fn taken_in<T>(begun: &mut Option<BoxFuture<'static, T>>) -> T {
     }
 }
 
-/// The next request; `None` when the client has left. Dropped half-way, it loses nothing.
+/// Reads the next request; `None` if the client has disconnected. Cancel safe.
 async fn next(
     socket: &mut Socket,
     arrived: &mut BytesMut,
@@ -216,7 +218,8 @@ async fn next(
         if arrived.len() + missing > bytes_max {
             return Err(invalid(Malformed("it sends much before it has said who it is")));
         }
-        // Room grows with what has come, whatever length was said. Who sends that much means it: its batch is not moved again and again.
+        // Grow the buffer with the bytes received, not the declared length, in steps large enough
+        // to avoid repeated copies.
         let room = if arrived.len() < READ_BYTES / 2 { READ_BYTES } else { WHOLE_BYTES };
         arrived.reserve(missing.min(arrived.len().max(room)));
         if socket.read_buf(arrived).await? == 0 {
@@ -228,7 +231,7 @@ async fn next(
     }
 }
 
-/// The first request if it is there, or how many bytes of it are missing.
+/// Splits off the first request if it is complete, or returns how many bytes are missing.
 fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let Some(head) = arrived.first_chunk::<6>() else { return Ok(Err(6 - arrived.len())) };
     let [a, b, c, d, e, f] = *head;
@@ -240,7 +243,7 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     }
     let length = usize::try_from(i32::from_be_bytes([a, b, c, d]));
     let api = apis::find(i16::from_be_bytes([e, f]));
-    // Before anything is read for it: an API that is not served, or a length that no request has.
+    // Reject an unsupported API or an invalid length before buffering the body.
     let api = api.ok_or(Malformed("it asks for an API that is not served here"))?;
     let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
     let length = length.ok_or(Malformed("a request is longer than it may be"))?;
@@ -265,7 +268,8 @@ fn whole_token(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed
     Ok(Ok(arrived.split_to(length).freeze()))
 }
 
-/// Takes a request in. What has an order of its own, as batches do, is in it when this is done; the rest is done when its turn to be answered comes.
+/// Admits a request. Batches are enqueued when the outer future completes; other requests run in
+/// the inner future, when their response is due.
 fn begin(
     kafka: &Arc<Kafka>,
     client: &Arc<Client>,
@@ -350,7 +354,8 @@ async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Answer 
     Ok(Some(out.into_frame()))
 }
 
-/// What is served. Whoever asks in a version that is not known is told in the first one, with the whole list, and asks again.
+/// Builds the ApiVersions response. An unsupported version gets the full list in version 0, so that
+/// the client can retry.
 fn api_versions(request: &Request) -> Vec<Bytes> {
     let is_known = request.api.serves(request.version);
     let version = if is_known { request.version } else { 0 };

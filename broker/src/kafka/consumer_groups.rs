@@ -1,6 +1,5 @@
-//! The newer group protocol (KIP-848): one call says what a member reads and has, and brings back what it is to have.
-//!
-//! Owns: its fields. Never: the rules; [`groups`](crate::groups) has them.
+//! The messages of the KIP-848 group protocol: a heartbeat carries a member's subscription and
+//! partitions, and returns its assignment. The rules are in [`groups`](crate::groups).
 
 use std::collections::BTreeSet;
 
@@ -12,7 +11,7 @@ use super::{Kafka, errors};
 use crate::groups::{Place, Poll};
 use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
 
-/// What a member is answered.
+/// A ConsumerGroupHeartbeat response.
 #[derive(Default)]
 struct Answer {
     code: i16,
@@ -39,7 +38,8 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let (group, member_id, epoch) = (body.string()?, body.string()?, body.i32()?);
         let static_id = body.nullable_string()?;
-        // The rack that it stands in, and how long it may take to give something up: longer than its session nobody waits.
+        // The rack and the rebalance timeout are ignored: revocation is bounded by the session
+        // timeout.
         body.nullable_string()?;
         body.i32()?;
         let topics = body.nullable_list(Reader::string)?;
@@ -58,7 +58,7 @@ impl Kafka {
             places.collect()
         });
         let member_id = match member_id.is_empty() {
-            // Older versions are given one.
+            // In older versions, the broker generates the member id.
             true => Uuid::new_v4().to_string(),
             false => member_id,
         };

@@ -1,7 +1,7 @@
-//! The one table between errors and Kafka's codes.
+//! Maps broker errors to Kafka error codes.
 //!
-//! Owns: which code a client is given. Clients go by the code alone: whether they try again, look for another leader or give up is fixed in them,
-//! so that the wrong one loses records or stops a service. Never: makes errors of its own.
+//! The code alone decides whether a client retries, refreshes its metadata or gives up, so a wrong
+//! one can lose records or stop a service.
 
 use highwater_proto::batch::BatchError;
 
@@ -73,7 +73,7 @@ pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
 /// The attribute of batches that only brokers write.
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
-/// The code for whoever writes, reads or changes topics.
+/// Returns the code for a request that reads, writes or changes topics.
 pub(super) fn of(error: &BrokerError) -> i16 {
     match (error, Argument::of(error)) {
         (BrokerError::InvalidBatch(error), _) => of_batch(error),
@@ -85,7 +85,7 @@ pub(super) fn of(error: &BrokerError) -> i16 {
     }
 }
 
-/// The same for an error that another node may have answered with.
+/// Like [`of`], for an error that may come from another node.
 pub(super) fn of_call(error: &CallError) -> i16 {
     match error {
         CallError::Local(error) => of(error),
@@ -106,7 +106,7 @@ fn of_reason(reason: &str) -> i16 {
         "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" => UNKNOWN_TOPIC_OR_PARTITION,
         "TOPIC_ID_MISMATCH" => UNKNOWN_TOPIC_ID,
         "NOT_LEADER" | "NOT_READY" => NOT_LEADER_OR_FOLLOWER,
-        // Sent again, and recognised if the producer is idempotent.
+        // The client retries, and an idempotent producer's retry is deduplicated.
         "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
         "INVALID_BATCH" => INVALID_RECORD,
         "TOO_LARGE" => MESSAGE_TOO_LARGE,
@@ -124,14 +124,14 @@ fn of_reason(reason: &str) -> i16 {
         "INVALID_ARGUMENT" => INVALID_REQUEST,
         "UNIMPLEMENTED" => UNSUPPORTED_VERSION,
         "NOT_AUTHENTICATED" | "NOT_ALLOWED" => TOPIC_AUTHORIZATION_FAILED,
-        // Never the code for "unknown": to a producer that is final, and its records are lost to the caller.
+        // Not UNKNOWN_SERVER_ERROR: producers treat that as fatal and drop the records.
         _ => KAFKA_STORAGE_ERROR,
     }
 }
 
 fn of_batch(error: &BatchError) -> i16 {
     match error {
-        // Damaged on its way: it is sent again. One that is too short would be that again.
+        // Corrupted in transit, so a retry can succeed. A batch that is too short would fail again.
         BatchError::ChecksumMismatch { .. } => CORRUPT_MESSAGE,
         BatchError::UnknownCompression(_) => UNSUPPORTED_COMPRESSION_TYPE,
         BatchError::ForbiddenAttributes(bits) if bits & ATTRIBUTE_CONTROL == 0 => INVALID_TXN_STATE,
@@ -141,7 +141,7 @@ fn of_batch(error: &BatchError) -> i16 {
     }
 }
 
-/// Which record of a batch is to blame: its client then fails that one alone.
+/// Returns the index of the invalid record, so that the client can fail only that one.
 pub(super) fn culprit(error: &BrokerError) -> Option<i32> {
     match error {
         BrokerError::InvalidBatch(BatchError::InvalidRecord { index, .. }) => {
@@ -151,7 +151,8 @@ pub(super) fn culprit(error: &BrokerError) -> Option<i32> {
     }
 }
 
-/// The code for whoever publishes: what is overloaded passes, and there is no code for "later" that producers know.
+/// Returns the code for Produce. Overload is transient but has no code that producers know, so it
+/// is reported as a timeout.
 pub(super) fn of_produce(error: &BrokerError) -> i16 {
     match error {
         BrokerError::Overloaded { .. } => REQUEST_TIMED_OUT,
@@ -159,7 +160,7 @@ pub(super) fn of_produce(error: &BrokerError) -> i16 {
     }
 }
 
-/// The code for whoever speaks to a group's coordinator.
+/// Returns the code for a request to a group coordinator.
 pub(super) fn of_group(error: &BrokerError) -> i16 {
     match error {
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
@@ -179,7 +180,7 @@ pub(super) fn of_group(error: &BrokerError) -> i16 {
     }
 }
 
-/// The code for what a group refuses.
+/// Returns the code for a rejection in the classic group protocol.
 pub(super) fn of_refusal(refusal: &Refusal) -> i16 {
     match refusal {
         Refusal::NeedsId(_) => MEMBER_ID_REQUIRED,
@@ -192,7 +193,7 @@ pub(super) fn of_refusal(refusal: &Refusal) -> i16 {
     }
 }
 
-/// The code for what a member hears that says everything in one call after the other.
+/// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848).
 pub(super) fn of_unpolled(why: &Unpolled) -> i16 {
     match why {
         Unpolled::Unknown => UNKNOWN_MEMBER_ID,

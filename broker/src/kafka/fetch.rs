@@ -1,6 +1,4 @@
-//! Fetch: batches out as they lie in the log.
-//!
-//! Owns: which partitions are asked for, and the answer that names every one of them. Never: waits by itself; the service does.
+//! Fetch: returns batches as they are stored. Long polling is done by the service.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -14,7 +12,7 @@ use crate::service::{EpochEnd, NodeId, Place, PollBounds, Polled, wire_offset};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
-/// Most bytes of an answer, as with Kafka.
+/// The response size limit, which is Kafka's default.
 const BYTES_MAX: u64 = 55 << 20;
 /// The tagged field that reports where the client's log diverges from ours (KIP-595).
 const DIVERGING_EPOCH_TAG: u32 = 0;
@@ -29,7 +27,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), Malformed> {
         if version < 15 {
-            // Whose replica asks: nobody's here.
+            // `replica_id` is ignored: replication does not use Fetch.
             body.i32()?;
         }
         let (wait_ms, bytes_min, bytes_max) = (body.i32()?, body.i32()?, body.i32()?);
@@ -49,7 +47,7 @@ impl Kafka {
         };
         if session != 0 {
             out.i32(0);
-            // Each request names all that it wants: nothing is kept between two of them.
+            // Fetch sessions are not supported, so every request must list all its partitions.
             out.i16(errors::FETCH_SESSION_ID_NOT_FOUND);
             out.i32(0);
             out.list([(); 0], |_, ()| {});
@@ -112,7 +110,7 @@ impl Kafka {
     }
 }
 
-/// What is asked for twice is answered once, by what was said last.
+/// Removes duplicate partitions, keeping the last of each.
 fn each_once(mut places: Vec<Place>) -> Vec<Place> {
     if !places.is_sorted_by(|one, next| one.partition < next.partition) {
         places.reverse();
@@ -137,13 +135,13 @@ fn write_partition(
         Err(error) => (topic.code(errors::of(&error)), None, None),
     };
     let known = polled.as_ref();
-    // Without an answer nothing is known of the ends. 0 would mean that there is nothing.
+    // Unknown offsets are -1, because 0 would mean an empty partition.
     let offset = |it: Option<u64>| it.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
     let high_watermark = offset(known.map(|it| it.high_watermark));
     out.i32(i32::try_from(place.partition).unwrap_or(-1));
     out.i16(code);
     out.i64(high_watermark);
-    // Without transactions everything below the high watermark is decided.
+    // Without transactions, the last stable offset equals the high watermark.
     out.i64(high_watermark);
     if version >= 5 {
         out.i64(offset(known.map(|it| it.log_start_offset)));

@@ -1,6 +1,5 @@
-//! The classic group protocol: finding the coordinator, joining, sharing out, heartbeats, leaving.
-//!
-//! Owns: the fields. Never: the rules; [`classic`](crate::groups::classic) has them.
+//! The messages of the classic group protocol: FindCoordinator, JoinGroup, SyncGroup, Heartbeat and
+//! LeaveGroup. The rules are in [`classic`](crate::groups::classic).
 
 use std::time::Duration;
 
@@ -11,10 +10,10 @@ use crate::groups::MemberName;
 use crate::groups::classic::{JoinRequest, Joined, Refusal, Reply, Synced};
 use crate::service::JoinError;
 
-/// A coordinator that clients look for: of a group; others are not there.
+/// The coordinator key type of groups, the only one that is supported.
 const GROUP: i8 = 0;
 
-/// Where a coordinator is, or why not.
+/// One result of FindCoordinator.
 struct Place {
     key: String,
     node_id: i32,
@@ -73,7 +72,7 @@ impl Kafka {
             why: Some(why),
         };
         if kind != GROUP {
-            // "Not available" would let its client wait for what never comes.
+            // COORDINATOR_NOT_AVAILABLE would make the client retry forever.
             let why = "this broker has no transactions yet: take transactional.id out of the producer's settings; it stays idempotent";
             return refused(key, errors::INVALID_REQUEST, why.to_owned());
         }
@@ -230,7 +229,7 @@ impl Kafka {
             _ => body.list(|body| {
                 let member = (body.string()?, body.nullable_string()?);
                 if version >= 5 {
-                    // Why it goes, for the broker's log.
+                    // The reason for leaving is ignored.
                     body.nullable_string()?;
                 }
                 body.tags().map(|()| member)

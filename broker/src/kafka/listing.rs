@@ -1,6 +1,5 @@
-//! DescribeGroups, ListGroups and DeleteGroups.
-//!
-//! Owns: showing groups of ours as a consumer of Kafka would describe itself, so that its tools show both kinds. Never: what a group is.
+//! DescribeGroups, ListGroups and DeleteGroups. Native groups are presented as classic consumer
+//! groups, so that Kafka's tools show both kinds.
 
 use std::collections::HashSet;
 
@@ -13,10 +12,10 @@ use crate::groups::{Described, Standing};
 
 /// The authorized operations of a group if they were not requested, or it has an error.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
-/// The kind of every group here, as clients name it.
+/// The group type that is reported.
 const CLASSIC: &str = "classic";
 
-/// A phase in the words that tools look for.
+/// Returns Kafka's name for a group state.
 fn state(phase: Phase) -> &'static str {
     match phase {
         Phase::Empty => "Empty",
@@ -34,7 +33,7 @@ fn phase(standing: Standing) -> Phase {
     }
 }
 
-/// A group of ours as if its members had shared out among themselves.
+/// Describes any group in the terms of the classic protocol.
 fn as_classic(group: Described) -> ClassicDescription {
     if let Some(classic) = group.classic {
         return classic;
@@ -79,7 +78,7 @@ impl Kafka {
         out.list(groups, |out, (name, described)| {
             let (code, why, state, it) = match described {
                 Ok(it) => (errors::NONE, None, state(it.phase), it),
-                // To tools an error is a broken broker; that there is none is a state.
+                // Before version 6, Kafka reports an unknown group as `Dead`, not as an error.
                 Err(BrokerError::UnknownGroup { .. }) if version < 6 => {
                     (errors::NONE, None, "Dead", ClassicDescription::default())
                 }
@@ -96,7 +95,7 @@ impl Kafka {
             }
             out.string(&name);
             out.string(state);
-            // What members want and have is decided when a rebalance has ended.
+            // Subscriptions and assignments are final only once the rebalance has completed.
             let is_decided = it.phase == Phase::Stable;
             out.string(&it.protocol_type);
             out.string(if is_decided { &it.protocol } else { "" });

@@ -1,7 +1,7 @@
-//! Metadata: who is there, and who leads what.
+//! Metadata: brokers, topics and partition leaders, with automatic topic creation.
 //!
-//! Clients connect to the addresses in here and compute partitions from the list in here. Owns: naming every partition, also one without a leader,
-//! and creating topics that somebody asks for. Never: another door's address.
+//! Producers choose partitions from this list, so it includes leaderless ones. It contains only
+//! Kafka listener addresses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::service::{NodeId, PartitionView, TopicView, VisibleCluster, is_intern
 /// The value of an authorized-operations field that the client did not ask for.
 pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
-/// How long a node that has just started is given to catch up with the cluster before its client is sent to another one.
+/// How long a request waits for a newly started node to catch up, before the client must try
+/// another node.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
@@ -160,7 +161,7 @@ impl Kafka {
         }
     }
 
-    /// Every partition, also one without a leader: clients count them.
+    /// Writes every partition, including leaderless ones, because clients count them.
     fn write_partitions(
         version: i16,
         cluster: &VisibleCluster<'_>,
@@ -187,7 +188,8 @@ impl Kafka {
             };
             let is_alive = |node| cluster.is_alive(node);
             out.list(on(&|_| true), Writer::i32);
-            // Only leaders know who is in sync, and this is asked all the time.
+            // Report the live replicas as the ISR: only leaders know the real one, and this request
+            // is frequent.
             out.list(on(&is_alive), Writer::i32);
             if version >= 5 {
                 out.list(on(&|node| !is_alive(node)), Writer::i32);
@@ -202,7 +204,7 @@ impl Kafka {
         alive.filter(|node| self.address_of(node).is_some()).map(|node| node.id).collect()
     }
 
-    /// The nodes that clients of this listener can reach, and what goes with them. Any of them takes what Kafka's controller takes.
+    /// Writes the reachable brokers and the cluster fields. Any broker accepts controller requests.
     fn write_nodes(&self, version: i16, cluster: &VisibleCluster<'_>, out: &mut Writer) {
         if version >= 3 {
             out.i32(0);

@@ -1,7 +1,7 @@
-//! The door for clients of Kafka: its protocol, over the same topics, groups and rules as every other door.
+//! The Kafka protocol front end, over the same topics, groups and permissions as gRPC and HTTP.
 //!
-//! Batches go into the log as they came, and out as they lie there: the format is the same. Owns: Kafka's frames, fields and codes. Never: a rule
-//! of ours; [`service`](crate::service) has them.
+//! The log stores Kafka's batch format, so batches pass through unchanged. This module handles
+//! frames, fields and error codes; the broker's rules are in [`service`](crate::service).
 
 mod acls;
 mod admin;
@@ -41,7 +41,8 @@ use crate::net::{
 use crate::service::{Allowed, NodeId, NodeView, QueuePosition, Service};
 use connection::Connection;
 
-/// Java's TLS says no protocol; who does means this one.
+/// How Kafka connections are opened. Java clients send no ALPN protocol; any that do must send
+/// `kafka`.
 const OPENING: Opening = Opening {
     protocol: b"kafka",
     // The length of the first request, its API and version.
@@ -53,13 +54,13 @@ const OPENING: Opening = Opening {
 #[derive(Clone)]
 pub(crate) struct Kafka {
     service: Arc<Service>,
-    /// Who calls, on the connection that has this copy.
+    /// The principal of the connection that owns this copy.
     caller: Principal,
-    /// Its name among all listeners, so that clients are told addresses that they can reach.
+    /// The listener's name, which selects the addresses advertised to its clients.
     listener: String,
     /// Replaced together with `caller`.
     session: Arc<Session>,
-    /// Whether a password may be said on its connection.
+    /// Whether the connection may carry passwords and tokens.
     takes_secrets: bool,
 }
 
@@ -70,17 +71,17 @@ struct Session {
     fetch_position: QueuePosition,
 }
 
-/// Who is at the other end of a connection.
+/// Per-connection client state.
 struct Client {
     host: Arc<str>,
-    /// Its place among the connections of its user.
+    /// Its slot in the user's connection quota.
     seat: Arc<Seat>,
-    /// Bounds what it publishes.
+    /// Limits its publishes in flight.
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,
 }
 
-/// Serves clients that come through this listener, until closing.
+/// Serves a Kafka listener until `closing` is set.
 pub(crate) async fn serve(
     service: Arc<Service>,
     listener: String,
@@ -104,16 +105,16 @@ pub(crate) async fn serve(
     serve_each(from_clients(socket, limits, tls, OPENING), closing, serve).await;
 }
 
-/// What callers do here, as the record of who did what calls it.
+/// The call name in audit records.
 const CALL: &str = crate::service::KAFKA_CALL;
 
-/// A node's id as the protocol has it; none if that has no room for it.
+/// Converts a node id to Kafka's `i32`, if it fits.
 fn wire_id(node: NodeId) -> Option<i32> {
     i32::try_from(node).ok()
 }
 
 impl Kafka {
-    /// Where clients of this listener reach a node: never at the address of another door.
+    /// Returns a node's address on this listener, or else on its default Kafka listener.
     fn address_of(&self, node: &NodeView) -> Option<(String, i32)> {
         let default = || node.listeners.get(&format!("{KAFKA_PREFIX}{DEFAULT_LISTENER}"));
         let address = node.listeners.get(&self.listener).or_else(default)?;

@@ -1,6 +1,4 @@
 //! ListOffsets and InitProducerId.
-//!
-//! Owns: Kafka's numbers for places in a partition. Never: looks for anything by itself.
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
@@ -8,15 +6,15 @@ use crate::error::BrokerError;
 use crate::service::{Found, Sought};
 use crate::together::join_all;
 
-/// What is asked about a partition.
+/// One partition of a ListOffsets request.
 struct Asked {
     index: i32,
-    /// The leader epoch that the client has heard of; -1 if none.
+    /// The leader epoch that the client knows; -1 if none.
     known_epoch: i32,
     time: i64,
 }
 
-/// What a partition is answered with: code, time, offset, leader epoch.
+/// One partition of the response: index, error code, timestamp, offset, leader epoch.
 type Row = (i32, i16, i64, i64, i32);
 
 impl Kafka {
@@ -28,7 +26,7 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let _replica = body.i32()?;
         if version >= 2 {
-            // What is committed is all that anybody sees.
+            // `isolation_level` is ignored: only committed records are ever visible.
             body.i8()?;
         }
         let topics = body.list(|body| {
@@ -74,7 +72,7 @@ impl Kafka {
             -1 => Sought::End,
             -2 => Sought::Start,
             -3 if version >= 7 => Sought::Newest,
-            // All that there is lies on the brokers.
+            // EARLIEST_LOCAL: without tiered storage, the whole log is local.
             -4 if version >= 8 => Sought::Start,
             -5 if version >= 9 => return (index, errors::NONE, -1, -1, -1),
             _ => return (index, errors::UNSUPPORTED_VERSION, -1, -1, -1),
@@ -99,7 +97,8 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let is_transactional = body.nullable_string()?.is_some();
         let _timeout = body.i32()?;
-        // With version 3 a client may say which id it had. A new one is as good: it begins anew with it.
+        // From version 3, a client may send its previous id. It always gets a new one, and restarts
+        // its sequences.
         let _ = version;
         let (code, id, epoch) = match is_transactional {
             true => (errors::INVALID_REQUEST, -1, -1),

@@ -1,6 +1,4 @@
-//! Produce: batches into the log as they came.
-//!
-//! Owns: between a request and its partitions, each of which is answered for itself. Never: what a batch may be.
+//! Produce: appends batches unchanged, with a separate result for each partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +30,7 @@ struct Part {
 struct Refused {
     code: i16,
     why: String,
-    /// The record that is to blame.
+    /// The index of the invalid record.
     culprit: Option<i32>,
 }
 
@@ -42,7 +40,7 @@ impl Refused {
     }
 }
 
-/// What became of one: in its partition's queue, or refused.
+/// A batch that was enqueued or rejected.
 type Taken = Result<Enqueued, Refused>;
 
 struct TakenPart {
@@ -52,14 +50,14 @@ struct TakenPart {
     taken: Taken,
 }
 
-/// A partition's part of the answer.
+/// One partition of the response.
 struct Outcome {
     index: i32,
     log_start_offset: i64,
     written: Result<i64, Refused>,
 }
 
-/// Puts the batches of a request into their partitions' queues, in order. What is left is to wait for them.
+/// Enqueues the request's batches in order, and returns a future that waits for their results.
 pub(super) async fn begin(
     kafka: Arc<Kafka>,
     client: Arc<Client>,
@@ -96,7 +94,7 @@ pub(super) async fn begin(
     };
     let throttle_ms = throttle::throttle_time_ms(admitted.map_err(|_| throttle::ACCESS_CHANGED)?);
     let now = kafka.service.clock.monotonic();
-    // A connection takes in one request at a time, so no other needs the cache meanwhile.
+    // A connection admits one request at a time, so no other needs the cache meanwhile.
     let mut allowed = std::mem::take(&mut *kafka.session.allowed.lock());
     let mut seen = BTreeSet::new();
     let mut taken = Vec::with_capacity(topics.len());
@@ -147,8 +145,8 @@ pub(super) async fn begin(
     *kafka.session.allowed.lock() = allowed;
     let mut parts = taken.iter().flat_map(|(_, parts)| parts);
     if parts.any(|part| part.taken.as_ref().is_ok_and(Enqueued::is_done)) {
-        // This very thread has written it, and has woken whoever waits to read it. They get their turn before the next request, or a
-        // publisher that always has one ready keeps them waiting for long.
+        // This thread wrote the batch and woke its readers. Yield to them, or a producer that
+        // always has a request ready would starve them.
         tokio::task::yield_now().await;
     }
     Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, taken).await }.boxed())
@@ -186,7 +184,8 @@ async fn finish(
     });
     let topics = join_all(topics).await;
     if acks == 0 {
-        // Nobody waits for an answer, which would be taken for that of the next request. An error can only be told by closing.
+        // With `acks=0` the client expects no response, so closing the connection is the only way
+        // to report an error.
         let has_failed = topics.iter().flat_map(|(_, all)| all).any(|it| it.written.is_err());
         return match has_failed {
             true => Err(Malformed("a batch that nobody waits for (acks=0) could not be written")),
@@ -205,7 +204,7 @@ async fn finish(
             out.i32(index);
             out.i16(code);
             out.i64(base_offset);
-            // The time of the append: only for topics that hold that instead of the publisher's.
+            // `log_append_time_ms`: -1, because records keep the producer's timestamp.
             out.i64(-1);
             if version >= 5 {
                 out.i64(log_start_offset);

@@ -44,7 +44,7 @@ fn map_partitions<T, U>(topics: Topics<T>, result: impl Fn(&Named, T) -> U) -> T
     results.collect()
 }
 
-/// Answers in the order of the request.
+/// Writes the error codes in request order.
 fn write_codes(topics: Topics<(i32, i16)>, out: &mut Writer) {
     out.list(topics, |out, (topic, partitions)| {
         topic.write(out);
@@ -67,7 +67,7 @@ impl Kafka {
         let (group, generation, member_id) = (body.string()?, body.i32()?, body.string()?);
         let instance_id = if version >= 7 { body.nullable_string()? } else { None };
         if version <= 4 {
-            // How long to keep it: that is the broker's setting.
+            // `retention_time_ms` is ignored: the broker's setting applies.
             body.i64()?;
         }
         let topics: Topics<(i32, NewOffset)> = body.list(|body| {
@@ -119,7 +119,7 @@ impl Kafka {
         let read_group = |body: &mut Reader| {
             let group = body.string()?;
             if version >= 9 {
-                // Which member asks, and in which epoch: progress is told to everybody.
+                // The member id and epoch are ignored: fetching offsets requires no membership.
                 body.nullable_string()?;
                 body.i32()?;
             }
@@ -127,7 +127,7 @@ impl Kafka {
                 let topic = (self.named(version >= BY_ID, body)?, body.list(Reader::i32)?);
                 body.tags().map(|()| topic)
             })?;
-            // Before version 2 "all" could not be said.
+            // Before version 2, a null list does not mean all topics.
             Ok((group, topics.or((version < 2).then(Vec::new))))
         };
         let groups = match version {
@@ -151,7 +151,7 @@ impl Kafka {
                 out.list(partitions, |out, FetchedOffset { index, committed, code }| {
                     let known = committed.as_ref();
                     out.i32(index);
-                    // None is no error: the client's own setting says where to begin.
+                    // A missing offset is not an error: the client applies `auto.offset.reset`.
                     out.i64(known.map_or(-1, |it| it.offset));
                     if version >= 5 {
                         out.i32(known.and_then(|it| it.leader_epoch).unwrap_or(-1));

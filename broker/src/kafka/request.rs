@@ -1,4 +1,4 @@
-//! What a client asks, once the header is read, and what that comes to.
+//! The request header, and the result of handling a request.
 
 use bytes::Bytes;
 
@@ -15,9 +15,9 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// The request in a frame.
+    /// Parses the header of a frame.
     pub(super) fn read(frame: Bytes) -> Result<Self, Malformed> {
-        // The header's own text is never in the compact form.
+        // The client id never uses the compact encoding.
         let mut header = Reader::new(frame, false);
         let (key, version, correlation_id) = (header.i16()?, header.i16()?, header.i32()?);
         let client_id = header.string()?;
@@ -35,7 +35,7 @@ impl Request {
         Ok(Self { api, version, correlation_id, client_id, body })
     }
 
-    /// An answer that is yet to be written.
+    /// Starts a response by writing its header.
     pub(super) fn answer(&self) -> Writer {
         let mut out = Writer::new(self.api.is_flexible(self.version));
         out.i32(self.correlation_id);
@@ -46,5 +46,5 @@ impl Request {
     }
 }
 
-/// What a request comes to: a frame to send, or nothing; an error ends the connection.
+/// The response frame, if any. An error closes the connection.
 pub(super) type Answer = Result<Option<Vec<Bytes>>, Malformed>;

@@ -1,6 +1,4 @@
 //! CreateTopics, DeleteTopics, CreatePartitions and DeleteRecords.
-//!
-//! Owns: the fields, and "-1" for what the cluster decides. Never: what a topic may be; the service has that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +17,12 @@ const REPEATED: &str = "the topic appears more than once in the request";
 /// The tagged field `TopicConfigErrorCode` of CreateTopics.
 const CONFIG_ERROR_TAG: u32 = 0;
 
-/// A topic that is asked for.
+/// One topic of a CreateTopics request.
 struct Wanted {
     name: String,
     partitions: i32,
     replicas: i16,
-    /// Somebody says which replica goes where.
+    /// Manual replica assignments, by partition.
     placed: Vec<(i32, Vec<i32>)>,
     config: BTreeMap<String, String>,
 }
@@ -42,14 +40,14 @@ struct TopicRef {
     id: Uuid,
 }
 
-/// What became of something, by name, with words for people where it is wrong.
+/// A topic's name and result. An error has a code and a message.
 type Outcome<T = ()> = (String, Result<T, (i16, String)>);
 
 fn refused(error: &BrokerError) -> (i16, String) {
     (errors::of(error), error.to_string())
 }
 
-/// Takes out what is asked for more than once: nobody can tell what is meant.
+/// Separates out the topics that appear more than once, which are ambiguous and fail.
 fn once<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome<U>>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for it in &wanted {
@@ -61,7 +59,7 @@ fn once<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome
     (rest, repeated.map(|(name, _)| (name, Err(why()))).collect())
 }
 
-/// A number of which -1 leaves the choice to the cluster.
+/// Converts a count, where -1 selects the cluster's default.
 fn choice(number: i32, code: i16) -> Result<u32, (i16, String)> {
     match number {
         -1 => Ok(0),
@@ -88,8 +86,8 @@ fn read_wanted(body: &mut Reader) -> Result<Wanted, Malformed> {
 }
 
 impl Kafka {
-    /// The number of replicas of partitions that somebody has placed. Where each goes is for the cluster to decide, but what could not be is no
-    /// wish to go by.
+    /// Validates a manual assignment and returns its replication factor. The cluster still chooses
+    /// the placement.
     fn replicas_placed<'a>(
         &self,
         placed: impl IntoIterator<Item = &'a Vec<i32>>,
@@ -277,7 +275,8 @@ impl Kafka {
         placed: Option<Vec<Vec<i32>>>,
         is_dry: bool,
     ) -> Result<(), (i16, String)> {
-        // Zero would leave the count unchanged. One is rejected below, like any count that is too low.
+        // Zero would leave the count unchanged. One is rejected below, like any count that is too
+        // low.
         let partitions = count.max(1).unsigned_abs();
         let name = name.to_owned();
         let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };

@@ -1,19 +1,20 @@
-//! Kafka's types on the wire: out of a request, and into an answer.
+//! Reads and writes Kafka's wire types, in the classic and the flexible encoding.
 //!
-//! Owns: both encodings of lengths, and the distrust of each. Never: what a field means. What is read are slices of the request, and what is
-//! written may hold slices of the log: records are not copied.
+//! Lengths in requests are untrusted. Records are never copied: readers return slices of the
+//! request, and writers hold slices of the log.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-/// Why a request cannot be read. The connection ends with it: what follows could be anything.
+/// A protocol error. It closes the connection, because the following bytes cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Malformed(pub(super) &'static str);
 
 const ENDS_EARLY: Malformed = Malformed("the request ends early");
 
-/// Reads a request. "Flexible" versions have lengths as varints, and tagged fields behind each structure.
+/// Reads a request. "Flexible" versions have lengths as varints, and tagged fields behind each
+/// structure.
 #[derive(Debug)]
 pub(super) struct Reader {
     rest: Bytes,
@@ -33,7 +34,7 @@ impl Reader {
         Self { rest, is_flexible }
     }
 
-    /// The rest, in this encoding.
+    /// Switches the encoding for the rest of the request.
     pub(super) fn with_encoding(self, is_flexible: bool) -> Self {
         Self { is_flexible, ..self }
     }
@@ -95,7 +96,7 @@ impl Reader {
         text.map(Some).map_err(|_| Malformed("text is not UTF-8"))
     }
 
-    /// Text; null counts as none.
+    /// Reads a string, treating null as empty.
     pub(super) fn string(&mut self) -> Result<String, Malformed> {
         self.nullable_string().map(Option::unwrap_or_default)
     }
@@ -109,7 +110,7 @@ impl Reader {
         self.nullable_bytes().map(Option::unwrap_or_default)
     }
 
-    /// A list; `None` is null. Room is taken for what is read, not for what is said to come.
+    /// Reads a nullable array. Memory grows with the items read, not with the declared length.
     pub(super) fn nullable_list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -125,7 +126,7 @@ impl Reader {
         Ok(Some(items))
     }
 
-    /// A list; null counts as none.
+    /// Reads an array, treating null as empty.
     pub(super) fn list<T>(
         &mut self,
         item: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -133,7 +134,7 @@ impl Reader {
         self.nullable_list(item).map(Option::unwrap_or_default)
     }
 
-    /// Passes over the tagged fields at the end of a structure: they are for those who know them.
+    /// Skips the tagged fields at the end of a structure.
     pub(super) fn tags(&mut self) -> Result<(), Malformed> {
         if self.is_flexible {
             for _ in 0..self.varint()? {
@@ -148,10 +149,10 @@ impl Reader {
 
 const TOO_LONG: Malformed = Malformed("a number is longer than it can be");
 
-/// Writes an answer.
+/// Writes a response.
 #[derive(Debug)]
 pub(super) struct Writer {
-    /// What is whole already: encoded parts, and slices of the log between them.
+    /// The finished parts: encoded fields, with slices of the log between them.
     parts: Vec<Bytes>,
     last: BytesMut,
     is_flexible: bool,
@@ -193,7 +194,7 @@ impl Writer {
     }
 
     fn length(&mut self, length: Option<usize>) {
-        // Answers are bounded far below what 31 bits hold.
+        // Responses are limited to far less than `i32::MAX` bytes.
         let length = length.map(|length| i32::try_from(length).unwrap_or(i32::MAX));
         match self.is_flexible {
             true => self.varint(length.map_or(0, |length| length.unsigned_abs() + 1)),
@@ -202,7 +203,7 @@ impl Writer {
     }
 
     pub(super) fn nullable_string(&mut self, text: Option<&str>) {
-        // Longer text than a length can say is cut: only messages for people could be so long.
+        // Truncate strings that exceed the length field. Only error messages can be that long.
         let text =
             text.map(|text| &text[..text.floor_char_boundary(i16::MAX.unsigned_abs().into())]);
         match self.is_flexible {
@@ -223,7 +224,7 @@ impl Writer {
         self.last.put_slice(bytes);
     }
 
-    /// Stored batches, as they lie in the log.
+    /// Writes stored batches without copying them.
     pub(super) fn records(&mut self, batches: Vec<Bytes>) {
         self.length(Some(batches.iter().map(Bytes::len).sum()));
         if !batches.is_empty() {
@@ -267,7 +268,7 @@ impl Writer {
         self.last.put_slice(&field.last);
     }
 
-    /// The frame: its length, and what was written.
+    /// Returns the frame, with its length prefix.
     pub(super) fn into_frame(mut self) -> Vec<Bytes> {
         self.parts.push(self.last.freeze());
         let length: usize = self.parts.iter().map(Bytes::len).sum();

@@ -1,6 +1,5 @@
-//! Messages without their types, so that what belongs to a call is compiled once and not for each method.
-//!
-//! Owns: the codec that calls and answers share. Never: which method has which messages.
+//! Type-erased messages and their codec, so that the call machinery is compiled once instead of per
+//! method.
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -26,7 +25,7 @@ impl<M: Message> Encodable for M {
     }
 }
 
-/// Takes messages as they lie on the wire.
+/// A codec that leaves incoming messages undecoded.
 #[derive(Clone, Copy)]
 pub(super) struct Untyped;
 

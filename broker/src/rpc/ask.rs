@@ -1,6 +1,4 @@
-//! AskService: questions, and the streams of those who answer them.
-//!
-//! Owns: the order of a stream's messages, and its end. Never: who gets a question.
+//! AskService: request/reply calls, and the streams of the service instances that handle them.
 
 use std::time::Duration;
 
@@ -60,7 +58,7 @@ async fn ask_all(
         let _open = &guard;
         Ok(v1::AskAllResponse { message: Some(message) })
     });
-    // They end by themselves; this is for who wants less.
+    // The replies end at their own timeout; this applies a shorter gRPC deadline.
     Ok(Response::new(Box::pin(answers.take_until(Box::pin(expired(time_left))))))
 }
 
@@ -77,7 +75,7 @@ async fn serve(
 enum Ended {
     /// With an error for the instance.
     With(Status),
-    /// As it wanted, or because it has gone.
+    /// The instance finished or disconnected.
     Well,
 }
 
@@ -101,7 +99,7 @@ fn start(
             Ok((mut line, announced)) => {
                 let mut stopping = door.watch_stopping();
                 let ended = tokio::select! {
-                    // The connection dropped the other half: nobody listens any more.
+                    // The connection dropped the receiver, so the instance has disconnected.
                     () = outbound.closed() => Ended::Well,
                     () = expired(time_left) => {
                         Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
@@ -113,14 +111,14 @@ fn start(
                     () = door.keep_announced(&announced) => Ended::Well,
                     ended = run(&door, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
                 };
-                // First nobody gets a question any more, then all others are told.
+                // Stop routing requests to the instance before notifying the other nodes.
                 drop(line);
                 door.end_answering(&announced).await;
                 ended
             }
         };
         if let Ended::With(status) = ended {
-            // If the instance has left meanwhile, there is nobody to tell.
+            // This fails only if the instance has disconnected.
             _ = outbound.send(Err(status)).await;
         }
     });
@@ -171,7 +169,7 @@ async fn run(
                     // A message of a later version.
                     None => {}
                 },
-                // Who says nothing any more answers nothing.
+                // An instance that closed its side can no longer reply.
                 Ok(None) | Err(_) => return Ended::Well,
             },
             message = line.next() => {

@@ -1,10 +1,8 @@
-//! From the path of a method to the function that answers it.
+//! Routes gRPC method paths to handlers, and decodes and encodes their messages.
 //!
-//! Owns: reading a call's messages and writing its answers. Never: what a method does, or who may call it.
-//!
-//! tonic's generated servers bring all that belongs to a call once for each method, and have the compiler prove for each anew that all
-//! of the broker may move between threads: checking this crate took 19 s instead of 11. Here only a message's own code is there for each
-//! method.
+//! tonic's generated servers instantiate the whole call machinery, and a `Send` proof for the
+//! broker, per method: checking this crate took 19 s instead of 11. Here only the message code is
+//! per method.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -25,13 +23,13 @@ use tower::ServiceExt;
 use super::any_message::{AnyMessage, Untyped};
 use super::unsent;
 
-/// What a method answers with that has several messages to send.
+/// The response stream of a streaming method.
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 pub(super) type Answered = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 type Call = dyn Fn(http::Request<Body>) -> Answered + Send + Sync;
 
-/// What answers every call on a port. It has one type everywhere: HTTP/2 is compiled once for each.
+/// The handler of all calls on a port. It is type-erased, so the HTTP/2 server is compiled once.
 pub(super) type Served = Arc<Call>;
 
 /// The methods of a server.
@@ -41,12 +39,12 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Messages may have `bytes_max` bytes, both ways.
+    /// Creates an empty table with a message size limit for both directions.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, by_path: HashMap::new() }
     }
 
-    /// A method that takes one message, and answers with one.
+    /// Adds a unary method.
     pub(super) fn unary<S, Q, A, F>(
         &mut self,
         path: &'static str,
@@ -78,7 +76,7 @@ impl Calls {
         self.add(path, Box::new(move |request| answer(method.clone(), request, bytes_max).boxed()));
     }
 
-    /// A method that takes one message, and answers with a stream.
+    /// Adds a server-streaming method.
     pub(super) fn listing<S, Q, A, F>(
         &mut self,
         path: &'static str,
@@ -98,7 +96,7 @@ impl Calls {
         });
     }
 
-    /// A method with a stream both ways. Large payloads are not copied.
+    /// Adds a bidirectional streaming method. Large payloads are not copied.
     pub(super) fn stream<S, Q, A, F>(
         &mut self,
         path: &'static str,
@@ -125,7 +123,7 @@ impl Calls {
         debug_assert!(before.is_none(), "{path} is there twice");
     }
 
-    /// Serves these methods, and has `others` answer what is none of them.
+    /// Builds the handler, which falls back to `others` for unknown paths.
     pub(super) fn served(self, others: Routes) -> Served {
         let (by_path, others) = (self.by_path, others.prepare());
         Arc::new(move |request| match by_path.get(request.uri().path()) {
@@ -137,7 +135,7 @@ impl Calls {
 
 type UnaryAnswer = BoxFuture<'static, Result<Response<AnyMessage>, Status>>;
 
-/// A method as it looks without its messages' types.
+/// A type-erased unary method.
 #[derive(Clone)]
 struct Unary(Arc<dyn Fn(Request<Bytes>) -> UnaryAnswer + Send + Sync>);
 

@@ -1,4 +1,4 @@
-//! ConsumerService and EpochService of one listener. Owns nothing: the unary way is in `fetch`, the stream in `subscribe`.
+//! ConsumerService and EpochService of one listener. The Subscribe stream is in `subscribe`.
 
 use highwater_proto::v1;
 use highwater_transport::grpc;

@@ -1,6 +1,4 @@
-//! GroupService of one listener: calls about groups. A member's stream is in `membership`.
-//!
-//! Owns: between messages and the coordinators' words. Never: what a group is.
+//! GroupService of one listener. The Join stream is in `membership`.
 
 use highwater_proto::coverage::COVERAGE_KEY;
 use highwater_proto::v1;

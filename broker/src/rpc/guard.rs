@@ -19,7 +19,7 @@ const SESSION_CALLS: [&str; 2] =
     ["/highwater.v1.GroupService/Join", "/highwater.v1.RegistryService/Renew"];
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// Lets in only who may, and has every call come with its caller.
+/// Wraps `served` so that each call is authenticated and carries its `Principal`.
 pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
     Arc::new(move |request| {
         let (door, served) = (door.clone(), Arc::clone(&served));
@@ -52,7 +52,7 @@ async fn admit(door: &ListenerContext, request: &Parts) -> Result<Principal, Bro
     }
     match method.map(|method| method.needs) {
         Some(Needs::Nothing) => {}
-        // What is in no row is not served, and whoever has shown nothing need not know that.
+        // Unknown methods require authentication too, so anonymous callers cannot probe for them.
         Some(Needs::Proof | Needs::Inside) | None => door.check_proven(&caller)?,
     }
     Ok(caller)

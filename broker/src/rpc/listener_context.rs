@@ -1,6 +1,5 @@
-//! What every service of a listener shares: the node, the limits, and the way from errors to statuses.
-//!
-//! Owns: the name of the listener, so that addresses in answers are those its clients can reach. Never: a request's logic.
+//! The state shared by a listener's gRPC services. The listener's name selects the addresses in
+//! responses, so that its clients can reach them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,25 +38,26 @@ impl ListenerContext {
         Self { service, listener: Arc::from(listener) }
     }
 
-    /// For what outlives a call.
+    /// Returns the service, for tasks that outlive the call.
     pub(super) fn shared(&self) -> &Arc<Service> {
         &self.service
     }
 
-    /// Where clients of this listener reach a node: its listener of the same name, else its default one.
+    /// Where clients of this listener reach a node: its listener of the same name, else its default
+    /// one.
     pub(super) fn node_address(&self, node: &NodeView) -> String {
         if &*self.listener == FORWARDING_LISTENER {
             return highwater_proto::admin_socket::node_address(node.id);
         }
         if self.listener.starts_with("unix:") {
-            // Administrators have reached a node that passes on what is not its own.
+            // Admin socket clients stay on this node, which forwards requests to the others.
             return self.listener.to_string();
         }
         let own = node.listeners.get(&*self.listener);
         own.or_else(|| node.listeners.get(DEFAULT_LISTENER)).cloned().unwrap_or_default()
     }
 
-    /// The same by id, if the node is known.
+    /// Like [`Self::node_address`], by id; `None` if the node or its address is unknown.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
         self.node_view(node).map(|node| self.node_address(&node)).filter(|text| !text.is_empty())
     }
@@ -67,7 +67,7 @@ impl ListenerContext {
         status::call_status(error, &|node| self.address_of(node))
     }
 
-    /// What a call is answered with.
+    /// Converts a result to a gRPC response or status.
     pub(super) fn answer<T>(
         &self,
         outcome: Result<T, impl Into<CallError>>,
@@ -75,7 +75,8 @@ impl ListenerContext {
         outcome.map(Response::new).map_err(|error| self.status(&error.into()))
     }
 
-    /// Completes when a watch has to end: the node stops, the caller's time is up, or what it has shown does not hold any more.
+    /// Completes when a watch must end: the node stops, the deadline passes, or the caller's
+    /// credential is no longer valid.
     pub(super) async fn watch_ended(self, caller: Principal, deadline: Option<Duration>) {
         let mut stopping = self.watch_stopping();
         tokio::select! {
@@ -91,7 +92,8 @@ impl ListenerContext {
     }
 }
 
-/// How long the caller waits at the most, from `grpc-timeout`. Unary calls end by themselves then ([`super::serve`]), streams ask here.
+/// Parses `grpc-timeout`. [`super::serve`] enforces it for unary calls; streams enforce it
+/// themselves.
 pub(super) fn deadline(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -108,8 +110,8 @@ pub(super) fn deadline(headers: &HeaderMap) -> Option<Duration> {
     }
 }
 
-/// How a stream ends when its caller may do less than when it began, or has shown what does not hold any more. To be tried again: who
-/// may go on does, and everybody else is told why not.
+/// The status that ends a stream whose caller lost a permission or credential. It is retriable: the
+/// new call is authorized afresh.
 pub(super) fn rights_changed() -> Status {
     Status::unavailable("the caller's rights have changed: call again")
 }

@@ -1,7 +1,5 @@
-//! A member's stream: passes on what it says to its group's coordinator, and what it is told.
-//!
-//! Owns: the stream's first message, its end, and the way between messages and the coordinator's words. Never: what follows from
-//! them, or any state that outlives the stream: membership does.
+//! The Join stream: relays messages between a group member and its coordinator. The membership
+//! outlives the stream.
 
 use std::time::Duration;
 
@@ -39,7 +37,7 @@ pub(super) fn serve(
         let _guard = guard;
         let mut session = None;
         let ended = tokio::select! {
-            // The connection dropped the other half: nobody listens any more.
+            // The connection dropped the receiver, so the client has disconnected.
             () = gone.closed() => Ended::Gone,
             () = expired(deadline) => {
                 Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
@@ -53,7 +51,7 @@ pub(super) fn serve(
             session.disconnect().await;
         }
         if let Ended::With(status) = ended {
-            // If the client has left meanwhile, there is nobody to tell.
+            // This fails only if the client has disconnected.
             let _ = gone.send(Err(status)).await;
         }
     });
@@ -112,7 +110,7 @@ async fn run<'a>(
                         return Ended::Gone;
                     }
                 }
-                // A member that says nothing any more has no use for the stream.
+                // The member closed its side, or the stream failed.
                 Ok(None) | Err(_) => return Ended::Gone,
             },
             message = session.receive() => {
@@ -123,7 +121,7 @@ async fn run<'a>(
                 let message = match response(door, message) {
                     Ok(message) => message,
                     Err(Some(fenced)) => return refuse(fenced),
-                    // It left: the end of the stream says that it is done.
+                    // The member left; the end of the stream confirms that.
                     Err(None) => return Ended::Gone,
                 };
                 if send(outbound, message).await.is_err() {
@@ -139,7 +137,7 @@ async fn send(outbound: &Outbound, message: Response) -> Result<(), ()> {
     outbound.send(Ok(response)).await.map_err(|_| ())
 }
 
-/// Passes on what a member says, or answers it where that is refused. The error is what its stream ends with.
+/// Forwards a member's message, and returns a response if it is rejected. An error ends the stream.
 async fn took(
     door: &ListenerContext,
     session: &GroupSession<'_>,
@@ -193,7 +191,7 @@ async fn took(
     Ok(None)
 }
 
-/// What a member is told, or what its stream ends with.
+/// Converts a coordinator's message to a response, or to the end of the stream.
 fn response(door: &ListenerContext, message: ToMember) -> Result<Response, Option<BrokerError>> {
     Ok(match message {
         ToMember::Assignment { epoch, partitions } => {

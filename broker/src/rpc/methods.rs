@@ -3,7 +3,7 @@
 /// What a caller needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
-    /// Nothing: load balancers ask it.
+    /// Nothing, so that load balancers can call it.
     Nothing,
     /// Authentication only.
     Proof,
@@ -15,9 +15,9 @@ pub(super) enum Needs {
 #[derive(Debug)]
 pub(super) struct Method {
     pub(super) path: &'static str,
-    /// As the metrics call it.
+    /// The metric label.
     pub(super) name: &'static str,
-    /// Whether its time is of interest.
+    /// Whether it is unary. Only unary calls are timed.
     pub(super) is_unary: bool,
     pub(super) needs: Needs,
 }

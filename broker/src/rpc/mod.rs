@@ -1,7 +1,7 @@
-//! The gRPC front door: one server for each client listener, one for other nodes, and the calls this node makes to them.
+//! The gRPC front end: a server per client listener, one for other nodes, and this node's calls to
+//! them.
 //!
-//! Owns: every name of tonic's in this crate, the transport's limits, and the table between errors and statuses. Never:
-//! what a request does; that is [`crate::service`]'s.
+//! All use of tonic in this crate is here. The broker's rules are in [`crate::service`].
 
 mod access;
 mod acls;
@@ -56,19 +56,19 @@ use opening::HTTP2;
 use serve::serve;
 use serving::HealthOf;
 
-/// HTTP/2 flow control: bytes on their way to this side of one stream, at most.
+/// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// The same for all streams of one connection.
+/// The HTTP/2 receive window of one connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// No window is smaller than this, or a batch of the usual size would take many turns.
+/// The minimum window, so that a typical batch does not need many round trips.
 const WINDOW_BYTES_MIN: u32 = 256 << 10;
-/// What arrives and is not read, because a disk is slow, fills the windows of all connections: each gets this part of the memory.
+/// A window is at most 1/N of memory, because a slow disk fills the windows of all connections.
 const WINDOW_PART: u64 = 1024;
 /// A few of the largest batches always fit.
 const NODE_BYTES_MIN: u64 = 16 << 20;
-/// Batches that wait for the disk take this part at the most, whatever is configured.
+/// Batches in flight use at most 1/N of memory, regardless of the configuration.
 const IN_FLIGHT_PART: u64 = 4;
-/// Largest HTTP/2 frame accepted: one that holds a batch of the usual size is not put together again.
+/// The largest accepted HTTP/2 frame. A typical batch fits into one, so it needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// Largest header block accepted. It has room for the largest token of an identity provider.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
@@ -78,10 +78,10 @@ const MESSAGE_BYTES_MAX: usize = 8 << 20;
 const INTERNAL_MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Pause after which a silent connection gets a ping.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the answer to the ping may take.
+/// The timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-// A batch fits into a request with room for what goes around it, and an answer holds one batch more than was asked for.
+// A request must fit a batch and its envelope. A response may exceed the fetch limit by one batch.
 const _: () = {
     use highwater_proto::batch::BATCH_BYTES_MAX;
     assert!(BATCH_BYTES_MAX + (1 << 20) <= MESSAGE_BYTES_MAX);
@@ -92,7 +92,7 @@ const _: () = {
     assert!(MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
 };
 
-/// What a client's connection may take.
+/// The HTTP/2 limits of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Http2Limits {
     streams_max: u32,
@@ -108,7 +108,7 @@ impl Http2Limits {
         connection_window_bytes: WINDOW_BYTES_MIN,
     };
 
-    /// For so much memory; without a word of it, as if there were plenty.
+    /// Scales the windows to `memory_bytes`. `None` selects the largest.
     fn new(streams_max: u32, memory_bytes: Option<u64>) -> Self {
         let part = memory_bytes.map_or(u64::MAX, |bytes| bytes / WINDOW_PART);
         let part = u32::try_from(part).unwrap_or(u32::MAX).max(WINDOW_BYTES_MIN);
@@ -131,7 +131,8 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Nothing is served yet. `closing` turning true, or its sender's end, ends every server and stream between nodes.
+    /// Creates the servers without starting them. Setting `closing`, or dropping its sender, stops
+    /// all servers and peer streams.
     pub(crate) fn new(
         service: Arc<Service>,
         tls: Certificates,
@@ -161,18 +162,19 @@ impl Servers {
         Self { service, limits, is_serving, closing, tls }
     }
 
-    /// What connections of all doors share.
+    /// Returns the connection limits shared by all protocols.
     pub(crate) fn limits(&self) -> Arc<ConnectionLimits> {
         Arc::clone(&self.limits)
     }
 
-    /// What grpc.health.v1 answers, for the server as a whole and for every service.
+    /// Sets the status that `grpc.health.v1` reports for all services.
     pub(crate) fn set_serving(&self, is_serving: bool) {
         let changes = |now: &mut bool| std::mem::replace(now, is_serving) != is_serving;
         self.is_serving.send_if_modified(changes);
     }
 
-    /// Serves clients that come through the listener of this name, until closing. Fails if the services cannot be described.
+    /// Serves clients that come through the listener of this name, until closing. Fails if the
+    /// services cannot be described.
     pub(crate) async fn serve_clients(
         self,
         listener: &str,
@@ -241,7 +243,7 @@ fn connection_of<T>(request: &Request<T>) -> Result<Connection, Status> {
     connection.cloned().ok_or_else(|| Status::internal("a request without its connection"))
 }
 
-/// Who calls.
+/// Returns the authenticated caller of a request.
 fn caller_of<T>(request: &Request<T>) -> Result<Principal, Status> {
     let caller = request.extensions().get::<Principal>();
     caller.cloned().ok_or_else(|| Status::internal("a request without its caller"))

@@ -1,7 +1,7 @@
 //! Counts every gRPC call by method and code, and times unary ones.
 //!
-//! Whatever is not in [`methods`](super::methods) counts as `unknown`, so that nobody can create series at will. Owns: when a call has ended, and
-//! how. Never: changes a request or an answer.
+//! Paths that are not in [`methods`](super::methods) count as `unknown`, so clients cannot create
+//! series.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,14 +30,15 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    /// The same calls, counted.
+    /// Wraps `served` with metrics and tracing.
     pub(super) fn observed(self, served: Served) -> Served {
         Arc::new(move |request| {
             let mut call = Call::begin(self.clone(), request.uri().path());
             call.follow(request.headers());
             let answer = served(request);
             Box::pin(async move {
-                // A call that is dropped here, because the client went away or its time was up, counts as cancelled.
+                // A call that is dropped here, because the client went away or its time was up,
+                // counts as cancelled.
                 let response = match &call.traced {
                     None => answer.await?,
                     Some(traced) => traced.around(answer).await?,
@@ -65,13 +66,13 @@ impl Call {
         Self { observer, method, started, is_counted: false, traced: None }
     }
 
-    /// Gives it a span, if it belongs to a trace. A stream has none: it belongs to many.
+    /// Starts a span for a traced unary call. Streams get none, because they span many traces.
     fn follow(&mut self, headers: &HeaderMap) {
         self.traced = self.started.and_then(|_| self.observer.traces.begin(headers));
     }
 
     fn continue_with(mut self, response: Response<Body>) -> Response<Body> {
-        // An answer that is an error from the start has its status among the headers.
+        // An immediate error has its status in the headers.
         if let Some(status) = Status::from_header_map(response.headers()) {
             self.end(status.code());
             return response;

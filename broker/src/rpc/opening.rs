@@ -1,10 +1,8 @@
-//! How connections begin on which HTTP/2 is spoken.
-//!
-//! Owns: what clients say first, and what those are told that cannot be served. Never: sockets.
+//! The HTTP/2 connection preface, and the GOAWAY sent at the connection limit.
 
 use crate::net::Opening;
 
-/// What every client of HTTP/2 says first (RFC 9113, 3.4).
+/// The client connection preface (RFC 9113, 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// HTTP/2, as gRPC needs it.
@@ -15,10 +13,11 @@ pub(super) const HTTP2: Opening = Opening {
     farewell,
 };
 
-/// What a client is told that cannot be served, so that its error says why.
+/// The GOAWAY debug data, which clients include in their error.
 const TOO_MANY: &str = "the broker has as many connections as limits.connections allows";
 
-/// HTTP/2 for [`TOO_MANY`] (RFC 9113, 6.5 and 6.8): no settings, and the end of the connection before any call was looked at.
+/// Encodes an empty SETTINGS frame and a GOAWAY with [`TOO_MANY`], before any stream is processed
+/// (RFC 9113, 6.5 and 6.8).
 fn farewell() -> Vec<u8> {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: u8 = 7;

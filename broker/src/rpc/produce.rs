@@ -1,6 +1,5 @@
-//! ProducerService: the unary way (structured records, any node) and the stream.
-//!
-//! Owns nothing: the unary way is in [`crate::service`], the stream in `produce_stream`.
+//! ProducerService: the unary call is implemented in [`crate::service`], and the stream in
+//! `produce_stream`.
 
 use highwater_proto::v1;
 use highwater_transport::grpc;

@@ -1,7 +1,8 @@
-//! ProduceStream: a reader that puts batches into queues in the order they come, and a stream of answers in order per partition.
+//! ProduceStream: a reader enqueues batches in arrival order, and a writer sends the results in
+//! order per partition.
 //!
-//! Owns: one produce stream from init to end. Backpressure: the reader waits for permits (and for room among the outstanding
-//! answers), so the connection is not read meanwhile. Never: the log.
+//! For backpressure, the reader stops reading while it waits for permits or for room in the
+//! response queue.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,10 +25,11 @@ use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
 use crate::service::{Allowed, Customs, Ordered, Throttle};
 
-/// Most answers between reader and writer; a client that does not read its answers is not read either.
+/// The capacity of the response queue. A client that reads no responses is eventually not read
+/// either.
 const QUEUED_MAX: usize = 1_024;
 
-/// How long batches are still read, and refused, after the goodbye: those that were on their way when it was said.
+/// How long batches that were in flight at the goodbye are still read and rejected.
 const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
 /// Order is kept within a topic's partition.
@@ -35,9 +37,9 @@ type Lane = (Arc<str>, u32);
 
 /// From the reader to the writer.
 enum Queued {
-    /// Goes out before whatever is still outstanding.
+    /// Sent ahead of outstanding results.
     Message(Response),
-    /// Goes out when it is there, in its lane's order.
+    /// Sent when it completes, in its lane's order.
     Answer(Lane, BoxFuture<'static, Response>),
     /// Ends the stream with this, after everything outstanding.
     End(Status),
@@ -91,7 +93,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// A queue that is closed means that the client is gone; nobody is left to tell.
+    /// Queues an item for the writer. A closed queue means that the client has disconnected.
     async fn send(&self, queued: Queued) {
         let _ = self.queue.send(queued).await;
     }
@@ -124,7 +126,7 @@ impl Reader {
         }
     }
 
-    /// Answers init; `None` if the client left without one.
+    /// Handles the init message; `None` if the client disconnected before sending it.
     async fn initialize(
         &self,
         inbound: &mut Streaming<v1::ProduceStreamRequest>,
@@ -163,7 +165,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Puts one batch into its replica's queue and its answer into ours.
+    /// Enqueues one batch at its replica, and its pending result for the writer.
     async fn take(&self, batch: v1::ProduceBatch, throttle: Throttle, allowed: &mut Allowed) {
         let request_id = batch.request_id;
         let topic = batch.topic.clone();
@@ -184,7 +186,8 @@ impl Reader {
         self.send(Queued::Answer(lane, answer.boxed())).await;
     }
 
-    /// Says goodbye, then refuses what was already on its way: the client learns that it was not written.
+    /// Sends the goodbye, then rejects batches still in flight, so the client knows that they were
+    /// not written.
     async fn say_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
         let message = "this node is shutting down; follow the new leaders".to_owned();
         self.send(Queued::Message(Response::Goodbye(v1::Goodbye { message }))).await;
@@ -240,7 +243,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// The next message; `None` at the end: the reader is done and every answer is out.
+    /// Returns the next message; `None` once the reader has finished and every result is sent.
     async fn next(&mut self) -> Option<Result<v1::ProduceStreamResponse, Status>> {
         loop {
             if let Some(message) = self.ready.pop_front() {
@@ -306,7 +309,7 @@ mod tests {
         Queued::Answer((Arc::from(lane), 0), response.boxed())
     }
 
-    /// What the writer has to say now, by request id; 0 for anything but an ack.
+    /// Returns the request ids of the messages that are ready; 0 for anything but an ack.
     fn now(writer: &mut Writer) -> Vec<Result<u64, tonic::Code>> {
         let mut all = Vec::new();
         while let Some(Some(item)) = writer.next().now_or_never() {

@@ -1,8 +1,7 @@
-//! Serving calls on accepted sockets.
+//! Serves HTTP/2 on accepted sockets, with its limits, unary deadlines and graceful shutdown.
 //!
-//! Owns: HTTP/2 and its limits, the deadlines of unary calls, and the end of connections. Never: what a call does.
-//!
-//! tonic has a server too, but one that cannot be told how to run its tasks: see [`RepollOnce`](highwater_transport::tasks::RepollOnce).
+//! tonic's server is not used because its executor cannot be replaced: see
+//! [`RepollOnce`](highwater_transport::tasks::RepollOnce).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,8 +24,8 @@ use super::{
 use crate::env::Tasks;
 use crate::net::{Accepted, Socket, run_http, serve_each};
 
-/// Serves connections as they come in, until closing: then none is accepted any more, and those there are end with their last call. If this is
-/// dropped they end at once.
+/// Serves connections until `closing` is set, then stops accepting and lets open calls finish.
+/// Dropping the future closes them immediately.
 pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     sockets: Accepted<I>,
     served: Served,
@@ -47,7 +46,7 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     serve_each(sockets, closing, serve).await;
 }
 
-/// Serves one connection with pages instead of gRPC methods, by the same code.
+/// Serves one HTTP/2 connection with plain HTTP routes instead of gRPC methods.
 pub(crate) fn serve_http2(
     socket: Socket,
     pages: impl Into<Routes>,
@@ -82,7 +81,7 @@ fn serve_one(
     run_http(http2.serve_connection(TokioIo::new(socket), service_fn(answer)), until)
 }
 
-/// Answers a call, or says that its time is up. Of a stream only the beginning counts.
+/// Runs a call under its deadline. For a stream, this covers only the response headers.
 fn answer(
     served: &Served,
     request: Request<Body>,

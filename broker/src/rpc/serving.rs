@@ -1,6 +1,4 @@
-//! grpc.health.v1 of one broker.
-//!
-//! Owns: which services there are, and how their state is told as the protocol wants it. Never: decides whether the broker serves.
+//! The `grpc.health.v1` service, which reports the broker's readiness.
 
 use std::pin::Pin;
 
@@ -32,7 +30,7 @@ const SERVICES: [&str; 12] = [
     audit_service_server::SERVICE_NAME,
 ];
 
-/// Answers from whether the broker serves.
+/// Reports the readiness in the watch channel.
 #[derive(Debug)]
 pub(super) struct HealthOf(pub(super) watch::Receiver<bool>);
 
@@ -59,8 +57,8 @@ impl Health for HealthOf {
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
-    /// One state at once, and another whenever it changes. A service that is not known may be one of a later version: the stream stays open, so
-    /// that who waits for it does not ask again and again.
+    /// Streams the current status and every change. For an unknown service the stream stays open,
+    /// so that clients do not reconnect in a loop.
     async fn watch(
         &self,
         request: Request<HealthCheckRequest>,

@@ -1,6 +1,4 @@
-//! The one table between errors and what goes over the wire.
-//!
-//! Owns: which gRPC code a reason has, and the facts that go with it. Never: text that anybody branches on.
+//! Maps broker errors to gRPC statuses and error details.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -30,7 +28,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_PRODUCER"
         | "GROUP_NOT_EMPTY"
         | "MEMBER_FENCED" => Code::FailedPrecondition,
-        // Libraries retry UNAVAILABLE on their own, which is right where nothing was written and only there.
+        // Libraries retry UNAVAILABLE automatically, so use it only when nothing was written.
         "NOT_LEADER" | "NOT_COORDINATOR" | "NOT_READY" | "QUARANTINED" | "NO_RESPONDERS" => {
             Code::Unavailable
         }
@@ -44,9 +42,10 @@ pub(super) fn code(reason: &str) -> Code {
     }
 }
 
-/// Longest message of a status, in bytes. It travels in headers, of which clients take 8 KiB and more, and twice.
+/// The size limit of a status message. It is sent twice in the headers, which clients may limit to
+/// 8 KiB.
 const MESSAGE_BYTES_MAX: usize = 2 << 10;
-/// Longest fact beside it.
+/// The size limit of a metadata value.
 const FACT_BYTES_MAX: usize = 512;
 
 fn cut(mut text: String, bytes_max: usize) -> String {
@@ -75,7 +74,7 @@ fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) ->
     Status::with_error_details(code(reason), message, details)
 }
 
-/// The same for an error that may come from another node.
+/// Like [`status()`], for an error that may come from another node.
 pub(super) fn call_status(
     error: &CallError,
     address_of: &dyn Fn(NodeId) -> Option<String>,

@@ -1,6 +1,4 @@
-//! Subscribe: one task between a client's stream and its [`Subscription`].
-//!
-//! Owns: the order of requests, the messages for events, and how the stream ends. Never: what is read when.
+//! The Subscribe stream: a task that relays between the client and its [`Subscription`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +38,7 @@ pub(super) fn serve(
     tasks.spawn(async move {
         let _guard = guard;
         let ended = tokio::select! {
-            // The connection dropped the other half: nobody listens any more.
+            // The connection dropped the receiver, so the client has disconnected.
             () = client.outbound.closed() => return,
             () = expired(deadline) => Err(Ended::With(Status::deadline_exceeded(
                 "the stream's deadline has passed",
@@ -49,7 +47,7 @@ pub(super) fn serve(
             ended = client.run(caller.clone(), inbound) => ended,
         };
         if let Err(Ended::With(status)) = ended {
-            // If the client has left meanwhile, there is nobody to tell.
+            // This fails only if the client has disconnected.
             let _ = client.outbound.send(Err(status)).await;
         }
     });
@@ -79,7 +77,7 @@ impl From<Status> for Ended {
     }
 }
 
-/// The way to the client of one stream.
+/// The sending side of one stream.
 struct Client {
     door: ListenerContext,
     outbound: mpsc::Sender<Result<(v1::SubscribeResponse, Reservation), Status>>,
@@ -111,7 +109,7 @@ impl Client {
                 biased;
                 request = inbound.message(), if is_inbound_open => match request? {
                     Some(request) => next = self.took(&mut subscription, request).await?,
-                    // A client that only listens, as grpcurl, closes its side at once.
+                    // A receive-only client, such as grpcurl, closes its side immediately.
                     None => is_inbound_open = false,
                 },
                 () = turned_on(&mut stopping) => {
@@ -139,7 +137,8 @@ impl Client {
                 subscription.check_room(&wanted).map_err(|error| self.refusal(error))?;
                 self.assign(subscription, vec![wanted]).await?;
             }
-            // Progress is kept for group members only; what a newer client says beside that is ignored.
+            // Offsets are stored only for group members. Unknown messages from newer clients are
+            // ignored.
             Some(Request::Acks(_)) | None => {}
             Some(Request::Stop(stop)) => subscription.stop(stop.topic, stop.partition),
             Some(Request::Drain(_)) => {
@@ -150,7 +149,7 @@ impl Client {
         Ok(Next::GoOn)
     }
 
-    /// The client is told of each partition as soon as its position is known.
+    /// Assigns partitions, and notifies the client of each as soon as its position is known.
     async fn assign(
         &self,
         subscription: &mut Subscription,
@@ -188,7 +187,7 @@ impl Client {
         }
     }
 
-    /// Says that a partition is not read any more, or where it can be.
+    /// Builds the message that revokes a partition or redirects the client.
     fn last_message(&self, topic: String, partition: u32, why: End) -> Response {
         let revoked =
             |topic, error| Response::Revoked(v1::Revoked { topic, partition, error: Some(error) });

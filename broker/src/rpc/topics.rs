@@ -1,4 +1,4 @@
-//! TopicService of one listener. Owns nothing: the rules are in [`crate::service`].
+//! TopicService of one listener. The rules and permissions are in [`crate::service`].
 
 use highwater_proto::deletion::DELETION_KEY;
 use highwater_proto::v1;

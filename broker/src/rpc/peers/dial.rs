@@ -1,7 +1,5 @@
-//! Opening connections to other nodes.
-//!
-//! Owns: HTTP/2 settings, TLS, and the check that the node at the other end is the one that was meant. Never: what is said on them,
-//! or trying again.
+//! Opens HTTP/2 connections to other nodes, and verifies that the peer's certificate is for the
+//! intended node.
 
 use std::io;
 use std::sync::Arc;
@@ -32,8 +30,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The nodes that are known to be at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
 
-/// What tonic asks for connections. It compiles a whole HTTP/2 client for each type of connector, so there is one, and it goes to `Channel`
-/// directly: `Endpoint` would wrap it in two more.
+/// The only connector type, because tonic instantiates an HTTP/2 client for each. It is passed to
+/// `Channel` directly, since `Endpoint` would wrap it in two more.
 type Connector = ServiceFn<Box<dyn FnMut(Uri) -> Connecting + Send + Sync>>;
 type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
 
@@ -46,7 +44,7 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// In plain text, or with what nodes show one another.
+    /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None`.
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
         Self { tls, tasks, sockets: Names::new().connector(CONNECT_MAX) }
     }
@@ -57,8 +55,8 @@ impl Dialer {
         Channel::connect(connector, self.endpoint(address)?).await
     }
 
-    /// A channel that connects when it is used, as often as it has to. `nodes_at` says which nodes are known to be at the address;
-    /// if none is, every node of the cluster will do.
+    /// Returns a channel that connects lazily and reconnects. `nodes_at` returns the nodes expected
+    /// at the address; if there are none, any node of the cluster is accepted.
     pub(super) fn channel(&self, address: &str, nodes_at: NodesAt) -> Result<Channel, Error> {
         let connector = self.connector(address, nodes_at);
         Ok(Channel::new(connector, self.endpoint(address)?))
@@ -68,7 +66,7 @@ impl Dialer {
         let (dialer, to) = (self.clone(), address.to_owned());
         let connect = move |_| {
             let (dialer, to, nodes) = (dialer.clone(), to.clone(), nodes_at(&to));
-            // By this type of error callers know that nothing was sent.
+            // This error type lets callers recognize that nothing was sent.
             let not_sent = |error: io::Error| ConnectError(error.into());
             async move { dialer.open(&to, &nodes).await.map_err(not_sent) }.boxed()
         };
@@ -81,7 +79,8 @@ impl Dialer {
         let stream = self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?;
         let stream = stream.into_inner();
         let Some(tls) = &self.tls else { return Ok(TokioIo::new(PlainOrTls::Plain(stream))) };
-        // The name is sent to nobody and checked by nobody: the certificate says which node it is.
+        // The server name is neither sent nor verified: the node id in the certificate is checked
+        // instead.
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
         let shaken = tls.connector().connect(name, stream);
         let stream = tokio::time::timeout(CONNECT_MAX, shaken).await??;

@@ -1,6 +1,4 @@
-//! What the status of a failed call to another node means.
-//!
-//! Owns: telling a refusal from a node that was not reached. Never: trying again.
+//! Classifies failed calls to other nodes as rejected or unreachable.
 
 use tonic::Status;
 use tonic_types::StatusExt;
@@ -9,7 +7,7 @@ use crate::cluster::peer::PeerError;
 use crate::maps::IntoMap;
 use crate::rpc::status::DOMAIN;
 
-/// A status without our details was made by the transport.
+/// Converts a status. One without Highwater's error details came from the transport.
 pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
     match status.get_details_error_info() {
         Some(info) if info.domain == DOMAIN => PeerError::Refused {

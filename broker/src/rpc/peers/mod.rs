@@ -1,7 +1,7 @@
-//! Calls and streams between nodes, both ends.
+//! Both ends of the calls and streams between nodes.
 //!
-//! This is no door: what a node passes on was checked where the client came in, and it may name `cluster`. Owns: who a node's peers are taken to
-//! be. Never: clients.
+//! Unlike the client protocols, this module may use `cluster` directly: forwarded requests were
+//! authorized on the node that received them.
 
 mod admin_socket;
 mod dial;

@@ -1,4 +1,4 @@
-//! The paths of what nodes ask one another, for the side that asks and the side that answers.
+//! The method paths of NodeService, shared by client and server.
 
 macro_rules! node_methods {
     ($($name:ident = $method:literal,)*) => {

@@ -1,7 +1,8 @@
-//! NodeService: what other nodes ask, on the internal port only.
+//! NodeService, on the internal listener only: converts calls from other nodes to calls of
+//! [`crate::cluster::Node`].
 //!
-//! Owns: nothing; turns calls into calls of [`crate::cluster::Node`]. A call that was passed on ends here: it is never
-//! passed on again, so two nodes that each take the other for the leader cannot send it in circles.
+//! A forwarded call is never forwarded again, so two nodes that each consider the other the leader
+//! cannot loop.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::service::DescribeFor;
 /// NodeService of the internal listener.
 pub(in crate::rpc) struct Nodes {
     pub(in crate::rpc) door: ListenerContext,
-    /// Bounds what other nodes pass on.
+    /// Limits the publishes in flight that other nodes forward.
     pub(in crate::rpc) in_flight: Arc<InFlight>,
 }
 
@@ -31,13 +32,13 @@ impl Nodes {
         self.door.internals_for_node().node
     }
 
-    /// Who does not belong here is not answered, except where it asks which cluster this is, or to be taken in.
+    /// Rejects senders from outside the cluster. Discovery and join calls skip this check.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
         Sender::of(request).check_member(&self.node().shared_view())
     }
 }
 
-/// Other nodes know addresses by themselves.
+/// Converts a result to a response. Errors carry no addresses, which nodes already know.
 fn answer<T>(outcome: Result<T, BrokerError>) -> Result<Response<T>, Status> {
     outcome.map(Response::new).map_err(|error| status::status(&error, &|_| None))
 }
@@ -85,7 +86,7 @@ impl Nodes {
     ) -> Result<Response<internal::GetFoundingStateResponse>, Status> {
         let certified = Sender::of(&request).certified;
         let mut request = request.into_inner();
-        // Who says that it is another node than its certificate names is not believed where that is.
+        // Ignore the member if its claimed id differs from its certificate.
         request.member = request.member.filter(|it| check_node(certified, it.node_id).is_ok());
         Ok(Response::new(self.node().founding_state(&request)))
     }
@@ -132,7 +133,7 @@ impl Nodes {
         let sender = Sender::of(&request);
         sender.check(&view.cluster_id)?;
         if let Some(removed) = sender.removed(&view) {
-            // That is how it learns of it, and ends.
+            // This is how a removed node learns of its removal and exits.
             let outcome = Some(was_removed(removed));
             return Ok(Response::new(internal::ProposeMetadataResponse { outcome }));
         }

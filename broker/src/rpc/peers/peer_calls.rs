@@ -1,7 +1,5 @@
-//! Unary calls to other nodes.
-//!
-//! Owns: one channel for each address, and a deadline for every call. Never: retries; the caller knows whether a call may
-//! be repeated.
+//! Unary calls to other nodes, with one channel per address and a deadline per call. Retries are
+//! left to the caller, which knows whether they are safe.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +25,7 @@ use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::any_message::{AnyMessage, Untyped};
 use crate::rpc::status::status as status_of;
 
-/// Longest wait for an answer, beside what the request itself may wait.
+/// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_MAX: Duration = Duration::from_secs(5);
 
 /// How much longer a node may take to put a copy in place.
@@ -39,7 +37,7 @@ const CHANNELS_MAX: usize = 64;
 /// [`PeerCalls`] over gRPC.
 pub(crate) struct GrpcPeerCalls {
     dialer: Dialer,
-    /// Who this node is, and who the others are.
+    /// Provides this node's identity and the peers' addresses.
     streams: Arc<GrpcPeerStreams>,
     channels: Mutex<HashMap<(String, Expected), Channel>>,
 }
@@ -47,9 +45,9 @@ pub(crate) struct GrpcPeerCalls {
 /// Whose certificate must be at the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Expected {
-    /// That of the node which is known to be there, if one is.
+    /// The node known to be at the address, if any.
     Known,
-    /// That of any node: who is there is what is asked.
+    /// Any node, for calls that discover which one is there.
     Any,
 }
 
@@ -89,7 +87,7 @@ impl GrpcPeerCalls {
         self.call_that_waits(address, method, request, Duration::ZERO).await
     }
 
-    /// `wait` is how long the other node may take beside what every call may.
+    /// Makes a call whose timeout is extended by `wait`.
     async fn call_that_waits<A: Message + Default>(
         &self,
         address: &str,
@@ -102,7 +100,7 @@ impl GrpcPeerCalls {
         read(address, answer)
     }
 
-    /// One call within its deadline; the other side is told the deadline too.
+    /// Makes one call with a deadline, which is also sent to the peer.
     async fn exchange(
         &self,
         channel: Channel,
@@ -281,7 +279,7 @@ impl PeerCalls for GrpcPeerCalls {
         let (message, wait) = (AnyMessage::new(request), Duration::from_millis(wait));
         let answer = self.exchange(channel, node_methods::FORWARD_ASK, message, wait).await;
         let answer = answer.map_err(|status| match was_not_sent(&status) {
-            // Nobody has got the question, so that another node can be asked.
+            // The request was not delivered, so it can be retried on another node.
             true => status_of(&BrokerError::NoResponders { service }, &|_| None),
             false => status,
         });

@@ -1,7 +1,8 @@
-//! Raft traffic to other nodes: one bounded queue and one stream for each peer.
+//! Raft traffic to other nodes: one bounded queue and one stream per peer, reconnected with
+//! backoff.
 //!
-//! Owns: connecting, saying hello first, reconnecting with backoff, and the queues. A queue exists only while its stream's
-//! hello stands accepted: nothing is kept for a peer that cannot be reached, since raft sends again what is still needed.
+//! A queue exists only while its stream is established. Nothing is buffered for an unreachable
+//! peer, because Raft retransmits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,10 +33,10 @@ const QUEUED_BYTES_MAX: u64 = 64 << 20;
 /// A batch is cut into messages of about this many bytes; one Raft message is never cut.
 const MESSAGE_BYTES_TARGET: u64 = 4 << 20;
 
-/// First and longest pause between two tries to connect.
+/// The initial and maximum reconnect backoff.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// Longest wait for the answer to hello.
+/// The handshake timeout.
 const HELLO_MAX: Duration = Duration::from_secs(2);
 
 // One entry of the largest batch fits into one message, with room for the rest of it.
@@ -54,7 +55,7 @@ pub(crate) struct GrpcPeerStreams {
     events: watch::Sender<Option<Arc<dyn PeerEvents>>>,
 }
 
-/// One peer: its address, its task and, while the stream stands, its queue.
+/// One peer: its address, its task and, while connected, its queue.
 struct Peer {
     address: String,
     slot: Slot,
@@ -86,7 +87,8 @@ impl Queue {
     /// Whether the batch was taken.
     fn push(&self, batch: internal::PeerBatch) -> bool {
         let bytes = batch_bytes(&batch);
-        // Several workers may push at once and overshoot by what each holds; the bound is about memory, not exact.
+        // Several workers may push at once and overshoot by what each holds; the bound is about
+        // memory, not exact.
         if self.bytes.load(Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX {
             return false;
         }
@@ -100,7 +102,7 @@ impl Queue {
 }
 
 impl GrpcPeerStreams {
-    /// No streams yet; they begin once there are peers and somebody to tell of events.
+    /// Creates the transport. Streams start once peers and an event handler are set.
     pub(crate) fn new(tasks: Tasks, dialer: Dialer) -> Self {
         Self { tasks, dialer, peers: Mutex::new(HashMap::new()), events: watch::Sender::new(None) }
     }
@@ -118,7 +120,7 @@ impl GrpcPeerStreams {
         Some((hello.cluster_id, hello.node_id))
     }
 
-    /// Whom to tell. Comes after the node was built, which needs these streams itself.
+    /// Sets the event handler. The node is built after these streams, because it needs them.
     pub(crate) fn set_events(&self, events: Arc<dyn PeerEvents>) {
         self.events.send_replace(Some(events));
     }
@@ -141,7 +143,7 @@ impl PeerStreams for GrpcPeerStreams {
     fn send(&self, to: NodeId, batch: internal::PeerBatch) -> bool {
         let queue = self.peers.lock().get(&to).and_then(|peer| peer.slot.lock().clone());
         let Some(queue) = queue else { return false };
-        // What follows a part that was not taken would only be refused by its receiver.
+        // Stop at the first dropped part, because the receiver would reject the later ones.
         split(batch).into_iter().all(|part| queue.push(part))
     }
 
@@ -171,7 +173,7 @@ struct Connection {
 }
 
 impl Connection {
-    /// Connects again and again, until the task is aborted or nobody is left to tell.
+    /// Reconnects until the task is aborted or the transport is dropped.
     async fn keep(mut self) {
         let Ok(events) = self.events.wait_for(Option::is_some).await.map(|events| events.clone())
         else {
@@ -189,7 +191,7 @@ impl Connection {
                 events.broke(self.node);
             }
             let why = outcome.map_or_else(|why| why, |()| "the other side ended it".to_owned());
-            // Once for each reason, not once for each try.
+            // Log once per distinct error, not once per attempt.
             if why != told {
                 tracing::info!(
                     node = self.node,
@@ -260,7 +262,7 @@ fn outbound(
     Box::pin(messages)
 }
 
-/// An error with what caused it: the transport's own words alone say only "transport error".
+/// Formats an error with its causes. On its own, tonic's error is just "transport error".
 fn describe(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))

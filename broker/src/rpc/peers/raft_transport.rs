@@ -1,6 +1,5 @@
-//! RaftTransportService: the receiving end of the streams that other nodes open.
-//!
-//! Owns: the handshake and the order of deliveries of one stream. Never: what a message means.
+//! RaftTransportService: accepts streams from other nodes, performs the handshake and delivers
+//! their messages in order.
 
 use std::sync::Arc;
 
@@ -54,7 +53,8 @@ impl RaftTransport {
             closing: self.closing.clone(),
             own: Some(own),
         };
-        // The stream of answers drives the receiving: it ends with the connection, and nothing is left behind.
+        // Polling the response stream drives the receiver, so it is dropped with the connection and
+        // no task leaks.
         let answers = futures::stream::unfold(receiver, |mut receiver| async {
             let answer = receiver.next().await?;
             Some((answer, receiver))
@@ -73,7 +73,7 @@ struct Receiver {
 }
 
 impl Receiver {
-    /// Answers hello first; then delivers until the stream ends, which is its only other answer.
+    /// Returns the hello response first. The next call delivers messages until the stream ends.
     async fn next(&mut self) -> Option<Result<internal::ExchangeResponse, Status>> {
         if let Some(hello) = self.own.take() {
             return Some(Ok(internal::ExchangeResponse { hello: Some(hello) }));
@@ -90,7 +90,7 @@ impl Receiver {
                 Ok(Some(_)) => {
                     return Some(Err(Status::invalid_argument("only batches follow hello")));
                 }
-                // The sender notices by itself and tells its groups.
+                // The sender detects the disconnect and notifies its Raft groups.
                 Ok(None) | Err(_) => return None,
             }
         }

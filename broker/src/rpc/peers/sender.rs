@@ -1,6 +1,5 @@
-//! Who sends a unary call between nodes: said in its metadata, and checked against the certificate it came with.
-//!
-//! Owns: the names of those metadata and the check. Never: who belongs to the cluster; the node knows.
+//! The sender's identity in calls between nodes: sent as metadata, and checked against its
+//! certificate.
 
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
@@ -10,14 +9,14 @@ use crate::error::BrokerError;
 use crate::net::Caller;
 use crate::rpc::status;
 
-/// The cluster that the sender belongs to; not there while it belongs to none.
+/// The sender's cluster id; absent until it has joined a cluster.
 const CLUSTER: &str = "highwater-cluster-id";
-/// The sender's node id; not there while it has none.
+/// The sender's node id; absent until it has one.
 const NODE: &str = "highwater-node-id";
 
-/// Says who sends.
+/// Adds the sender's identity to the metadata.
 pub(super) fn put(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
-    // Both are of our own making, and ASCII.
+    // The broker generates both ids, so they are ASCII.
     if let (false, Ok(value)) = (cluster_id.is_empty(), cluster_id.parse()) {
         metadata.insert(CLUSTER, value);
     }
@@ -26,11 +25,11 @@ pub(super) fn put(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
     }
 }
 
-/// Who sent a call. A sender of an older version says nothing of itself.
+/// The sender of a call. Older versions send no identity.
 pub(super) struct Sender<'a> {
-    /// The cluster that it says it belongs to.
+    /// The cluster id that it claims.
     cluster: Option<&'a str>,
-    /// The node that it says it is.
+    /// The node id that it claims.
     pub(super) node: Option<NodeId>,
     /// The node that its certificate names; `None` in plain text.
     pub(super) certified: Option<NodeId>,
@@ -50,8 +49,8 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Refuses a sender from another cluster, and one that says it is another node than its certificate names. `own` is the cluster of this
-    /// node, or empty.
+    /// Rejects a sender from another cluster, or whose claimed id differs from its certificate.
+    /// `own` is this node's cluster id, or empty.
     pub(super) fn check(&self, own: &str) -> Result<(), Status> {
         let refuse = |why: String| {
             let error = BrokerError::InvalidArgument { field: "sender".to_owned(), why };
@@ -69,11 +68,12 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Refuses what [`Self::check`] refuses, and nodes that were removed from the cluster.
+    /// Like [`Self::check`], and also rejects nodes that were removed from the cluster.
     pub(super) fn check_member(&self, view: &SharedView) -> Result<(), Status> {
         self.check(&view.cluster_id)?;
         match self.removed(view) {
-            // What it passed on for a client has changed nothing, and may go through another node.
+            // A request that it forwarded had no effect, so the client may retry through another
+            // node.
             Some(node) => {
                 let error = BrokerError::NotReady { why: removed_message(node) };
                 Err(status::status(&error, &|_| None))
@@ -88,7 +88,7 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// Refuses a node that its certificate does not name. The error is for people.
+/// Fails if the claimed node id differs from the one in the certificate.
 pub(super) fn check_node(certified: Option<NodeId>, node: NodeId) -> Result<(), String> {
     match certified {
         Some(certified) if certified != node => Err(format!(

@@ -72,7 +72,7 @@ impl Guarded {
 
 #[track_caller]
 fn refused<T: std::fmt::Debug>(outcome: Result<T, AdminError>, names: &str) {
-    let error = outcome.expect_err("it is not allowed");
+    let error = outcome.expect_err("the call must be denied");
     assert_eq!(error.reason(), reason::NOT_ALLOWED, "{error}");
     assert!(error.to_string().contains(names), "{error}");
 }
@@ -135,11 +135,17 @@ async fn subscription_ends_when_its_key_or_permission_is_revoked() {
     }
 
     guarded.local.admin().revoke_key("billing", &id).await.unwrap();
-    let ended = soon("the end of the key", with_key.next()).await.unwrap().unwrap_err();
+    let ended = soon("the stream closing after the key's revocation", with_key.next())
+        .await
+        .unwrap()
+        .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
     let right = "consume topic orders".parse().unwrap();
     guarded.local.admin().withdraw("shop", &right).await.unwrap();
-    let ended = soon("the end of the right", with_right.next()).await.unwrap().unwrap_err();
+    let ended = soon("the stream closing after the permission's revocation", with_right.next())
+        .await
+        .unwrap()
+        .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_ALLOWED, "{ended}");
     // The user's other permission still works.
     producer.send("two").await.unwrap().await.unwrap();
@@ -273,7 +279,7 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
         let event = soon(&format!("more than {deeds:#?}"), events.next()).await.unwrap().unwrap();
         deeds.push(serde_json::from_str(event.value_str().unwrap()).unwrap());
     }
-    assert_eq!(is_there(&deeds, wanted[1]), 1, "repetitions are summed up: {deeds:#?}");
+    assert_eq!(is_there(&deeds, wanted[1]), 1, "repeated denials are aggregated: {deeds:#?}");
     let changes: Vec<&str> = deeds.iter().filter_map(|deed| deed["change"].as_str()).collect();
     for change in ["retention.ms default -> 60000", "retention.ms 60000 -> 90000"] {
         assert!(changes.contains(&change), "{changes:?}");

@@ -74,7 +74,7 @@ impl Three {
             brokers.push(Broker::start(config).await.unwrap());
         }
         for broker in &brokers {
-            soon("being ready", broker.wait_ready()).await;
+            soon("readiness", broker.wait_ready()).await;
         }
         Self { brokers, _dirs: dirs }
     }

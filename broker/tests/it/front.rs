@@ -263,7 +263,7 @@ async fn connections_beyond_the_limit_are_closed_and_counted() {
     first.create_topic("orders", 1).await;
     let list = || v1::TopicServiceListRequest::default();
     assert!(broker.clients().topics().list(list()).await.is_err());
-    assert!(first.topics().list(list()).await.is_ok(), "the first one lives");
+    assert!(first.topics().list(list()).await.is_ok(), "the first connection still works");
     let (_, metrics) = http_get(broker.broker.http_addr(), "/metrics").await;
     assert!(metrics.contains("highwater_connections 1"), "{metrics}");
     assert!(!metrics.contains("highwater_connections_refused_total 0"), "{metrics}");
@@ -296,8 +296,11 @@ async fn silent_connection_times_out_and_frees_its_slot() {
                 metrics.lines().find_map(|line| line.strip_prefix("highwater_connections "));
             count.and_then(|count| count.parse::<u32>().ok())
         };
-        until("the silent ones taking all places", || async { connected().await == Some(2) }).await;
-        until("their places", || async { connected().await == Some(0) }).await;
+        until("the silent connections filling all slots", || async {
+            connected().await == Some(2)
+        })
+        .await;
+        until("the slots being freed", || async { connected().await == Some(0) }).await;
         drop((silent, half));
     }
 }
@@ -311,7 +314,7 @@ async fn everything_published_is_there_after_a_restart() {
     soon("stopping", broker.stop()).await;
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     let clients = Clients::of(broker.client_addr());
     let fetched = clients.fetch("orders", 0, start()).await.unwrap();
     assert_eq!(values(&fetched.records), ["a", "b"]);

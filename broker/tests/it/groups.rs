@@ -227,7 +227,7 @@ async fn members_and_offsets_survive_a_restart() {
     assert_eq!(reason(&a.ended().await.unwrap()), "NOT_COORDINATOR");
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     let clients = Clients::of(broker.client_addr());
     let mut a = clients.join("billing", "a", "orders").await;
     let after = a.assignment().await;
@@ -262,7 +262,7 @@ async fn partition_added_after_the_group_is_read_from_the_start() {
     clients.create_topic("orders", 1).await;
     let mut a = clients.join("billing", "a", "orders").await;
     let assigned = a.assigned(1, 0).await;
-    assert_eq!(assigned[0].committed_offset, None, "where to begin here is for the member to say");
+    assert_eq!(assigned[0].committed_offset, None, "the member chooses its start position");
     let grow = |partitions| v1::TopicServiceUpdateRequest {
         name: "orders".into(),
         partitions,
@@ -278,7 +278,7 @@ async fn partition_added_after_the_group_is_read_from_the_start() {
     a.ended().await;
     // An empty group also gets an offset for a new partition.
     clients.topics().update(grow(4)).await.unwrap();
-    until("progress in the new partition", || async {
+    until("an offset for the new partition", || async {
         fetch_offsets(&clients, "billing").await == [(0, 0), (1, 0), (2, 0), (3, 0)]
     })
     .await;
@@ -300,7 +300,7 @@ async fn group_reads_a_topic_recreated_after_a_restart_from_the_start() {
     };
     clients.groups().commit_offsets(commit).await.unwrap();
     clients.topics().delete(v1::TopicServiceDeleteRequest { name: "orders".into() }).await.unwrap();
-    until("the progress being forgotten", || async {
+    until("the offsets being deleted", || async {
         fetch_offsets(&clients, "billing").await.is_empty()
     })
     .await;
@@ -308,10 +308,10 @@ async fn group_reads_a_topic_recreated_after_a_restart_from_the_start() {
     soon("stopping", broker.stop()).await;
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 2).await;
-    until("the new topic being taken in", || async {
+    until("offsets for the new topic", || async {
         fetch_offsets(&clients, "billing").await == [(0, 0), (1, 0)]
     })
     .await;
@@ -334,8 +334,10 @@ async fn group_behind_retention_resumes_at_the_log_start() {
     clients.topics().trim(trim).await.unwrap();
     let mut a = clients.join("billing", "a", "orders").await;
     assert_eq!(a.assigned(1, 0).await[0].committed_offset, Some(5));
-    until("that being stored", || async { fetch_offsets(&clients, "billing").await == [(0, 5)] })
-        .await;
+    until("the new offset being stored", || async {
+        fetch_offsets(&clients, "billing").await == [(0, 5)]
+    })
+    .await;
     let (_, figures) = http_get(broker.broker.http_addr(), "/metrics").await;
     assert!(figures.contains("highwater_group_skipped_records_total 3"), "{figures}");
 }
@@ -354,7 +356,11 @@ async fn commits_for_a_deleted_topic_do_not_apply_to_its_successor() {
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     clients.topics().delete(delete).await.unwrap();
     let second = clients.create_topic("orders", 1).await.id;
-    assert_eq!(a.commit(&before, 5).await.fenced, [owned(&before)], "it is of the first topic");
+    assert_eq!(
+        a.commit(&before, 5).await.fenced,
+        [owned(&before)],
+        "the assignment is for the deleted topic"
+    );
     let mut b = clients.join("billing", "b", "orders").await;
     let of_b = b.assignment().await;
     assert!(of_b.iter().all(|partition| partition.committed_offset == Some(0)), "{of_b:?}");
@@ -400,7 +406,7 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     soon("stopping", broker.stop()).await;
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     assert!(broker.node().view().metadata_index < ahead);
     let clients = Clients::of(broker.client_addr());
     let asking = clients.clone();
@@ -408,11 +414,11 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     let asked = runtime.spawn(async move { fetch_offsets(&asking, "billing").await });
     let mut topics = 0;
     while broker.node().view().metadata_index < ahead {
-        assert!(!asked.is_finished(), "it has not seen what its predecessor saw");
+        assert!(!asked.is_finished(), "the coordinator responded with stale metadata");
         clients.create_topic(&format!("other-{topics}"), 1).await;
         topics += 1;
     }
-    assert_eq!(soon("an answer", asked).await.unwrap(), [(0, 5)]);
+    assert_eq!(soon("a response", asked).await.unwrap(), [(0, 5)]);
     broker.stop().await;
 }
 
@@ -430,12 +436,12 @@ async fn offsets_of_an_empty_group_expire() {
     };
     until("a commit", || async { clients.groups().commit_offsets(commit.clone()).await.is_ok() })
         .await;
-    until("the end of a group", || async { fetch_offsets(&clients, "nobody").await.is_empty() })
+    until("the group expiring", || async { fetch_offsets(&clients, "nobody").await.is_empty() })
         .await;
     assert_eq!(fetch_offsets(&clients, "billing").await, [(0, 0)], "it has a member");
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     a.ended().await;
-    until("the end of a group", || async { fetch_offsets(&clients, "billing").await.is_empty() })
+    until("the group expiring", || async { fetch_offsets(&clients, "billing").await.is_empty() })
         .await;
 }
 
@@ -453,7 +459,7 @@ async fn offsets_of_returned_dead_letters_do_not_expire() {
         let commit = || async { clients.groups().commit_offsets(stored(group)).await.is_ok() };
         until("a commit", commit).await;
     }
-    until("the end of a group", || async { fetch_offsets(&clients, "nobody").await.is_empty() })
+    until("the group expiring", || async { fetch_offsets(&clients, "nobody").await.is_empty() })
         .await;
     assert_eq!(fetch_offsets(&clients, "billing.dead-letter.returned").await, [(0, 0)]);
 }
@@ -547,7 +553,7 @@ async fn offsets_survive_compaction_and_a_restart() {
     soon("stopping", broker.stop()).await;
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     let clients = Clients::of(broker.client_addr());
     assert_eq!(fetch_offsets(&clients, "billing").await, [(0, offset - 1)]);
     assert_eq!(fetch_offsets(&clients, "early").await, [(1, 77)]);

@@ -71,7 +71,7 @@ impl TestBroker {
         let mut config = quick_config(&dir);
         change(&mut config);
         let broker = Broker::start(config).await.unwrap();
-        soon("being ready", broker.wait_ready()).await;
+        soon("readiness", broker.wait_ready()).await;
         Self { broker, dir }
     }
 
@@ -283,7 +283,7 @@ impl ProduceStream {
     pub(crate) async fn next(
         &mut self,
     ) -> Option<Result<v1::produce_stream_response::Message, Status>> {
-        let item = soon("an answer", self.inbound.next()).await?;
+        let item = soon("a response", self.inbound.next()).await?;
         Some(item.map(|response| response.message.expect("a known message")))
     }
 
@@ -509,7 +509,7 @@ pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    soon("an HTTP answer", stream.read_to_string(&mut answer)).await.unwrap();
+    soon("an HTTP response", stream.read_to_string(&mut answer)).await.unwrap();
     let code = answer.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
     let body = answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap();
     (code, body)

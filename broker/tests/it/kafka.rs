@@ -86,7 +86,7 @@ impl Wire {
     /// Reads the next response and its correlation id. Asserts that the frame has no trailing
     /// bytes.
     async fn answer(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
-        let length = soon("an answer", self.stream.read_u32()).await.unwrap();
+        let length = soon("a response", self.stream.read_u32()).await.unwrap();
         let mut frame = vec![0; length as usize];
         self.stream.read_exact(&mut frame).await.unwrap();
         let mut frame = Bytes::from(frame);
@@ -172,7 +172,7 @@ impl Wire {
             .with_max_bytes(1 << 20)
             .with_topics(vec![topic]);
         self.send(ApiKey::Fetch, 11, &RequestKind::Fetch(request)).await;
-        soon("an answer", self.stream.peek(&mut [0])).await.ok().filter(|bytes| *bytes > 0)?;
+        soon("a response", self.stream.peek(&mut [0])).await.ok().filter(|bytes| *bytes > 0)?;
         match self.answer(ApiKey::Fetch, 11).await {
             (id, ResponseKind::Fetch(answer)) if id == self.sent => Some(answer),
             _ => unreachable!(),
@@ -290,7 +290,11 @@ async fn producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written
     assert_eq!(wire.produce("orders", 1, numbered(46)).await, (0, 6));
     let mut damaged = numbered(47).to_vec();
     damaged[65] ^= 1;
-    assert_eq!(wire.produce("orders", -1, damaged.into()).await.0, 2, "sent again by its client");
+    assert_eq!(
+        wire.produce("orders", -1, damaged.into()).await.0,
+        2,
+        "CORRUPT_MESSAGE, which clients retry"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -301,7 +305,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     clients.publish("orders", 0, &["a", "b", "c"]).await;
     let mut wire = Wire::to(&broker).await;
     let refused = wire.join("billing", "").await;
-    assert_eq!(refused.error_code, 79, "it is to come again with the id that it is given");
+    assert_eq!(refused.error_code, 79, "MEMBER_ID_REQUIRED");
     let joined = wire.join("billing", &refused.member_id).await;
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader, joined.member_id);

@@ -298,7 +298,10 @@ async fn connection_over_the_quota_is_rejected_until_another_closes() {
     let mut wire = Wire::to(&guarded.broker).await;
     assert_eq!(wire.log_in("shop", PASSWORD).await, 0);
     drop(first);
-    until("a free place", || async { ask(guarded.broker.clients().channel()).await.is_ok() }).await;
+    until("a free connection slot", || async {
+        ask(guarded.broker.clients().channel()).await.is_ok()
+    })
+    .await;
 }
 
 /// Kafka CVE-2025-27817 and CVE-2026-110985: an issuer cannot be a file URL, and a provider needs

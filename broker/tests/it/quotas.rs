@@ -159,7 +159,7 @@ async fn reading_waits_until_the_quota_is_removed() {
             let events = client.consumer("orders").start(Start::Earliest).subscribe().await;
             events.unwrap().next().await.unwrap().unwrap();
         }),
-        named("an answer", async {
+        named("a response", async {
             assert_eq!(http(&guarded, &key, "POST", ASK, "a").await.code, 200);
         }),
         named("the answers of all instances", async {

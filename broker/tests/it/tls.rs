@@ -24,7 +24,7 @@ fn builder(broker: &TestBroker, scheme: &str) -> ClientBuilder {
 /// Asserts that connecting fails, and returns the error message.
 async fn refused(builder: ClientBuilder) -> String {
     match builder.connect_timeout(Duration::from_secs(1)).connect().await {
-        Ok(_) => panic!("it got in"),
+        Ok(_) => panic!("the client connected"),
         Err(error @ ConnectError::Unreachable { .. }) => error.to_string(),
         Err(error) => panic!("another error: {error}"),
     }
@@ -185,7 +185,7 @@ async fn start_error(change: impl FnOnce(&mut Config)) -> String {
     change(&mut config);
     match TestBroker::start_error(config).await {
         error @ StartError::Config { .. } => error.to_string(),
-        error => panic!("not an error of the configuration: {error}"),
+        error => panic!("expected a configuration error: {error}"),
     }
 }
 
@@ -230,7 +230,7 @@ async fn invalid_tls_files_are_reported_with_their_setting_at_startup() {
 
 /// Waits until `highwater_tls_files_refused` has the expected value.
 async fn refused_files(broker: &TestBroker, expected: u32) {
-    until("the look at the files", || async {
+    until("the TLS file reload", || async {
         let (_, text) = http_get(broker.broker.http_addr(), "/metrics").await;
         text.contains(&format!("\nhighwater_tls_files_refused {expected}\n"))
     })
@@ -280,14 +280,14 @@ async fn reload_applies_valid_certificates_to_new_connections_only() {
 
     std::fs::write(&issued.certificate, "no certificate at all").unwrap();
     refused_files(&broker, 1).await;
-    connect(&second).await.expect("the last good one is shown");
+    connect(&second).await.expect("the last valid certificate is still used");
     // A certificate that does not match the key is rejected too.
     let other = first.issue(dir.path(), "other", &local());
     std::fs::copy(&other.certificate, &issued.certificate).unwrap();
-    connect(&second).await.expect("the last good one is shown");
+    connect(&second).await.expect("the last valid certificate is still used");
     std::fs::copy(&other.key, &issued.key).unwrap();
     refused_files(&broker, 0).await;
-    connect(&first).await.expect("mended");
+    connect(&first).await.expect("the corrected files are loaded");
     refused(builder(&broker, "https://").tls_ca_file(&second.file)).await;
     publish().await;
 }

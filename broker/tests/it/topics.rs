@@ -187,7 +187,7 @@ async fn topic_of_many_partitions_is_there_again_after_a_restart() {
     std::fs::create_dir(&unfinished).unwrap();
     std::fs::write(unfinished.join("replica"), "half").unwrap();
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     assert!(!unfinished.exists());
     let clients = Clients::of(broker.client_addr());
     let fetched = clients.fetch("wide", PARTITIONS - 1, start()).await.unwrap();
@@ -218,7 +218,7 @@ async fn size_retention_applies_as_soon_as_a_segment_is_full() {
         clients.publish("orders", 0, &[&large]).await;
     }
     let get = v1::TopicServiceGetRequest { name: "orders".into() };
-    until("old segments going before the next look of the day", || async {
+    until("retention running before the daily check", || async {
         let topic = clients.topics().get(get.clone()).await.unwrap().into_inner().topic.unwrap();
         topic.partitions[0].size_bytes < 3 << 20
     })

@@ -109,7 +109,7 @@ pub(crate) async fn ask(
     // The broker may reject the request and close the connection during the write.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
-    let _ = soon("an HTTP answer", stream.read_to_end(&mut answer)).await;
+    let _ = soon("an HTTP response", stream.read_to_end(&mut answer)).await;
     let answer = String::from_utf8_lossy(&answer);
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{answer}"));
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
@@ -358,7 +358,7 @@ async fn group_resumes_at_its_committed_cursor() {
     };
     let first = page("&max=3").await;
     assert_eq!(values(&first).len(), 3);
-    assert_eq!(values(&page("").await).len(), 5, "nobody has said that they are done");
+    assert_eq!(values(&page("").await).len(), 5, "nothing is committed yet");
     let commit = async |body: Value| {
         let path = "/v1/topics/orders/progress";
         site.ask("POST", path, "content-type: application/json\r\n", &body.to_string()).await

@@ -166,7 +166,7 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
         soon("joining", nodes.broker(new).wait_ready()).await;
         let request = v1::RemoveNodeRequest { node_id: place as u64 + 1 };
         nodes.clients(new).cluster().remove_node(request).await.unwrap();
-        soon("the old node ending", nodes.broker(place).wait_fatal()).await;
+        soon("the old node exiting", nodes.broker(place).wait_fatal()).await;
         nodes.stop(place).await;
         nodes.wipe(place);
     }
@@ -178,7 +178,7 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     until("the other cluster being founded", || async { !nodes.cluster_id(0).is_empty() }).await;
     let other = nodes.cluster_id(0);
     assert_ne!(other, cluster);
-    until("the living cluster finding it", || async {
+    until("the first cluster detecting the second", || async {
         let found = nodes.broker(5).node().other_clusters();
         founders
             .iter()
@@ -188,6 +188,9 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     for place in 0..3 {
         nodes.stop(place).await;
     }
-    until("it being gone", || async { nodes.broker(5).node().other_clusters().is_empty() }).await;
+    until("the second cluster no longer being reported", || async {
+        nodes.broker(5).node().other_clusters().is_empty()
+    })
+    .await;
     nodes.stop_all().await;
 }

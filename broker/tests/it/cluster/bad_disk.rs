@@ -35,7 +35,7 @@ async fn unreadable_page_stops_the_node_and_names_the_file() {
     let damaged = segments(&dir)[1].clone();
     take_away_the_end(&damaged);
     // Either the reader or the scrubber hits the page first.
-    assert_eq!(read_all(&client, TOPIC).await, before, "another node answers");
+    assert_eq!(read_all(&client, TOPIC).await, before, "another node serves the read");
     assert_eq!(cluster.nodes[leader].ended().await.code(), Some(1));
     let logged = cluster.nodes[leader].logged();
     let name = damaged.file_name().unwrap().to_str().unwrap();
@@ -159,7 +159,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
         let mut config = quick_config(&data_dir);
         quiet(&mut config);
         broker = Broker::start(config).await.unwrap();
-        soon("being ready", broker.wait_ready()).await;
+        soon("readiness", broker.wait_ready()).await;
         until("the partition's leader", || async {
             let replica = broker.node().replica(group);
             replica.is_some_and(|replica| replica.high_watermark() == RECORDS as u64)
@@ -168,6 +168,6 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
         let clients = Clients::of(broker.client_addr());
         assert_eq!(answers(&clients, RECORDS).await, before, "{how}");
         let again: Vec<Vec<u8>> = sealed.iter().map(|path| std::fs::read(path).unwrap()).collect();
-        assert!(again == whole, "{how}: the files are as they were");
+        assert!(again == whole, "{how}: the index files are rebuilt identically");
     }
 }

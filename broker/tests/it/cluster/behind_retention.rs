@@ -68,7 +68,7 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     let behind = (leader + 1) % 3;
     let mut publisher = Publisher::new(&nodes, leader).await;
     publisher.send(3).await;
-    until("the follower being level", || async { nodes.status(behind, group).log_end_offset == 3 })
+    until("the follower catching up", || async { nodes.status(behind, group).log_end_offset == 3 })
         .await;
     nodes.stop(behind).await;
     let had = first_index_on_disk(&nodes, behind, group);
@@ -102,7 +102,10 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
             && theirs.high_watermark == 15
     })
     .await;
-    assert!(first_index_on_disk(&nodes, behind, group) > had + 4, "it begins where the others do");
+    assert!(
+        first_index_on_disk(&nodes, behind, group) > had + 4,
+        "the follower's log starts after the deleted entries"
+    );
     assert_eq!(nodes.status(behind, group).quarantined, None);
     let fetch = async |place: usize| {
         let page = nodes.clients(place).fetch("orders", 0, start()).await.unwrap();

@@ -110,13 +110,13 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     nodes.stop(behind).await;
     // About nine segments, with each key written five times.
     publish(&nodes, leader, &mut live, 5..155).await;
-    until("the others compacting beyond what it has", || async {
+    until("compaction passing the follower's end", || async {
         [leader, third].iter().all(|place| first_index(&nodes, *place, group) > 100)
     })
     .await;
     nodes.run(behind).await;
     is_level(&nodes, behind, leader, group).await;
-    assert!(first_index(&nodes, behind, group) > 100, "it came by snapshot");
+    assert!(first_index(&nodes, behind, group) > 100, "the replica caught up from a snapshot");
     assert!(nodes.group_dir(behind, group).join("compacted").join("manifest").exists());
     publish(&nodes, leader, &mut live, 155..160).await;
     for place in [behind, third, leader] {
@@ -148,7 +148,7 @@ async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     // new.
     for _ in 0..4 {
         nodes.run(behind).await;
-        until("something being fetched, or all of it", || async {
+        until("the segment transfer starting", || async {
             let dir = nodes.group_dir(behind, group).join("compacted");
             std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some())
         })
@@ -170,7 +170,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     let wiped = (leader + 1) % 3;
     let mut live = Live::new();
     publish(&nodes, leader, &mut live, 0..155).await;
-    until("everybody compacting", || async {
+    until("all replicas compacting", || async {
         (0..3).all(|place| first_index(&nodes, place, group) > 100)
     })
     .await;
@@ -194,7 +194,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
         .await;
     publish(&nodes, leader, &mut live, 155..160).await;
     is_level(&nodes, wiped, leader, group).await;
-    assert!(first_index(&nodes, wiped, group) > 100, "it came by snapshot");
+    assert!(first_index(&nodes, wiped, group) > 100, "the replica caught up from a snapshot");
     has_all(&nodes, wiped, &live, 160).await;
     nodes.stop_all().await;
     nodes.run_all().await;
@@ -215,7 +215,7 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
     let leader = nodes.leader(group).await;
     let mut live = Live::new();
     publish_keys(&nodes, leader, &mut live, 80, 0..160).await;
-    until("old records going, and the files that they were in", || async {
+    until("the deletion of old records and their segments", || async {
         (0..3).all(|place| {
             let status = nodes.status(place, group);
             status.log_start_offset > 80 && status.size_bytes < 5 << 20

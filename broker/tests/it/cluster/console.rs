@@ -17,7 +17,7 @@ async fn ask(three: &Three, place: usize, method: &str, path: &str, body: &str) 
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    soon("an answer", stream.read_to_string(&mut answer)).await.unwrap();
+    soon("a response", stream.read_to_string(&mut answer)).await.unwrap();
     answer
 }
 

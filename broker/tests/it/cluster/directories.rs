@@ -137,7 +137,7 @@ async fn stale_copy_of_a_directory_is_rejected_while_the_others_serve() {
     nodes.stop(2).await;
     nodes.config(2).node.data_dir = copy;
     nodes.run(2).await;
-    let why = soon("giving up", nodes.broker(2).wait_fatal()).await;
+    let why = soon("the node exiting", nodes.broker(2).wait_fatal()).await;
     assert!(why.contains("node.data_dir") && why.contains("old copy"), "{why}");
     assert!(nodes.broker(2).node().is_misconfigured());
     nodes.stop(2).await;
@@ -150,7 +150,8 @@ async fn stale_copy_of_a_directory_is_rejected_while_the_others_serve() {
 async fn publish(client: &Client, numbers: std::ops::Range<u32>) {
     let producer = client.producer("orders").build();
     for number in numbers {
-        let ticket = soon("being admitted", producer.send(("key", number.to_string()))).await;
+        let ticket =
+            soon("room in the producer's buffer", producer.send(("key", number.to_string()))).await;
         soon("an acknowledgement", ticket.unwrap()).await.unwrap();
     }
 }
@@ -196,7 +197,7 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     cluster.nodes[1].kill();
     publish(&client, 30..100).await;
     // One entry per event, after the group's five initial entries and the leader's first.
-    until("the note of what is durable", || async {
+    until("the durable index being recorded", || async {
         noted(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
     })
     .await;
@@ -207,7 +208,7 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     // These two form a majority, but both have only a prefix of the log.
     cluster.nodes[0].run();
     cluster.nodes[1].run();
-    until("the loss being told", || async {
+    until("the loss being reported", || async {
         let health = client.admin().health().await;
         health.is_ok_and(|health| {
             let problems = health.problems.join("\n");

@@ -55,7 +55,7 @@ async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
             cluster.nodes[old].resume();
         };
         let all = async { futures::join!(futures::future::join_all(asked), described, resumed) };
-        let (answers, described, ()) = soon("answers", all).await;
+        let (answers, described, ()) = soon("the responses", all).await;
         for fetched in answers {
             let fetched = fetched.unwrap().into_inner();
             assert!(fetched.next_offset >= end, "{} after {end}", fetched.next_offset);

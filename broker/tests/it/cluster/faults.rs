@@ -29,7 +29,10 @@ impl Publisher {
         for _ in 0..events {
             let (number, key) = (self.next, format!("key-{}", self.next % KEYS));
             self.next += 1;
-            let ticket = soon("being admitted", self.producer.send((key, number.to_string())));
+            let ticket = soon(
+                "room in the producer's buffer",
+                self.producer.send((key, number.to_string())),
+            );
             self.tickets.push((number, ticket.await.unwrap()));
             if number.is_multiple_of(10) {
                 tokio::task::yield_now().await;
@@ -39,10 +42,10 @@ impl Publisher {
 
     /// Closes the producer and returns the outcome of each event.
     async fn outcomes(self) -> BTreeMap<u32, Result<Ack, SendError>> {
-        let _ = soon("everything being answered", self.producer.close()).await;
+        let _ = soon("the producer closing", self.producer.close()).await;
         let mut outcomes = BTreeMap::new();
         for (number, ticket) in self.tickets {
-            outcomes.insert(number, soon("an answer", ticket).await);
+            outcomes.insert(number, soon("a response", ticket).await);
         }
         outcomes
     }
@@ -216,7 +219,7 @@ async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed()
     let before = epochs().await;
     cluster.nodes[leaves].run();
     assert_eq!(cluster.nodes[leaves].ended().await.code(), Some(2));
-    assert_eq!(epochs().await, before, "no election because of it");
+    assert_eq!(epochs().await, before, "the removed node must not cause an election");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,7 +36,7 @@ fn config(data_dir: &Path) -> Config {
 
 async fn start_on(data_dir: &Path) -> Broker {
     let broker = Broker::start(config(data_dir)).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     broker
 }
 

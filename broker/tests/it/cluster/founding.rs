@@ -112,7 +112,7 @@ async fn wiped_seed_neither_votes_nor_bootstraps() {
     assert_eq!(refused.reason, "NOT_LEADER");
     nodes.waits_for(2, &[&cluster, "this data directory is empty"]).await;
     nodes.run(1).await;
-    soon("being ready", nodes.broker(1).wait_ready()).await;
+    soon("readiness", nodes.broker(1).wait_ready()).await;
     let ack = nodes.clients(1).publish("orders", 0, &["two again"]).await;
     assert_eq!(ack.base_offset, 1);
     nodes.stop_all().await;

@@ -87,7 +87,7 @@ async fn publish(clients: &Clients, topic: &str, value: &str) -> Result<i64, Str
         records: vec![record(value)],
         ..Default::default()
     };
-    match soon("an answer", async { clients.producer().produce(request).await }).await {
+    match soon("a response", async { clients.producer().produce(request).await }).await {
         Ok(answer) => Ok(answer.into_inner().acks[0].base_offset),
         Err(status) => Err(reason(&status)),
     }
@@ -219,7 +219,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
             (Some(place) != dead).then_some(place)
         };
         until("a leader", || async { led_by().await.is_some() }).await;
-        led_by().await.expect("it leads a moment later")
+        led_by().await.expect("the leader is unchanged")
     };
     let mut kept = Vec::new();
     let first = leader(None).await;
@@ -279,7 +279,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         assert_eq!(seen[usize::try_from(*offset).unwrap()], format!("{number:08}"));
     }
     let quarantined = nodes.iter().any(|node| node.logged().contains("replica quarantined"));
-    assert!(!quarantined, "a full disk is no damage");
+    assert!(!quarantined, "a full disk must not quarantine a replica");
     for node in &mut nodes {
         node.kill();
     }

@@ -71,13 +71,13 @@ async fn publish(producer: Producer, stop: Arc<AtomicBool>) -> BTreeMap<u32, i64
             break;
         }
         let sent = producer.send_to_partition(number % PARTITIONS, number.to_string());
-        tickets.push(soon("being admitted", sent).await.unwrap());
+        tickets.push(soon("room in the producer's buffer", sent).await.unwrap());
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    let _ = soon("everything being answered", producer.close()).await;
+    let _ = soon("the producer closing", producer.close()).await;
     let mut ends = BTreeMap::new();
     for ticket in tickets {
-        let ack = soon("an answer", ticket).await.unwrap();
+        let ack = soon("a response", ticket).await.unwrap();
         let end = ends.entry(ack.partition).or_insert(0);
         *end = (*end).max(ack.offset + 1);
     }

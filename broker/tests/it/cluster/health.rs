@@ -45,7 +45,7 @@ async fn cluster_is_unhealthy_from_a_write_rejected_for_a_full_disk_until_there_
     config.storage.reserve_bytes = 8 << 20;
     let options = BrokerOptions { disk: Arc::new(disk.clone()), ..BrokerOptions::default() };
     let broker = Broker::start_with(config, options).await.unwrap();
-    soon("being ready", broker.wait_ready()).await;
+    soon("readiness", broker.wait_ready()).await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 1).await;
     until_safe(&clients).await;

@@ -183,7 +183,8 @@ async fn one_node() -> (Process, TempDir, SocketAddr, Client) {
 
 async fn publish(client: &Client, value: &str) {
     let producer = client.producer(TOPIC).build();
-    let ticket = soon("being admitted", producer.send(value.to_owned())).await.unwrap();
+    let ticket =
+        soon("room in the producer's buffer", producer.send(value.to_owned())).await.unwrap();
     soon("an acknowledgement", ticket).await.unwrap();
 }
 
@@ -218,7 +219,7 @@ async fn malformed_bytes_affect_only_their_connection() {
             under_way.join_next().await;
         }
     }
-    soon("the last conversations", under_way.join_all()).await;
+    soon("the last connections", under_way.join_all()).await;
     publish(&client, "after").await;
     let values = read_all(&client, TOPIC).await;
     let values: Vec<&str> = values[0].iter().map(|(_, _, value)| &**value).collect();

@@ -37,7 +37,7 @@ async fn gone(nodes: &Nodes, place: usize, node_id: u64) {
 }
 
 async fn healthy(nodes: &Nodes, place: usize) {
-    until("a healthy cluster with nothing on its way", || async {
+    until("a healthy, idle cluster", || async {
         let request = v1::GetHealthRequest {};
         let health = nodes.clients(place).cluster().get_health(request).await;
         health.is_ok_and(|health| {
@@ -147,7 +147,7 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     for nodes in holders(&nodes, stays[1]) {
         assert!(nodes.len() == 3 && !nodes.contains(&id), "{nodes:?}");
     }
-    let why = soon("the node ending", nodes.broker(leaves).wait_fatal()).await;
+    let why = soon("the node exiting", nodes.broker(leaves).wait_fatal()).await;
     assert!(why.contains(&format!("node {id} was removed from the cluster")), "{why}");
     let members = nodes.replica(stays[0], 0).members();
     assert!(!members.nodes.values().any(|node| *node == id));
@@ -159,10 +159,10 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     let before = epochs();
     let mut nodes = nodes;
     nodes.run(leaves).await;
-    let why = soon("the node ending again", nodes.broker(leaves).wait_fatal()).await;
+    let why = soon("the node exiting again", nodes.broker(leaves).wait_fatal()).await;
     assert!(why.contains("its id is never used again"), "{why}");
     let epochs = || stays.iter().map(|at| nodes.status(*at, group).leader_epoch).max();
-    assert_eq!(epochs(), before, "no election because of it");
+    assert_eq!(epochs(), before, "the removed node must not cause an election");
     nodes.stop(leaves).await;
     // Its old id cannot be reused, even with an empty directory.
     nodes.wipe(leaves);
@@ -238,7 +238,7 @@ async fn topic_gets_more_partitions_but_never_fewer() {
     let topic = topic.unwrap();
     assert_eq!(topic.partitions.len(), 4);
     assert!(topic.partitions.iter().all(|p| p.replicas.len() == 2 && p.leader != 0), "{topic:?}");
-    soon("clients hearing of it", async {
+    soon("the metadata update", async {
         loop {
             let metadata = changes.message().await.unwrap().unwrap().metadata.unwrap();
             if metadata.topics.iter().any(|topic| topic.partitions.len() == 4) {
@@ -270,7 +270,7 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     };
     let plan = rebalance(false).await;
     assert!(!plan.moves.is_empty() && plan.started == 0, "{plan:?}");
-    assert_eq!(holders(&nodes, fourth), before, "nothing moves by itself");
+    assert_eq!(holders(&nodes, fourth), before, "planning moves nothing");
     let executed = rebalance(true).await;
     assert_eq!(executed.moves, plan.moves);
     assert_eq!(executed.started as usize, plan.moves.len());
@@ -296,7 +296,7 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     // Leadership returns to the preferred node after that node restarts.
     nodes.stop(fourth).await;
     nodes.run(fourth).await;
-    until("the node leading again what it should", || async {
+    until("leadership returning to the node", || async {
         nodes.broker(0).node().view().leaders.values().filter(|(node, _)| *node == 4).count() >= 2
     })
     .await;

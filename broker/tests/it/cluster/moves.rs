@@ -62,7 +62,7 @@ async fn partition_moves_away_from_its_leader_under_load() {
     let (acknowledged, replicas) = tokio::join!(publish_until(&nodes, group, &done), moving);
     assert_eq!(replicas, to);
     assert!(!acknowledged.is_empty());
-    until("the data being gone from where it was", || async {
+    until("the deletion of the old replica", || async {
         nodes.broker(leader).node().replica(group).is_none()
             && !nodes.group_dir(leader, group).exists()
     })
@@ -107,11 +107,11 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     .await;
     assert!(
         nodes.broker(victim).node().replica(group).is_none(),
-        "it does not begin anew by itself"
+        "the lost replica must not be recreated automatically"
     );
     reassign(&nodes, leader, &[], &[victim as u64 + 1]).await;
     moved(&nodes, victim).await;
-    until("the new replica being level", || async {
+    until("the new replica catching up", || async {
         let replica = nodes.broker(victim).node().replica(group);
         replica.is_some_and(|replica| replica.high_watermark() == 12)
     })
@@ -140,7 +140,7 @@ async fn replica_in_service_is_set_aside_when_it_is_replaced() {
     let leader = nodes.leader(group).await;
     nodes.produce(leader, "orders", v1::Acks::QuorumFsync, "first", 10_000).await.unwrap();
     let victim = (leader + 1) % 3;
-    until("the victim being level", || async {
+    until("the victim catching up", || async {
         let replica = nodes.broker(victim).node().replica(group);
         replica.is_some_and(|replica| replica.high_watermark() == 1)
     })
@@ -150,7 +150,7 @@ async fn replica_in_service_is_set_aside_when_it_is_replaced() {
         nodes.group_dir(victim, group).join("../../set-aside").join(format!("{group}-{old}"));
     reassign(&nodes, victim, &[], &[victim as u64 + 1]).await;
     moved(&nodes, victim).await;
-    until("the new replica being level", || async {
+    until("the new replica catching up", || async {
         let replica = nodes.broker(victim).node().replica(group);
         replica.is_some_and(|r| r.replica_id() > old && r.high_watermark() == 1)
     })

@@ -94,7 +94,7 @@ impl Flow {
         let before = node.figure(FROM_FOLLOWERS).await.unwrap_or(0.0);
         let mut rounds = 0;
         while node.figure(FROM_FOLLOWERS).await.is_none_or(|now| now <= before) {
-            assert!(rounds < 500, "the replica nearby is not read");
+            assert!(rounds < 500, "the consumer does not read from the nearby replica");
             rounds += 1;
             self.publish(1).await;
             self.read().await;
@@ -246,7 +246,7 @@ async fn quiesced_follower_serves_committed_records_without_waking() {
     let bytes = cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap();
     assert!(bytes > 0.0);
     assert_eq!(cluster.nodes[leader].figure(FROM_FOLLOWERS).await, Some(0.0));
-    assert!(asleep().await, "reading what is committed wakes nobody");
+    assert!(asleep().await, "reading committed records wakes no replica");
     flow.publish(20).await;
     flow.read().await;
     assert!(cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap() > bytes);
@@ -268,7 +268,7 @@ async fn follower_serves_fetches_but_leaves_range_checks_to_the_leader() {
             wait_ms_max,
             ..Default::default()
         };
-        let answer = soon("an answer", clients.consumer().fetch(request)).await;
+        let answer = soon("a response", clients.consumer().fetch(request)).await;
         answer.map(tonic::Response::into_inner)
     };
     // The fetch waits until the follower learns of the commit.

@@ -84,7 +84,7 @@ impl Nodes {
 
     pub(crate) async fn all_ready(&self) {
         for broker in self.brokers.iter().flatten() {
-            soon("being ready", broker.wait_ready()).await;
+            soon("readiness", broker.wait_ready()).await;
         }
     }
 
@@ -94,7 +94,7 @@ impl Nodes {
     }
 
     pub(crate) async fn try_run(&mut self, place: usize) -> Result<(), StartError> {
-        assert!(self.brokers[place].is_none(), "it runs already");
+        assert!(self.brokers[place].is_none(), "the node is already running");
         let options =
             BrokerOptions { feature_level: self.levels[place], ..BrokerOptions::default() };
         let broker = Broker::start_with(self.configs[place].clone(), options).await?;
@@ -110,7 +110,7 @@ impl Nodes {
 
     /// Stops a node and keeps its data directory.
     pub(crate) async fn stop(&mut self, place: usize) {
-        let broker = self.brokers[place].take().expect("it runs");
+        let broker = self.brokers[place].take().expect("the node is running");
         soon("stopping", broker.stop()).await;
     }
 
@@ -122,13 +122,13 @@ impl Nodes {
 
     /// Gives a stopped node an empty data directory.
     pub(crate) fn wipe(&mut self, place: usize) {
-        assert!(self.brokers[place].is_none(), "it runs");
+        assert!(self.brokers[place].is_none(), "the node must be stopped");
         self.dirs[place] = tempfile::tempdir().unwrap();
         self.configs[place].node.data_dir = self.dirs[place].path().to_owned();
     }
 
     pub(crate) fn broker(&self, place: usize) -> &Broker {
-        self.brokers[place].as_ref().expect("it runs")
+        self.brokers[place].as_ref().expect("the node is running")
     }
 
     pub(crate) fn config(&mut self, place: usize) -> &mut Config {
@@ -172,7 +172,7 @@ impl Nodes {
     /// Waits until a node's readiness checks contain all of `reasons`, and asserts that it is not
     /// ready.
     pub(crate) async fn waits_for(&self, place: usize, reasons: &[&str]) {
-        until(&format!("node {} saying {reasons:?}", place + 1), || async {
+        until(&format!("node {} reporting {reasons:?}", place + 1), || async {
             let checks = self.checks(place);
             reasons.iter().all(|reason| checks.contains(reason))
         })
@@ -187,7 +187,7 @@ impl Nodes {
 
     /// Returns the Raft group ids of a topic's partitions, from the first running node.
     pub(crate) fn groups(&self, topic: &str) -> Vec<u64> {
-        let broker = self.brokers.iter().flatten().next().expect("one runs");
+        let broker = self.brokers.iter().flatten().next().expect("a node is running");
         let view = broker.node().view();
         let groups = view.topics[topic].partitions.iter().map(|partition| partition.group);
         groups.collect()
@@ -224,7 +224,7 @@ impl Nodes {
             async move { is_found }
         })
         .await;
-        found.expect("it was found")
+        found.expect("a leader was found")
     }
 
     /// Transfers the leadership of a partition to the node at index `to`.
@@ -296,11 +296,11 @@ impl ProduceStream {
             match self.next().await {
                 Some(Ok(v1::produce_stream_response::Message::Ack(ack))) => return Ok(ack),
                 Some(Ok(v1::produce_stream_response::Message::Failure(failure))) => {
-                    return Err(failure.error.expect("a failure says why"));
+                    return Err(failure.error.expect("a failure has an error"));
                 }
                 // A stopping node sends `Goodbye` first, but still responds.
                 Some(Ok(v1::produce_stream_response::Message::Goodbye(_))) => {}
-                other => panic!("expected an answer, got {other:?}"),
+                other => panic!("expected an ack or a failure, got {other:?}"),
             }
         }
     }

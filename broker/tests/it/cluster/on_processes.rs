@@ -41,7 +41,7 @@ async fn corruption_found_at_startup_or_by_the_scrubber_is_repaired() {
     let dir = partition_dir(&cluster.nodes[leader]);
     let (file, at) = sealed_segment(&cluster.nodes[leader]);
     rot(&file, at);
-    until("the scrub finding it", || async { was_repaired(&dir) }).await;
+    until("the scrubber finding the corruption", || async { was_repaired(&dir) }).await;
     assert_eq!(read_all(&client, TOPIC).await, before, "nothing else was served");
 
     // Corrupt a follower while it is down.
@@ -110,7 +110,7 @@ async fn send(cluster: &Processes, client: &Client, stamp: Stamp) -> Result<i64,
         batch: stamped(stamp, format!("{}-{}", stamp.epoch, stamp.sequence).as_bytes()),
         ..Default::default()
     };
-    soon("an answer", async {
+    soon("a response", async {
         loop {
             let leader = cluster.leader(client, TOPIC, 0).await;
             let clients = Clients::of(cluster.nodes[leader].client_address.parse().unwrap());
@@ -228,7 +228,7 @@ async fn paused_follower_behind_retention_catches_up() {
     // Retention may have deleted more in the meantime.
     assert!(!after[0].is_empty() && before[0].ends_with(&after[0]), "the same at the same offsets");
     let page = client.admin().fetch(TOPIC, 0, FetchOptions::default()).await.unwrap();
-    assert!(page.log_start_offset > 6, "it begins where the others do");
+    assert!(page.log_start_offset > 6, "the follower's log starts after the deleted entries");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -277,8 +277,8 @@ async fn reader_overtaken_by_retention_gets_intact_events_and_an_error() {
         overtaken
     };
     let ((), overtaken) = tokio::join!(writing, reading);
-    assert!(overtaken > 0, "the reader was told what is gone");
-    until("most of it being gone", || async { log_start(&client).await > 90 }).await;
+    assert!(overtaken > 0, "the reader got OFFSET_OUT_OF_RANGE");
+    until("retention deleting most events", || async { log_start(&client).await > 90 }).await;
     for node in &cluster.nodes {
         node.ready().await;
     }
@@ -315,7 +315,7 @@ async fn nodes_starting_with_stale_metadata_fail_no_producer_or_consumer() {
         for number in 0..10 {
             for producer in [&producer, &theirs] {
                 let sending = producer.send((format!("key {round} {number}"), "event"));
-                let ticket = soon("being admitted", sending).await.unwrap();
+                let ticket = soon("room in the producer's buffer", sending).await.unwrap();
                 soon("an acknowledgement", ticket).await.unwrap();
             }
         }

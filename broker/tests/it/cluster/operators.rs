@@ -89,7 +89,7 @@ async fn reassignment_to_a_dead_node_is_rejected() {
     assert!(why.contains("node 3 is unreachable"), "{why}");
     let fourth = nodes.join_another().await;
     reassign(&nodes, 0, &[1, 2, fourth as u64 + 1], &[]).await.unwrap();
-    until("the new replica being level", || async {
+    until("the new replica catching up", || async {
         let replica = nodes.broker(fourth).node().replica(group);
         replica.is_some_and(|replica| replica.high_watermark() == 5)
     })
@@ -117,7 +117,11 @@ async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
         // As soon as the check reports safe, the next node can be wiped.
         safe(&nodes, other).await;
         let replica = nodes.replica(place, group);
-        assert_eq!(replica.high_watermark(), 20, "node {id} is called safe without the events");
+        assert_eq!(
+            replica.high_watermark(),
+            20,
+            "the check reports safe before node {id} has the events"
+        );
     }
     assert_eq!(read(&nodes, group).await, numbers(0..20));
     nodes.stop_all().await;
@@ -137,7 +141,7 @@ async fn whether_a_node_may_be_stopped_depends_on_the_others() {
     let mut nodes = Nodes::start(|_| {}).await;
     create_in_small_segments(&nodes, 3).await;
     safe(&nodes, 0).await;
-    until("node 2 being free to go", || async { check(&nodes, 0, 2).await.is_safe }).await;
+    until("node 2 being safe to stop", || async { check(&nodes, 0, 2).await.is_safe }).await;
     nodes.stop(2).await;
     until("node 2 being needed", || async { !check(&nodes, 0, 2).await.is_safe }).await;
     let problems = check(&nodes, 0, 2).await.problems;
@@ -155,7 +159,7 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
     let level = |nodes: &Nodes, place| nodes.replica(place, group).high_watermark() == 5;
-    until("all being level", || async { (0..3).all(|place| level(&nodes, place)) }).await;
+    until("all replicas catching up", || async { (0..3).all(|place| level(&nodes, place)) }).await;
     let recover = |nodes: &Nodes, from_node_id| {
         let request = v1::RecoverRequest { topic: "orders".into(), partition: 0, from_node_id };
         let mut client = nodes.clients(0).cluster();
@@ -171,7 +175,7 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     for place in [1, 2] {
         nodes.run(place).await;
     }
-    until("the copy that is left being found", || async {
+    until("the remaining replica being found", || async {
         let found = recover(&nodes, 0).await;
         found.is_ok_and(|found| found.copies.iter().any(|copy| copy.end_offset == 5))
     })

@@ -64,7 +64,7 @@ impl Process {
     }
 
     pub(crate) fn run(&mut self) {
-        assert!(self.child.is_none(), "it runs already");
+        assert!(self.child.is_none(), "the node is already running");
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = command(&self.binary);
         command.envs(self.variables.iter().cloned());
@@ -78,7 +78,7 @@ impl Process {
 
     /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
+        let mut child = self.child.take().expect("the node is running");
         child.kill().unwrap();
         child.wait().unwrap();
     }
@@ -99,7 +99,7 @@ impl Process {
     }
 
     fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().expect("it runs").id().to_string();
+        let pid = self.child.as_ref().expect("the node is running").id().to_string();
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
     }
 
@@ -117,7 +117,7 @@ impl Process {
 
     /// Returns the resident set size.
     pub(crate) fn resident_kib(&self) -> u64 {
-        let pid = self.child.as_ref().expect("it runs").id();
+        let pid = self.child.as_ref().expect("the node is running").id();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
         let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse().unwrap()
@@ -125,16 +125,16 @@ impl Process {
 
     /// Waits for the process to exit.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
-        let child = self.child.as_mut().expect("it runs");
+        let child = self.child.as_mut().expect("the node is running");
         let mut status = None;
-        until("the end of the process", || {
+        until("the process exiting", || {
             status = child.try_wait().unwrap();
             let has_ended = status.is_some();
             async move { has_ended }
         })
         .await;
         self.child = None;
-        status.expect("it has ended")
+        status.expect("the process has exited")
     }
 
     pub(crate) async fn ready(&self) {
@@ -243,7 +243,7 @@ impl Processes {
             }
         })
         .await;
-        usize::try_from(found.expect("it was found") - 1).unwrap()
+        usize::try_from(found.expect("a leader was found") - 1).unwrap()
     }
 
     /// Makes a node lead the topic's first partition.
@@ -273,7 +273,9 @@ pub(crate) async fn publish_large(client: &Client, topic: &str, count: u32) {
     for number in 0..count {
         let value = format!("{number:08}").repeat(50 << 10);
         let ticket = producer.send((format!("key-{number}"), value));
-        soon("an acknowledgement", soon("being admitted", ticket).await.unwrap()).await.unwrap();
+        soon("an acknowledgement", soon("room in the producer's buffer", ticket).await.unwrap())
+            .await
+            .unwrap();
     }
 }
 

@@ -51,7 +51,7 @@ async fn corruption_found_at_startup_is_repaired_without_loss() {
     publish(&nodes, leader, 12).await;
     let before = nodes.fetch_all(leader, "orders").await;
     let victim = (leader + 1) % 3;
-    until("the victim being level", || async { nodes.status(victim, group).high_watermark == 12 })
+    until("the victim catching up", || async { nodes.status(victim, group).high_watermark == 12 })
         .await;
     nodes.stop(victim).await;
     let dir = nodes.group_dir(victim, group);
@@ -92,13 +92,13 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let leader = nodes.leader(group).await;
     let (victim, behind) = ((leader + 1) % 3, (leader + 2) % 3);
     publish(&nodes, leader, 6).await;
-    until("all being level", || async {
+    until("all replicas catching up", || async {
         [victim, behind].iter().all(|place| nodes.status(*place, group).high_watermark == 6)
     })
     .await;
     nodes.stop(behind).await;
     publish(&nodes, leader, 6).await;
-    until("the victim being level", || async { nodes.status(victim, group).high_watermark == 12 })
+    until("the victim catching up", || async { nodes.status(victim, group).high_watermark == 12 })
         .await;
     let before = nodes.fetch_all(leader, "orders").await;
     nodes.stop(victim).await;
@@ -114,7 +114,7 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     _ = std::fs::remove_file(dir.join("sealed"));
     nodes.run(victim).await;
     nodes.run(behind).await;
-    until("the one that is behind being there", || async {
+    until("the lagging replica opening", || async {
         nodes.broker(behind).node().replica(group).is_some()
     })
     .await;
@@ -159,7 +159,11 @@ async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
     })
     .await;
     let found = nodes.leader(group).await;
-    assert_eq!(nodes.fetch_all(found, "orders").await, before, "whoever leads meanwhile");
+    assert_eq!(
+        nodes.fetch_all(found, "orders").await,
+        before,
+        "the current leader serves all records"
+    );
     nodes.transfer("orders", 0, leader).await;
     assert_eq!(nodes.fetch_all(leader, "orders").await, before);
     nodes.stop_all().await;
@@ -174,7 +178,7 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     let before = nodes.fetch_all(leader, "orders").await;
     let victim = (leader + 1) % 3;
     let other = (leader + 2) % 3;
-    until("the victim being level", || async { nodes.status(victim, group).high_watermark == 6 })
+    until("the victim catching up", || async { nodes.status(victim, group).high_watermark == 6 })
         .await;
     let old = nodes.replica(victim, group).replica_id();
     nodes.stop(victim).await;
@@ -182,7 +186,7 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     rot(&nodes.group_dir(victim, group).join("replica"), 40);
     nodes.stop(other).await;
     nodes.run(victim).await;
-    until("the damage being shown, and what its replacement waits for", || async {
+    until("a report of the damage and of what blocks the replacement", || async {
         let request = v1::GetHealthRequest {};
         let health = nodes.clients(victim).cluster().get_health(request).await;
         health.is_ok_and(|health| {
@@ -194,7 +198,7 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     .await;
     assert!(nodes.broker(victim).node().replica(group).is_none());
     nodes.run(other).await;
-    until("a new replica that is level", || async {
+    until("a new replica catching up", || async {
         let replica = nodes.broker(victim).node().replica(group);
         replica.is_some_and(|r| r.replica_id() > old && r.high_watermark() == 6)
     })
@@ -224,7 +228,7 @@ async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     rot(&files[1], 128 + 200_000);
     // A read hits the corruption.
     let offset = v1::position::At::Offset(3);
-    until("the rot being refused", || async {
+    until("the corrupt read failing", || async {
         let fetched = nodes.clients(place).fetch("orders", 0, offset).await;
         !fetched.is_ok_and(|page| !page.records.is_empty())
     })

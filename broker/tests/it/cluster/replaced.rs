@@ -75,7 +75,7 @@ async fn publish(client: &Client, done: &AtomicBool) -> Vec<String> {
         number += 1;
         let value = format!("event {number}");
         let sending = producer.send((format!("key-{number}"), value.clone()));
-        let ticket = soon("being admitted", sending).await.unwrap();
+        let ticket = soon("room in the producer's buffer", sending).await.unwrap();
         if soon("an outcome", ticket).await.is_ok() {
             acknowledged.push(value);
         }

@@ -48,7 +48,7 @@ async fn records_come_back_at_their_offsets_on_every_replica() {
     let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(3);
     admin.create_topic(topic).await.unwrap();
     let first = [stored(500, 4, &[1, 2]), stored(510, 1, &[0])];
-    until("every node understanding it", || async {
+    until("every node supporting restores", || async {
         admin.restore_batches(TOPIC, 0, 0, &first, 600).await.is_ok()
     })
     .await;

@@ -41,7 +41,10 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
     }
     admin.revoke_key("shop", &key.id).await.unwrap();
     for mut events in streams {
-        let ended = soon("the end of the key", events.next()).await.unwrap().unwrap_err();
+        let ended = soon("the stream closing after the key's revocation", events.next())
+            .await
+            .unwrap()
+            .unwrap_err();
         assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
     }
     for place in 0..3 {

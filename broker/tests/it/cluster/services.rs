@@ -194,7 +194,7 @@ async fn answering(
     let mut service = clients.questions();
     let told = soon("a stream", service.serve(ReceiverStream::new(saying))).await;
     let mut told = told.unwrap().into_inner();
-    let first = soon("being announced", told.message()).await.unwrap().unwrap();
+    let first = soon("the registration", told.message()).await.unwrap().unwrap();
     assert!(matches!(first.message, Some(Told::Serving(_))), "{first:?}");
     let answers = say.clone();
     let task = Handle::current().spawn(async move {
@@ -214,7 +214,7 @@ async fn answering(
 async fn asked(clients: &Clients) -> Result<String, Status> {
     let service = SERVICE.to_owned();
     let request = v1::AskRequest { service, value: "tea".into(), ..Default::default() };
-    let answer = soon("an answer", async { clients.questions().ask(request).await }).await?;
+    let answer = soon("a response", async { clients.questions().ask(request).await }).await?;
     match answer.into_inner().answer.unwrap().outcome {
         Some(Outcome::Reply(reply)) => Ok(String::from_utf8(reply.value.to_vec()).unwrap()),
         other => panic!("{other:?}"),
@@ -243,7 +243,7 @@ async fn request_prefers_a_local_instance_and_falls_back_to_a_remote_one() {
     // The instances connected to a stopped node receive no more requests.
     nodes.stop(1).await;
     soon("the end of the stream", far_task).await.unwrap();
-    until("nobody being there", || async {
+    until("NO_RESPONDERS", || async {
         asked(&clients[0]).await.is_err_and(|refused| reason(&refused) == "NO_RESPONDERS")
     })
     .await;

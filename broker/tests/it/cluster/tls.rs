@@ -74,7 +74,7 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
     office.configure(nodes.config(fourth), &issued);
     nodes.run(fourth).await;
     soon("joining", nodes.broker(fourth).wait_ready()).await;
-    assert_eq!(nodes.broker(fourth).node().id(), 4, "as its certificate says");
+    assert_eq!(nodes.broker(fourth).node().id(), 4, "the id comes from the certificate");
     nodes.clients(fourth).publish("orders", 0, &["z"]).await;
     nodes.stop_all().await;
 }
@@ -141,7 +141,7 @@ impl Intruder {
         for message in [Message::Hello(hello), Message::Batch(batch)] {
             sender.send(internal::ExchangeRequest { message: Some(message) }).await.unwrap();
         }
-        let answered = soon("an answer", client.exchange(ReceiverStream::new(receiver))).await;
+        let answered = soon("a response", client.exchange(ReceiverStream::new(receiver))).await;
         let mut answers = answered.map_err(|status| format!("{status:?}"))?.into_inner();
         let answer =
             soon("hello", answers.message()).await.map_err(|status| format!("{status:?}"))?;
@@ -233,7 +233,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
         let request = internal::GetFoundingStateRequest::default();
         calls.get_founding_state(request).await.map_err(|status| status.to_string())
     };
-    soon("the call", unknown).await.expect_err("not even what everybody else is told");
+    soon("the call", unknown).await.expect_err("even the bootstrap state needs a certificate");
 
     // Control: the node's own certificate works, so the failures above were due to the
     // certificates. Only this vote's term takes effect.
@@ -258,7 +258,7 @@ async fn invalid_node_certificate_is_reported_at_startup() {
         change(&mut config);
         match TestBroker::start_error(config).await {
             error @ StartError::Config { .. } => error.to_string(),
-            error => panic!("not an error of the configuration: {error}"),
+            error => panic!("expected a configuration error: {error}"),
         }
     };
     let as_it_is = |_: &mut Config| {};
@@ -311,7 +311,10 @@ async fn cluster_ca_is_rotated_without_downtime() {
         text.contains("\nhighwater_tls_files_refused 1\n")
     })
     .await;
-    assert!(!is_let_in(&successor.authority, &third).await, "it shows what it showed before");
+    assert!(
+        !is_let_in(&successor.authority, &third).await,
+        "the node still presents its old certificate"
+    );
     for id in 1..=3 {
         successor.authority.issue(office.dir.path(), &format!("node-{id}"), &certs::node(id));
     }

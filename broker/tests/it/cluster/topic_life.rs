@@ -85,7 +85,7 @@ async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() 
     let second = clients.create_topic("orders", 1).await;
     assert_ne!(second.id, first.id);
     nodes.run_all().await;
-    until("the data being deleted by who comes back", || async { gone(&nodes, 2) }).await;
+    until("the returning node deleting its data", || async { gone(&nodes, 2) }).await;
     // A request with the old topic id fails and writes nothing.
     let leader = nodes.leader(nodes.groups("orders")[0]).await;
     let mut stream = nodes.clients(leader).produce_stream(v1::ProduceInit::default()).await;

@@ -67,13 +67,17 @@ async fn node_below_the_cluster_feature_level_is_rejected() {
         nodes.set_level(place, NEXT);
     }
     nodes.run_all().await;
-    assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT; 3], "founders decide for the lowest among them");
+    assert_eq!(
+        levels(&nodes, &[0, 1, 2]),
+        [NEXT; 3],
+        "a new cluster starts at its nodes' lowest level"
+    );
     create(&nodes, 1, 3).await;
     // After a downgrade, the node finds the higher level in its own metadata and exits.
     nodes.stop(2).await;
     nodes.set_level(2, FEATURE_LEVEL);
     nodes.run(2).await;
-    let why = soon("the end of the node", nodes.broker(2).wait_fatal()).await;
+    let why = soon("the node exiting", nodes.broker(2).wait_fatal()).await;
     let expected = format!("the cluster is at {NEXT}");
     assert!(why.contains("node 3") && why.contains(&expected), "{why}");
     assert!(nodes.broker(2).node().is_misconfigured());

@@ -159,7 +159,11 @@ async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
     let would_be = wire.create(wanted, true).await;
     assert_eq!(would_be, [(37, -1), (38, -1), (0, 1), (0, 2), (39, -1), (39, -1)]);
     let twice = vec![topic("twice", 1, 1), topic("once", 1, 1), topic("twice", 2, 1)];
-    assert_eq!(wire.create(twice, false).await, [(42, -1), (0, 1)], "nobody knows which is meant");
+    assert_eq!(
+        wire.create(twice, false).await,
+        [(42, -1), (0, 1)],
+        "a duplicate name is ambiguous"
+    );
     let grow = |nodes: &[i32]| {
         let place = |node: &i32| {
             CreatePartitionsAssignment::default().with_broker_ids(vec![BrokerId(*node)])
@@ -194,7 +198,11 @@ async fn kafka_only_settings_are_stored_and_lists_support_append_and_subtract() 
     assert_eq!(wire.setting("windowed", "cleanup.policy").await, ("compact".into(), 7, 1));
     assert_eq!(wire.change("windowed", "cleanup.policy", 2, "delete").await, 0);
     assert_eq!(wire.setting("windowed", "cleanup.policy").await.0, "compact,delete");
-    assert_eq!(wire.change("windowed", "retention.ms", 2, "5").await, 40, "that is no list");
+    assert_eq!(
+        wire.change("windowed", "retention.ms", 2, "5").await,
+        40,
+        "the setting is not a list"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -107,7 +107,7 @@ async fn members_share_partitions_and_their_offsets_are_visible_over_grpc() {
     let mut first = Member::come(&broker, "first", topic).await;
     assert_eq!(first.has.len(), 4);
     let mut second = Member::come(&broker, "second", topic).await;
-    assert!(second.has.is_empty(), "somebody still reads them");
+    assert!(second.has.is_empty(), "the first member still owns the partitions");
     share(&mut first, &mut second, (2, 2)).await;
 
     // Only a partition's owner can commit, and the offset is visible over gRPC.
@@ -134,5 +134,5 @@ async fn members_share_partitions_and_their_offsets_are_visible_over_grpc() {
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    panic!("{:?} is all that is left to the last member", first.has);
+    panic!("the last member owns only {:?}", first.has);
 }

@@ -310,7 +310,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 .with_topic_partitions(Some(Vec::new()));
             RequestKind::ConsumerGroupHeartbeat(request)
         }
-        other => panic!("{other:?} is offered, and no request for it is here"),
+        other => panic!("{other:?} is advertised but has no test request"),
     }
 }
 

@@ -182,7 +182,10 @@ async fn token_authenticates_over_grpc_and_kafka_until_it_expires() {
     assert!((3_000_000..=3_700_000).contains(&lasts_ms), "{lasts_ms}");
     assert_eq!(wire.produce("orders", -1, batch(&["two"])).await, (0, 1));
     let (code, why, _) = wire.show_token(&provider.token("ada", 3_600)).await;
-    assert!(code != 0 && why.contains("User:shop"), "a connection stays its user's: {code} {why}");
+    assert!(
+        code != 0 && why.contains("User:shop"),
+        "a connection cannot change its user: {code} {why}"
+    );
 
     // With the allowed clock skew of a minute, this token is valid for a few more seconds.
     let short = connect(&provider.token("shop", -54)).await.unwrap();
@@ -190,7 +193,10 @@ async fn token_authenticates_over_grpc_and_kafka_until_it_expires() {
     for _ in 0..2 {
         soon("an event", events.next()).await.unwrap().unwrap();
     }
-    let ended = soon("the end of the token", events.next()).await.unwrap().unwrap_err();
+    let ended = soon("the stream closing after the token's expiry", events.next())
+        .await
+        .unwrap()
+        .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
     for wrong in [provider.token("shop", -70), format!("{lasting}x"), "a.b.c".to_owned()] {
         let refused = connect(&wrong).await.unwrap_err();
@@ -206,7 +212,7 @@ async fn redirect_is_not_followed() {
     let first = "/.well-known/openid-configuration";
     provider.pages.lock().insert(first.to_owned(), (302, elsewhere, String::new()));
     let guarded = provider.guarded().await;
-    until("two questions", || async { provider.asked.lock().len() >= 2 }).await;
+    until("two requests", || async { provider.asked.lock().len() >= 2 }).await;
     assert!(provider.asked.lock().iter().all(|head| head.starts_with(&format!("GET {first} "))));
     let token = provider.token("shop", 3_600);
     let refused = Client::builder().servers(guarded.servers()).api_key(token).connect().await;

@@ -160,14 +160,17 @@ async fn group_page_explains_lag_and_resets_offsets_after_a_preview() {
     assert!(text(&site.page("/groups").await).contains("0 groups"));
     let request = v1::TopicServiceListRequest { include_internal: true };
     let topics = clients.topics().list(request).await.unwrap().into_inner().topics;
-    assert_eq!(topics.len(), 1, "looking at groups makes none of what groups need");
+    assert_eq!(topics.len(), 1, "listing groups does not create the offsets topic");
     clients.publish("orders", 0, &["a", "b", "c"]).await;
     let mut member = clients.join("billing", "m", "orders").await;
     let assigned = member.assigned(1, 0).await;
     assert!(member.commit(&assigned[0], 1).await.error.is_none());
     let group = text(&site.page("/groups/billing").await);
     assert!(group.contains("2 events behind; the oldest was published"), "{group}");
-    assert!(text(&site.page("/topics/orders").await).contains("billing 1 2"), "who reads it");
+    assert!(
+        text(&site.page("/topics/orders").await).contains("billing 1 2"),
+        "the topic page lists the group"
+    );
     // The console uses the same wording as the CLI.
     let known = site.rust_client().await.admin().describe_group("billing").await.unwrap();
     assert!(group.contains(&known.partitions[0].flow.to_string()), "{group}");

@@ -85,7 +85,7 @@ async fn broker_continues_a_sampled_trace() {
         );
         site.ask("POST", &format!("/v1/topics/{topic}/events"), &head, "tea").await.code
     };
-    assert_eq!(publish("orders", "00").await, 201, "somebody decided against recording this one");
+    assert_eq!(publish("orders", "00").await, 201, "this trace is not sampled");
     assert_eq!(publish("orders", "01").await, 201);
     let span = collector.span("http/publish").await;
     assert_eq!((&span["traceId"], &span["parentSpanId"]), (&json!(TRACE), &json!(PARENT)));
@@ -105,5 +105,5 @@ async fn broker_continues_a_sampled_trace() {
     site.broker.clients().topics().get(request).await.unwrap_err();
     let span = collector.span("TopicService/Get").await;
     assert_eq!(span["status"], json!({"code": 2}));
-    assert_eq!(collector.spans.lock().len(), 2, "the first call has none");
+    assert_eq!(collector.spans.lock().len(), 2, "the unsampled call has no span");
 }

@@ -18,7 +18,6 @@ use crate::cluster::peer::PeerStreams;
 use crate::cluster::{FEATURE_LEVEL, Node, NodeDeps, NodeId, StartError};
 use crate::config::{BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, WEB_LISTENER};
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
-use crate::maps::IntoMap;
 use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, turned_on};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
@@ -477,8 +476,8 @@ impl Sockets {
             .map(|(name, socket)| (name.as_str(), socket))
             .chain(self.web.iter().map(|socket| (WEB_LISTENER, socket)))
             .map(|(name, socket)| Ok((name.to_owned(), socket.local_addr()?)))
-            .collect::<io::Result<Vec<_>>>()?;
-        Ok(BoundAddresses { internal: self.internal.local_addr()?, clients: clients.into_map() })
+            .collect::<io::Result<_>>()?;
+        Ok(BoundAddresses { internal: self.internal.local_addr()?, clients })
     }
 }
 

@@ -25,7 +25,6 @@ use litemap::LiteMap;
 
 use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
 use crate::groups::GroupOptions;
-use crate::maps::IntoMap;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -733,7 +732,7 @@ impl Config {
                 let address = advertised(&advertise, bound.clients.get(&name)?);
                 Some((name, address))
             })
-            .into_map();
+            .collect();
         NodeConfig {
             node_id: self.node.id,
             rack: self.node.rack.clone(),

@@ -8,7 +8,6 @@ use highwater_proto::v1;
 
 pub(crate) use super::acl::Rights;
 use super::{Resource, Right};
-use crate::sorting::sort_by_key;
 
 /// An ACL operation, by its Kafka code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -223,7 +222,7 @@ pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     let mut resources: Vec<(u32, &str, bool)> =
         tuples.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
     // The cluster comes first, because `admin cluster` absorbs the wildcard rules granted with it.
-    sort_by_key(&mut resources, |place| (place.0 != CLUSTER, *place));
+    resources.sort_by_key(|place| (place.0 != CLUSTER, *place));
     resources.dedup();
     for (kind, name, is_prefix) in &resources {
         let kinds = [

@@ -13,7 +13,6 @@ use litemap::LiteMap;
 use super::commands::command;
 use super::metadata::Metadata;
 use super::node::Node;
-use crate::maps::IntoMap;
 use crate::together::join_all;
 
 /// Minimum age of an expired tombstone. No `CreateTopic` is retried for this long.
@@ -40,7 +39,7 @@ impl Deletions {
     fn update(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
         let just_now = FirstSeen { at: now, index: metadata.applied_index };
         let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
-        self.0 = metadata.deleted_topic_ids.keys().map(noticed).into_lite_map();
+        self.0 = metadata.deleted_topic_ids.keys().map(noticed).collect();
         let is_old = |noticed: &FirstSeen| now.saturating_sub(noticed.at) >= TOMBSTONE_AGE_MIN;
         let old = self.0.iter().filter(|(_, noticed)| is_old(noticed));
         old.take(IDS_PER_COMMAND_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()

@@ -15,7 +15,6 @@ use super::node::Node;
 use super::peer::PeerError;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
-use crate::maps::IntoMap;
 use crate::replica::{Members, PartitionHandle};
 use crate::together::join_all;
 
@@ -195,7 +194,7 @@ impl Node {
         name: impl Fn(&str) -> String,
     ) -> Vec<String> {
         let metadata = self.metadata();
-        let mut names = [(METADATA_GROUP, "the metadata group".to_owned())].into_map();
+        let mut names = BTreeMap::from([(METADATA_GROUP, "the metadata group".to_owned())]);
         for topic in metadata.topics.values() {
             for (number, place) in topic.partitions.iter().enumerate() {
                 if place.assigned_to(node).is_some() {
@@ -364,7 +363,7 @@ pub(super) fn shortage(
     };
     let left = report.members.iter().filter(|member| member.is_complete && !is_gone(member));
     let left: BTreeMap<ReplicaId, NodeId> =
-        left.map(|member| (member.replica_id, member.node_id)).into_map();
+        left.map(|member| (member.replica_id, member.node_id)).collect();
     if members.has_complete_majority(|id| left.contains_key(&id)) {
         return None;
     }

@@ -21,7 +21,6 @@ use super::placement::{self, Loads};
 use super::view::PartitionView;
 use super::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::replica::PartitionHandle;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -128,7 +127,7 @@ impl Node {
         let racks = metadata.staying_nodes().map(|node| (node.id, node.rack.clone()));
         let alive = metadata.staying_nodes().map(|node| node.id);
         placement::Nodes {
-            racks: racks.into_map(),
+            racks: racks.collect(),
             alive: alive.filter(|node| self.is_alive(*node)).collect(),
         }
     }

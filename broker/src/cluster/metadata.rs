@@ -29,7 +29,6 @@ use super::topics::Topics;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
-use crate::maps::IntoMap;
 use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
@@ -410,7 +409,7 @@ impl Metadata {
         Self {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
-            nodes: image.nodes.into_iter().map(|node| (node.id, node)).into_lite_map(),
+            nodes: image.nodes.into_iter().map(|node| (node.id, node)).collect(),
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
             topics: image.topics.into_iter().map(topic).collect(),

@@ -9,7 +9,6 @@ use litemap::LiteMap;
 
 use super::NodeId;
 use super::topics::Topics;
-use crate::maps::IntoMap;
 
 mod even;
 #[cfg(test)]
@@ -44,7 +43,7 @@ impl Loads {
             let share = topics.share_of(*id);
             (*id, Load { leaders: share.preferred, replicas: share.destined })
         };
-        Self(nodes.racks.keys().map(load).into_lite_map())
+        Self(nodes.racks.keys().map(load).collect())
     }
 
     fn count(&mut self, node: NodeId, leads: bool) {

@@ -17,7 +17,6 @@ use super::majority::list;
 use super::node::Node;
 use super::{GroupId, NodeId, ReplicaId};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::replica::{PartitionHandle, Step};
 
 /// How long a failing quorum check is retried before it is reported.
@@ -84,7 +83,7 @@ impl Node {
         let Some(replica) = self.engine().get(group).filter(|r| r.is_leader()) else {
             return Ok(false);
         };
-        let target: BTreeMap<u64, u64> = partition.target.iter().copied().into_map();
+        let target: BTreeMap<u64, u64> = partition.target.iter().copied().collect();
         let step = replica.step_towards(&target, &BTreeMap::new());
         let members = replica.members();
         let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.is_alive(*on));

@@ -13,7 +13,6 @@ use super::node::Node;
 use super::topic_config::TopicConfig;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, METADATA_GROUP, ReplicaId};
-use crate::maps::IntoMap;
 use crate::open_files;
 use crate::replica::{NewReplica, PartitionSettings, ReplicaError};
 
@@ -255,7 +254,7 @@ impl Node {
             partition: number,
             // After a reassignment, the Raft configuration arrives with a snapshot.
             voters: match partition.joined_from {
-                0 => partition.replicas.iter().copied().into_map(),
+                0 => partition.replicas.iter().copied().collect(),
                 _ => Default::default(),
             },
             learners: Default::default(),

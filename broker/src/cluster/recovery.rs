@@ -21,7 +21,6 @@ use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 use crate::replica::{Quarantine, ReplicaError};
-use crate::sorting::sort_by_key;
 use crate::together::join_all;
 
 /// Timeout for a node to list its copies.
@@ -123,7 +122,7 @@ impl Node {
                 None => {}
             }
         }
-        sort_by_key(&mut found.copies, |copy| {
+        found.copies.sort_by_key(|copy| {
             std::cmp::Reverse((copy.damage.is_empty(), copy.leader_epoch, copy.last_index))
         });
         found

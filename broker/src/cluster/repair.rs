@@ -21,7 +21,6 @@ use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::replica::ReplicaError;
 
 /// Interval between checks for corrupt replicas.
@@ -260,7 +259,7 @@ impl Node {
         let metadata = self.metadata();
         let mut nodes = self.inner.addresses.nodes(&metadata);
         nodes.remove(&self.id());
-        nodes.into_iter().map(|(id, node)| (id, node.internal_address)).into_map()
+        nodes.into_iter().map(|(id, node)| (id, node.internal_address)).collect()
     }
 
     pub(super) async fn off_thread<T: Send + 'static>(

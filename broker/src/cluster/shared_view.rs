@@ -17,7 +17,6 @@ use super::topics::Topics;
 use super::view::{ClusterView, NodeView};
 use super::{GroupId, NodeId};
 use crate::access::Access;
-use crate::maps::IntoMap;
 
 /// An immutable view of the cluster. Its fields match those of [`ClusterView`], but it shares
 /// topics and leaders with earlier views.
@@ -49,7 +48,7 @@ impl SharedView {
             feature_level: metadata.feature_level,
             version: self.version + 1,
             metadata_index: metadata.applied_index,
-            nodes: metadata.nodes.values().map(|image| (image.id, node_view(image))).into_map(),
+            nodes: metadata.nodes.values().map(|image| (image.id, node_view(image))).collect(),
             removed_nodes: metadata.removed_nodes.iter().copied().collect(),
             topics: metadata.topics.clone(),
             registry: Arc::clone(&metadata.registry),
@@ -83,11 +82,11 @@ impl SharedView {
             feature_level: self.feature_level,
             version: self.version,
             metadata_index: self.metadata_index,
-            nodes: self.nodes.values().map(|node| (node.id, node.clone())).into_map(),
+            nodes: self.nodes.values().map(|node| (node.id, node.clone())).collect(),
             removed_nodes: self.removed_nodes.clone(),
-            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).into_map(),
+            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).collect(),
             registry: Arc::clone(&self.registry),
-            leaders: self.leaders.iter().copied().into_map(),
+            leaders: self.leaders.iter().copied().collect(),
         };
         Arc::clone(self.copied.get_or_init(|| Arc::new(copy())))
     }
@@ -115,7 +114,7 @@ fn node_view(node: &NodeImage) -> NodeView {
     NodeView {
         id: node.id,
         internal_address: node.internal_address.clone(),
-        listeners: node.listeners.iter().map(|it| (it.name.clone(), it.address.clone())).into_map(),
+        listeners: node.listeners.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
         version: node.version.clone(),
         rack: node.rack.clone(),
         is_draining: node.is_draining,

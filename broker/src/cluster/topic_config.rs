@@ -11,9 +11,7 @@ use highwater_proto::batch::{Compression, RECORD_BYTES_MAX};
 use highwater_proto::typed::excerpt;
 
 use crate::error::{Argument, BrokerError};
-use crate::maps::IntoMap;
 use crate::quantity::Quantity;
-use crate::sorting::sort_by_key;
 
 /// A topic configuration key.
 #[derive(Debug)]
@@ -317,7 +315,7 @@ pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
 /// Returns every key with its value, defaults included.
 pub fn complete(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let defaults = TOPIC_KEYS.iter().map(|key| (key.name.to_owned(), key.default_value.to_owned()));
-    let mut all: BTreeMap<String, String> = defaults.into_map();
+    let mut all: BTreeMap<String, String> = defaults.collect();
     all.extend(config.iter().map(|(name, value)| (name.clone(), value.clone())));
     all
 }
@@ -368,7 +366,7 @@ pub(crate) fn settings(config: &BTreeMap<String, String>) -> Vec<Setting> {
         })
     });
     let mut all: Vec<Setting> = all.collect();
-    sort_by_key(&mut all, |setting| setting.name.clone());
+    all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 

@@ -10,8 +10,6 @@ use std::path::{Path, PathBuf};
 use highwater_proto::{bounded, typed};
 
 use super::{ConfigError, Origin, keys};
-use crate::maps::IntoMap;
-use crate::sorting::sort_by_key;
 
 /// Prefix of the environment variables that are ours. Everything that begins with it must be a
 /// known key.
@@ -155,7 +153,7 @@ fn from_flags(flags: &Flags) -> Result<Vec<Assignment>, ConfigError> {
 }
 
 fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment>, ConfigError> {
-    let environment: BTreeMap<String, String> = environment.into_map();
+    let environment: BTreeMap<String, String> = environment.into_iter().collect();
     let mut all = Vec::new();
     for (name, value) in &environment {
         let value = typed::value(value);
@@ -186,7 +184,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         all.push(Assignment { key: key_of(tail), value, origin });
     }
     // The environment has no order; errors should.
-    sort_by_key(&mut all, |it| it.key.clone());
+    all.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(all)
 }
 

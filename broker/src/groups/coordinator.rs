@@ -27,9 +27,7 @@ use super::shard::{Shard, Surroundings};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};
-use crate::maps::IntoMap;
 use crate::metrics::Metrics;
-use crate::sorting::sort_by_key;
 
 /// Capacity of a coordinator's command queue. Senders wait when it is full.
 const COMMANDS_MAX: usize = 1_024;
@@ -211,7 +209,7 @@ impl Groups {
         for commands in self.shards_here()? {
             listed.extend(call_coordinator(&commands, |answer| Command::List { answer }).await?);
         }
-        sort_by_key(&mut listed, |it| it.group.clone());
+        listed.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(listed)
     }
 
@@ -361,7 +359,7 @@ impl Groups {
         // Small segments bound the uncompacted tail that a new coordinator must read.
         let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into_map();
+            .into();
         let partitions = options.offsets_partitions;
         match node.create_topic(OFFSETS_TOPIC, partitions, replicas, config).await {
             Ok(topic) => Ok(topic.partitions.len()),

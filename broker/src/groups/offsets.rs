@@ -3,12 +3,11 @@
 //! An offset only increases unless it is reset. Partitions created after the group start at their
 //! first event. The engine decides which member may commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
 use super::engine::{Place, Topic};
-use crate::maps::IntoMap;
 
 /// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,8 +123,8 @@ impl Offsets {
 
     /// Returns the names and ids of the topics with offsets or deletion markers.
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.by_place.iter().map(|(place, it)| ((&*place.0, &*it.topic_id), ()));
-        all.into_lite_map().into_iter().map(|(topic, ())| topic)
+        let all = self.by_place.iter().map(|(place, it)| (&*place.0, &*it.topic_id));
+        all.collect::<BTreeSet<_>>().into_iter()
     }
 
     pub(super) fn get(&self, place: &Place) -> Option<&Progress> {

@@ -16,7 +16,6 @@ use prost::Message;
 use super::engine::{Group, JoinSpec, Owned, Place, Topic};
 use super::offsets::Progress;
 use super::options::GROUP_BYTES_MAX;
-use crate::maps::IntoMap;
 
 /// Format version of keys and values.
 const VERSION: u32 = 1;
@@ -162,7 +161,7 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
         let TopicValue { name, id, partitions } = topic.clone();
         (name, Topic { id, partitions })
     });
-    Group::restore(now, value.epoch, exist.into_lite_map(), members)
+    Group::restore(now, value.epoch, exist.collect(), members)
 }
 
 /// Decodes a record. One that is undecodable or from a later version is `Other`.

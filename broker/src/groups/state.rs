@@ -20,7 +20,6 @@ use super::engine::{Gone, Group, JoinSpec, Owned, Place, Topic};
 use super::offsets::{Offsets, Progress};
 use super::records::{self, Written};
 use crate::cluster::SharedView;
-use crate::maps::IntoMap;
 
 /// A connected member's stream.
 #[derive(Debug)]
@@ -156,7 +155,7 @@ impl GroupState {
         let read = self.group.topics_read().into_iter();
         let mut known: LiteMap<String, (bool, Option<Topic>)> = read
             .map(|topic| (topic.to_owned(), (true, self.group.topics().get(topic).cloned())))
-            .into_lite_map();
+            .collect();
         for (topic, id) in self.offsets.topics() {
             // A new coordinator assumes that its predecessor had seen all partitions.
             let all = || Topic { id: id.to_owned(), partitions: u32::MAX };
@@ -294,7 +293,7 @@ impl GroupState {
             .group
             .places()
             .map(|place| (place.clone(), DescribedPartition::nobodys(place)))
-            .into_map();
+            .collect();
         for (place, owner) in &self.group.owners {
             let described = places
                 .entry(place.clone())

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::service::topic_config::{Setting, ValueKind};
 use crate::service::{ConfigChange, ConfigResource, ListChange};
 
@@ -141,7 +140,7 @@ impl Kafka {
                 body.tags().map(|()| pair)
             })?;
             body.tags()?;
-            let set = pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).into_map();
+            let set = pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
             Ok(Change { kind, name, config: ConfigChange::replacing(set), refusal: None })
         })?;
         self.change(changes, body, out).await

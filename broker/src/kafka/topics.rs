@@ -9,9 +9,7 @@ use v1::position::{At, End};
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::service::{NewTopic, summary, topic_config, wire_offset};
-use crate::sorting::sort_by_key;
 
 const REPEATED: &str = "the topic appears more than once in the request";
 /// The tagged field `TopicConfigErrorCode` of CreateTopics.
@@ -81,7 +79,7 @@ fn read_wanted(body: &mut Reader) -> Result<Wanted, Malformed> {
     })?;
     body.tags()?;
     // Null is the default.
-    let config = config.into_iter().filter_map(|(key, value)| Some((key, value?))).into_map();
+    let config = config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
     Ok(Wanted { name, partitions, replicas, placed, config })
 }
 
@@ -125,7 +123,7 @@ impl Kafka {
                 let why = "replicas that are placed one by one are not counted as well: say -1";
                 return Err((errors::INVALID_REQUEST, why.to_owned()));
             }
-            sort_by_key(&mut placed, |(index, _)| *index);
+            placed.sort_by_key(|(index, _)| *index);
             if !placed.iter().map(|(index, _)| *index).eq((0..).take(placed.len())) {
                 let why = "partitions are numbered from 0 on, without gaps".to_owned();
                 return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));

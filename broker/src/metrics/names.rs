@@ -14,7 +14,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::{Metrics, gauge_value};
-use crate::sorting::sort_by_key;
 
 /// Topics, and pairs of group and topic, that get series of their own unless something else is
 /// configured.
@@ -170,7 +169,7 @@ fn bounded(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
         return kept;
     }
     let is_other = |lag: &GroupLag| lag.group == OTHER && lag.topic == OTHER;
-    sort_by_key(&mut kept, |lag| (is_other(lag), std::cmp::Reverse(lag.records)));
+    kept.sort_by_key(|lag| (is_other(lag), std::cmp::Reverse(lag.records)));
     let rest = kept.split_off(series_max);
     let oldest = rest.iter().filter_map(|lag| lag.seconds).reduce(f64::max);
     kept.push(GroupLag {

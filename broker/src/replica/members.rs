@@ -11,8 +11,6 @@ use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
 
-use crate::maps::IntoMap;
-
 /// The members of a group, as one of its replicas has applied them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
@@ -200,7 +198,7 @@ fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersC
     MembersChange {
         transition: ConfChangeTransition::Auto as i32,
         changes: vec![single(change_type, replica)],
-        nodes: node.map(|node| (replica, node)).into_map(),
+        nodes: node.map(|node| (replica, node)).into_iter().collect(),
     }
 }
 

@@ -12,7 +12,6 @@ use super::core::{Core, joined_key};
 use super::directories::SET_ASIDE;
 use super::engine::{Engine, PartitionSettings, ReplicaError};
 use super::handle::PartitionHandle;
-use crate::sorting::sort_by_key;
 
 /// Interval at which to poll for the end of a replay.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -92,7 +91,7 @@ impl Engine {
                 copies.push(self.look_into(&dir, Some(dir.clone())));
             }
         }
-        sort_by_key(&mut copies, |copy| std::cmp::Reverse(copy.rank()));
+        copies.sort_by_key(|copy| std::cmp::Reverse(copy.rank()));
         Ok(copies)
     }
 

@@ -24,7 +24,6 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 
 /// The default and maximum timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -292,7 +291,7 @@ impl Service {
         let answering = instances
             .values()
             .filter_map(|lease| Some((lease.instance.id.clone(), node_of(&lease.instance)?)));
-        Ok(answering.into_lite_map())
+        Ok(answering.collect())
     }
 
     fn ask_each(

@@ -13,7 +13,6 @@ use super::{CallError, Customs, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::net::{ByteBudget, Seldom, turned_on};
 
 /// The audit topic. Clients cannot write to it.
@@ -154,7 +153,7 @@ impl Service {
             return Ok(());
         }
         let nodes = u32::try_from(view.nodes.len()).unwrap_or(u32::MAX);
-        let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into_map();
+        let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into();
         match self.node.create_topic(AUDIT_TOPIC, 1, nodes.min(REPLICAS_MAX), config).await {
             // `TopicExists` means that another node created it first.
             Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),

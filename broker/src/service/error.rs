@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
 use crate::error::{BrokerError, CapacityLimit};
-use crate::maps::IntoMap;
 
 /// An error from this node, or from the node that the request was forwarded to.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +108,7 @@ pub(crate) fn facts(
         BrokerError::InvalidArgument { field, .. } => vec![("field", field.clone())],
         _ => Vec::new(),
     };
-    pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).into_map()
+    pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Whether the same request may succeed shortly. A limit on load clears without intervention, but a

@@ -7,7 +7,6 @@ use litemap::LiteMap;
 use super::Service;
 use super::describe::DescribeFor;
 use crate::cluster::{GroupId, METADATA_GROUP};
-use crate::maps::IntoMap;
 use crate::metrics::{ReplicaFigures, ScrapeFigures};
 use crate::replica::PartitionHandle;
 
@@ -67,7 +66,7 @@ impl Service {
         }
         let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
         let in_service: LiteMap<GroupId, PartitionHandle> =
-            metadata.into_iter().chain(self.node.replicas()).into_lite_map();
+            metadata.into_iter().chain(self.node.replicas()).collect();
         let led = self.led_partitions_here(in_service.keys().copied(), DescribeFor::Health).await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();

@@ -9,7 +9,6 @@ use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{Activity, Described, OFFSETS_TOPIC, Standing};
-use crate::maps::IntoMap;
 use crate::together::join_all;
 
 /// The most groups that a node describes in response to a query by topic.
@@ -134,7 +133,7 @@ impl Service {
             }
         });
         let mut by_name: BTreeMap<String, T> =
-            here.into_iter().map(|it| (name(&it).clone(), it)).into_map();
+            here.into_iter().map(|it| (name(&it).clone(), it)).collect();
         let mut failures = Vec::new();
         let mut responded = BTreeSet::from([self.node.id()]);
         for (node, response) in join_all(requests).await {

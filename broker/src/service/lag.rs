@@ -12,7 +12,6 @@ use highwater_proto::v1;
 use super::Service;
 use crate::cluster::{GroupId, PartitionView, SharedView};
 use crate::groups::Observed;
-use crate::maps::IntoMap;
 use crate::metrics::GroupLag;
 
 /// How long the computed lag is cached.
@@ -147,7 +146,7 @@ impl Service {
         // On an error or timeout, report no groups.
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
         let places: BTreeMap<GroupId, &PartitionView> =
-            positions.iter().map(|it| (it.place.group, it.place)).into_map();
+            positions.iter().map(|it| (it.place.group, it.place)).collect();
         cache.bounds = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
         let next = positions.iter().filter_map(|it| Some((it, it.behind(&cache.bounds)?)));
         let next: HashMap<PartitionOffset, &Position<'_>> = next

@@ -19,7 +19,6 @@ use super::{Customs, Service, batch_limits, reject_internal_topic};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
-use crate::maps::IntoMap;
 use crate::net::{ByteBudget, InFlight};
 use crate::together::join_all;
 use crate::traces;
@@ -98,7 +97,7 @@ impl Service {
         let PartitionedBatches { batches, record_partitions } = self.partitioned(&request).await?;
         let acks = self.produce_each(in_flight, &request, batches).await?.acks;
         let mut next: BTreeMap<u32, i64> =
-            acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).into_map();
+            acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
         let offsets = record_partitions.into_iter().map(|partition| {
             let next = next.entry(partition).or_default();
             *next += 1;

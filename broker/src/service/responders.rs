@@ -15,7 +15,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use v1::serve_response::Message as ServeMessage;
 
 use crate::error::BrokerError;
-use crate::sorting::sort_by_key;
 
 /// Maximum size of a request or reply, including headers.
 const BYTES_MAX: usize = 1 << 20;
@@ -124,7 +123,7 @@ impl Responders {
         let freed = self.freed(&question.service);
         let mut by_room = instances;
         // Capacity changes concurrently, so a sort that read it at each comparison could panic.
-        sort_by_key(&mut by_room, |it| std::cmp::Reverse(it.room.available_permits()));
+        by_room.sort_by_cached_key(|it| std::cmp::Reverse(it.room.available_permits()));
         for responder in by_room {
             let Ok(permit) = Arc::clone(&responder.room).try_acquire_owned() else { continue };
             let room = Capacity { permit: Some(permit), freed: Arc::clone(&freed) };

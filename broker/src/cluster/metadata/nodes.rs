@@ -14,7 +14,6 @@ use highwater_proto::internal::{
 use super::{Metadata, VOTERS_MAX, refused};
 use crate::cluster::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::{NodeId, ReplicaId};
-use crate::sorting::sort_by_key;
 
 /// The feature level from which the addresses of removed nodes are kept.
 const ADDRESSES_KEPT_FROM: u32 = 4;
@@ -37,7 +36,7 @@ impl Metadata {
         let mut target = MetadataTarget::default();
         let mut nodes: Vec<&NodeImage> =
             self.nodes.values().filter(|node| node.metadata_replica_id != 0).collect();
-        sort_by_key(&mut nodes, |node| node.metadata_replica_id);
+        nodes.sort_by_key(|node| node.metadata_replica_id);
         for node in nodes {
             if !node.is_draining && target.voters.len() < VOTERS_MAX {
                 target.voters.insert(node.metadata_replica_id, node.id);

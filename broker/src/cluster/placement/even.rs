@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use super::{Loads, Nodes};
 use crate::cluster::NodeId;
-use crate::sorting::sort_by_key;
 
 /// A partition's current and planned nodes, preferred leader first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +68,7 @@ fn move_one<K>(
     planned: &mut [Planned<K>],
 ) -> bool {
     let mut by_load = alive.to_vec();
-    sort_by_key(&mut by_load, |id| loads.of(*id).replicas);
+    by_load.sort_by_key(|id| loads.of(*id).replicas);
     for full in by_load.iter().rev() {
         for empty in &by_load {
             if loads.of(*empty).replicas + 1 >= loads.of(*full).replicas {
@@ -125,7 +124,7 @@ fn path_to_fewer<K>(
     planned: &[Planned<K>],
 ) -> Option<Vec<(usize, NodeId)>> {
     let mut by_leaders = alive.to_vec();
-    sort_by_key(&mut by_leaders, |id| std::cmp::Reverse(loads.of(*id).leaders));
+    by_leaders.sort_by_key(|id| std::cmp::Reverse(loads.of(*id).leaders));
     for start in by_leaders {
         // How each node was reached: the partition, and the node that leads it.
         let mut reached: HashMap<NodeId, (usize, NodeId)> = HashMap::new();

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use litemap::LiteMap;
 
 use super::Place;
-use crate::maps::IntoMap;
 
 /// Returns the target owner of each subscribed partition. `owned` returns the current owner, which
 /// must subscribe to its topic.
@@ -21,7 +20,7 @@ pub(super) fn target<'a>(
     owned: impl Fn(&Place) -> Option<&'a str>,
 ) -> BTreeMap<Place, String> {
     let mut held: LiteMap<&str, BTreeSet<&Place>> =
-        members.keys().map(|id| (*id, BTreeSet::new())).into_lite_map();
+        members.keys().map(|id| (*id, BTreeSet::new())).collect();
     let mut free = Vec::new();
     for place in places {
         match owned(place).and_then(|id| held.get_mut(id)) {
@@ -47,7 +46,7 @@ pub(super) fn target<'a>(
     }
     held.into_iter()
         .flat_map(|(id, has)| has.into_iter().map(move |place| (place.clone(), id.to_owned())))
-        .into_map()
+        .collect()
 }
 
 /// Finds the move from the most to the least loaded member, among pairs between which a partition

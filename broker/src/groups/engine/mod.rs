@@ -18,8 +18,6 @@ use std::time::Duration;
 
 use litemap::LiteMap;
 
-use crate::maps::IntoMap;
-
 /// A topic name and partition number.
 pub(crate) type Place = (String, u32);
 
@@ -304,7 +302,7 @@ impl Group {
             .topics_read()
             .into_iter()
             .filter_map(|name| topic_of(name).map(|topic| (name.to_owned(), topic)))
-            .into_lite_map();
+            .collect();
         let known = |name: &str, topic: &Topic| {
             let known = self.topics.get(name).filter(|known| known.id == topic.id);
             known.map_or(0, |known| known.partitions)
@@ -382,11 +380,8 @@ impl Group {
             stays
         });
         self.effects.must_store |= self.owners.len() != before;
-        let members: LiteMap<&str, &BTreeSet<String>> = self
-            .members
-            .iter()
-            .map(|(id, member)| (id.as_str(), &member.spec.topics))
-            .into_lite_map();
+        let members: LiteMap<&str, &BTreeSet<String>> =
+            self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).collect();
         let owned = |place: &Place| self.owners.get(place).map(|owner| owner.member_id.as_str());
         for (place, to) in assign::target(&places, &members, owned) {
             match self.owners.get_mut(&place) {

@@ -26,7 +26,6 @@ use super::{
     COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine,
     UNCOMMITTED_BYTES_MAX, Waiters, rebuild,
 };
-use crate::maps::IntoMap;
 use crate::replica::checkpoint::SmallFiles;
 use crate::replica::convert;
 use crate::replica::raft_log::RaftLog;
@@ -132,7 +131,7 @@ impl Core {
             learners: new.learners.keys().copied().collect(),
             ..ConfState::default()
         };
-        let nodes: BTreeMap<u64, u64> = new.voters.into_iter().chain(new.learners).into_map();
+        let nodes: BTreeMap<u64, u64> = new.voters.into_iter().chain(new.learners).collect();
         // A replica without members joins an existing group. Its log is behind all others, so the
         // leader sends it a snapshot, which includes the membership.
         let joined = nodes.is_empty();

@@ -10,7 +10,6 @@ use raft::eraftpb::ConfState;
 
 use super::open::start_checkpoint;
 use super::{Core, CoreConfig, OpenError};
-use crate::maps::IntoMap;
 use crate::replica::checkpoint::SmallFiles;
 use crate::replica::convert;
 
@@ -44,7 +43,7 @@ fn alone(state: &mut ReplicaState, last_index: u64, replica: u64, node: u64) {
     let members = ConfState { voters: vec![replica], ..ConfState::default() };
     state.replica_id = replica;
     state.members = Some(convert::members_to_wire(&members));
-    state.nodes = [(replica, node)].into_map();
+    state.nodes = [(replica, node)].into();
     // Skip unapplied membership changes in the log: they refer to the old group.
     state.members_index = state.members_index.max(last_index);
     state.highest_replica_id = state.highest_replica_id.max(replica);

@@ -4,7 +4,6 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 use crate::cluster::peer::PeerError;
-use crate::maps::IntoMap;
 use crate::rpc::status::DOMAIN;
 
 /// Converts a status. One without Highwater's error details came from the transport.
@@ -14,7 +13,7 @@ pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
             address: address.to_owned(),
             reason: info.reason,
             message: status.message().to_owned(),
-            metadata: info.metadata.into_map(),
+            metadata: info.metadata.into_iter().collect(),
         },
         _ => {
             PeerError::Unreachable { address: address.to_owned(), why: status.message().to_owned() }

@@ -12,7 +12,6 @@ use maud::{Markup, html};
 use super::text::{escaped, number, partial_sum, size};
 use super::{Shown, command, field, pages, redirect, retention, table};
 use crate::service::{NewTopic, TopicView, is_internal, offsets_of, replication_factor};
-use crate::sorting::sort_by_key;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
@@ -75,7 +74,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         "events" | "size" => {
             let sums = sums(&web, &caller, &topics).await;
             let of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
-            sort_by_key(&mut topics, |topic| match sort {
+            topics.sort_by_cached_key(|topic| match sort {
                 "events" => std::cmp::Reverse(u64::try_from(of(topic).events).unwrap_or(0)),
                 _ => std::cmp::Reverse(of(topic).bytes),
             });
@@ -84,7 +83,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: R
         }
         other => {
             if other == "partitions" {
-                sort_by_key(&mut topics, |topic| std::cmp::Reverse(topic.partitions.len()));
+                topics.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
             }
             topics = topics.into_iter().skip(first).take(TOPICS_A_PAGE).collect();
             sums(&web, &caller, &topics).await

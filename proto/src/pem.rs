@@ -4,6 +4,9 @@
 //! Errors never quote a block's contents, which may be a private key. Certificates are not verified
 //! here.
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
+
 /// A PEM block, such as a certificate or a key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Block {
@@ -207,27 +210,15 @@ fn letters(body: &[u8]) -> Option<String> {
     Some(letters)
 }
 
-/// Decodes padded base64 (RFC 4648, section 4).
-fn decode(letters: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(letters.len() / 4 * 3);
-    let (mut bits, mut held) = (0_u32, 0);
-    for letter in letters.trim_end_matches('=').bytes() {
-        let value = match letter {
-            b'A'..=b'Z' => letter - b'A',
-            b'a'..=b'z' => letter - b'a' + 26,
-            b'0'..=b'9' => letter - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(value);
-        held += 6;
-        if held >= 8 {
-            held -= 8;
-            bytes.push((bits >> held).to_be_bytes()[3]);
-        }
-    }
-    Some(bytes)
+/// Decodes base64 (RFC 4648, section 4), ignoring padding and bits that do not fill a last byte.
+/// A truncated block therefore decodes, and is then reported as truncated.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    let text = text.trim_end_matches('=');
+    let is_letter = |c: char| alphabet::STANDARD.as_str().contains(c);
+    let text = if text.len() % 4 == 1 { text.strip_suffix(is_letter)? } else { text };
+    LENIENT.decode(text).ok()
 }
 
 /// Whether `der` is exactly one complete DER sequence.

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -103,28 +105,11 @@ pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
     }
 }
 
-/// Decodes RFC 4648 base64, with or without padding.
+/// Decodes base64 (RFC 4648, section 4), ignoring padding and unused trailing bits.
 fn from_base64(text: &str) -> Option<Bytes> {
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3 + 2);
-    let (mut held, mut bits) = (0_u32, 0);
-    for letter in text.trim_end_matches('=').bytes() {
-        let six = match letter {
-            b'A'..=b'Z' => letter - b'A',
-            b'a'..=b'z' => letter - b'a' + 26,
-            b'0'..=b'9' => letter - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        held = (held << 6) | u32::from(six);
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push(u8::try_from((held >> bits) & 0xff).ok()?);
-        }
-    }
-    // A single trailing character does not encode a byte.
-    (bits < 6).then(|| Bytes::from(bytes))
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    LENIENT.decode(text.trim_end_matches('=')).ok().map(Bytes::from)
 }
 
 #[cfg(test)]
@@ -148,7 +133,9 @@ mod tests {
         let xml = of(r#"{"datacontenttype":"text/xml","data":"<much wow=\"xml\"/>"}"#);
         assert_eq!(xml.unwrap().unwrap(), &b"<much wow=\"xml\"/>"[..]);
         assert_eq!(of(r#"{"data":"text"}"#).unwrap().unwrap(), &b"\"text\""[..]);
-        for (text, bytes) in [("", ""), ("Zg==", "f"), ("Zm8", "fo"), ("Zm9vYmE=", "fooba")] {
+        for (text, bytes) in
+            [("", ""), ("Zg==", "f"), ("Zh=", "f"), ("Zm8", "fo"), ("Zm9vYmE=", "fooba")]
+        {
             let envelope = format!(r#"{{"data_base64":"{text}"}}"#);
             assert_eq!(data(&envelope.into()).unwrap().unwrap(), bytes.as_bytes());
         }

@@ -32,7 +32,6 @@ mod locks;
 pub mod metrics;
 mod net;
 pub mod open_files;
-mod quantity;
 pub mod replica;
 mod rpc;
 mod service;

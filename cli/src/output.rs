@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use highwater_client::quantity::{self, Quantity};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -210,45 +211,20 @@ pub(crate) fn human_setting(key: &str, value: &str) -> String {
 
 /// Parses a duration such as `500ms`, `5s`, `2m`, `1h` or `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("'{text}' is not a valid duration: write 500ms, 5s, 2m, 1h or 7d");
-    let Some(digits) = text.find(|c: char| !c.is_ascii_digit()) else {
-        let is_bare = !text.is_empty();
-        return Err(if is_bare {
-            format!("'{text}' has no unit: write {text}s")
-        } else {
-            invalid()
-        });
-    };
-    let (number, unit) = text.split_at(digits);
-    let unit_ms: u64 = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(invalid()),
-    };
-    let ms = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_ms));
-    ms.map(Duration::from_millis).ok_or_else(invalid)
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(format!("'{text}' has no unit: write {text}s"));
+    }
+    // `6M` may mean months. Read as minutes, it would make `backup prune` delete too much.
+    let duration = quantity::parse_duration(text).filter(|_| !text.ends_with('M'));
+    duration
+        .ok_or_else(|| format!("'{text}' is not a valid duration: write 500ms, 5s, 2m, 1h or 7d"))
 }
 
 /// Parses a size in bytes, such as `500`, `64KiB` or `10MB`.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
-    const UNITS: [(&str, u64); 8] = [
-        ("", 1),
-        ("B", 1),
-        ("kB", 1_000),
-        ("MB", 1_000_000),
-        ("GB", 1_000_000_000),
-        ("KiB", 1 << 10),
-        ("MiB", 1 << 20),
-        ("GiB", 1 << 30),
-    ];
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim()));
-    let bytes = factor.and_then(|(_, one)| number.parse::<u64>().ok()?.checked_mul(*one));
-    bytes.ok_or_else(|| format!("'{text}' is not a valid size: write 500, 64KiB or 10MB"))
+    Quantity::Size
+        .read(text)
+        .ok_or_else(|| format!("'{text}' is not a valid size: write 500, 64KiB or 10MB"))
 }
 
 /// Whether a user can be asked for confirmation.
@@ -291,6 +267,7 @@ mod tests {
             ("64KiB", 65_536),
             ("10MB", 10_000_000),
             ("1gib", 1 << 30),
+            ("1TiB", 1 << 40),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
@@ -322,7 +299,8 @@ mod tests {
     fn durations_need_a_unit() {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("7d"), Ok(Duration::from_secs(604_800)));
-        for bad in ["", "5", "s", "5 s", "1w", "99999999999999999999d"] {
+        assert_eq!(parse_duration("1min"), Ok(Duration::from_secs(60)));
+        for bad in ["", "5", "s", "6M", "1w", "99999999999999999999d"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }

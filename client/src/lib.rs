@@ -129,6 +129,9 @@ pub use group::{
 #[doc(hidden)]
 pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
+pub use highwater_proto::quantity;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};

@@ -13,6 +13,8 @@ pub mod deletion;
 pub mod epochs;
 pub mod partitioner;
 pub mod pem;
+#[doc(hidden)]
+pub mod quantity;
 pub mod quota_mask;
 pub mod typed;
 

@@ -8,10 +8,10 @@ mod kafka;
 use std::collections::BTreeMap;
 
 use highwater_proto::batch::{Compression, RECORD_BYTES_MAX};
+use highwater_proto::quantity::Quantity;
 use highwater_proto::typed::excerpt;
 
 use crate::error::{Argument, BrokerError};
-use crate::quantity::Quantity;
 
 /// A topic configuration key.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use highwater_proto::quantity::Quantity;
 use highwater_proto::typed;
 use litemap::LiteMap;
 
@@ -19,7 +20,6 @@ use super::{
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
 use crate::net::url::redacted;
-use crate::quantity::Quantity;
 
 /// One key of the configuration.
 pub(super) struct Key {

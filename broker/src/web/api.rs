@@ -11,6 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use highwater_proto::quantity::parse_duration;
 use highwater_proto::v1;
 use serde::Deserialize;
 
@@ -25,7 +26,6 @@ use super::places::{self, Place};
 use super::refusal::HttpError;
 use super::route::{get, post};
 use super::shapes::{PageShape, PublishedShape, RecordShape, ResetShape};
-use crate::quantity::Quantity;
 use crate::service::{Cursor, PageBounds, Way};
 
 const EVENTS: &str = "/v1/topics/{topic}/events";
@@ -207,8 +207,7 @@ async fn page(
 /// Parses an optional duration parameter, which must have a unit and be at most `WAIT_MAX`.
 pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duration>, HttpError> {
     let Some(text) = parameters.text(name) else { return Ok(None) };
-    let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
-    let time = Quantity::Duration.read(text).filter(|_| has_unit).map(Duration::from_millis);
+    let time = parse_duration(text);
     let time = time.filter(|time| *time <= WAIT_MAX).ok_or_else(|| {
         HttpError::invalid(
             name,

@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
+use highwater_proto::quantity::parse_duration;
 use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
 use prost_types::Timestamp;
 
 use super::refusal::HttpError;
-use crate::quantity::Quantity;
 use crate::service::{Cursor, LogPosition};
 
 /// Where to start reading.
@@ -73,8 +73,7 @@ const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
 pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
     let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");
     if let Some(ago) = text.strip_prefix('-') {
-        let has_unit = ago.ends_with(|c: char| c.is_ascii_alphabetic());
-        let ago = Quantity::Duration.read(ago).filter(|_| has_unit);
+        let ago = parse_duration(ago).map(|ago| ago.as_millis());
         let ago = ago.and_then(|ago| i64::try_from(ago).ok()).ok_or_else(unreadable)?;
         return Ok(now_ms.saturating_sub(ago));
     }

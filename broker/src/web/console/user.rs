@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use highwater_proto::quantity::parse_duration;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
@@ -14,7 +15,6 @@ use super::Column::Text;
 use super::text::{escaped, moment, word};
 use super::{Shown, command, field, head, redirect, table};
 use crate::access::rights;
-use crate::quantity::Quantity;
 use crate::service::quota_in_words;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -225,9 +225,7 @@ pub(super) async fn change(
 }
 
 fn lifetime(text: &str) -> Result<i64, HttpError> {
-    // A bare number would mean milliseconds, which is never intended here.
-    let has_unit = text.ends_with(|letter: char| letter.is_ascii_alphabetic());
-    let ms = Quantity::Duration.read(text).filter(|ms| has_unit && *ms > 0);
+    let ms = parse_duration(text).map(|time| time.as_millis()).filter(|ms| *ms > 0);
     ms.and_then(|ms| i64::try_from(ms).ok()).ok_or_else(|| {
         HttpError::invalid("expires", "must be a duration with a unit, for example 90d")
     })

@@ -1,6 +1,8 @@
-//! Sizes and durations as people write them: `64MiB`, `64MB`, `7d`, `50ms`.
+//! Parses sizes and durations with units, such as `64MiB`, `64MB`, `7d` and `50ms`.
 //!
-//! Owns: the units, for the configuration and for topics alike. Never: which values a key takes.
+//! The broker's configuration, topic settings, the HTTP API and `broker-cli` all use this parser.
+
+use std::time::Duration;
 
 const SIZES: [(&str, u64); 9] = [
     ("KiB", 1 << 10),
@@ -16,9 +18,9 @@ const SIZES: [(&str, u64); 9] = [
 const DURATIONS_MS: [(&str, u64); 6] =
     [("ms", 1), ("s", 1_000), ("min", 60_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// What a number stands for.
+/// The kind of a numeric value, which determines the units that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Quantity {
+pub enum Quantity {
     /// A count, without a unit.
     Count,
     /// Bytes.
@@ -28,8 +30,9 @@ pub(crate) enum Quantity {
 }
 
 impl Quantity {
-    /// What a key is about, by the unit that its name has: `session_timeout_ms`, `segment.bytes`.
-    pub(crate) fn of(key: &str) -> Self {
+    /// Returns the kind of a setting from the unit in its name: `session_timeout_ms`,
+    /// `segment.bytes`.
+    pub fn of(key: &str) -> Self {
         let has = |unit: &str| key.split(['.', '_']).any(|word| word == unit);
         if has("bytes") {
             Self::Size
@@ -40,8 +43,8 @@ impl Quantity {
         }
     }
 
-    /// The number that a text means, with or without a unit; underscores may group its digits.
-    pub(crate) fn read(self, text: &str) -> Option<u64> {
+    /// Parses a number with an optional, case-insensitive unit. Underscores may group its digits.
+    pub fn read(self, text: &str) -> Option<u64> {
         let text = text.trim();
         let units: &[(&str, u64)] = match self {
             Self::Count => &[],
@@ -57,8 +60,8 @@ impl Quantity {
         digits.replace('_', "").parse::<u64>().ok()?.checked_mul(factor)
     }
 
-    /// How to write one, for messages.
-    pub(crate) fn example(self) -> &'static str {
+    /// Returns example values, to be appended to an error message.
+    pub fn example(self) -> &'static str {
         match self {
             Self::Count => "",
             Self::Size => "; with a unit: 64MiB (1024 each) or 64MB (1000 each)",
@@ -67,12 +70,18 @@ impl Quantity {
     }
 }
 
+/// Parses a duration that must have a unit, for places where a bare number is ambiguous.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
+    Quantity::Duration.read(text).filter(|_| has_unit).map(Duration::from_millis)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_unit_of_a_key_says_what_its_number_is() {
+    fn kind_follows_from_the_unit_in_the_key() {
         for (key, expected) in [
             ("retention.ms", Quantity::Duration),
             ("node.shutdown_ms_max", Quantity::Duration),
@@ -85,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_with_the_units_that_people_write() {
+    fn numbers_are_parsed_with_units() {
         for (text, expected) in [
             ("64MB", 64_000_000),
             ("64 MiB", 64 << 20),
@@ -101,7 +110,7 @@ mod tests {
         {
             assert_eq!(Quantity::Duration.read(text), Some(expected), "{text}");
         }
-        // A letter alone may mean either kind of unit.
+        // A bare `M` or `k` could be a decimal or a binary unit.
         for text in
             ["64M", "64k", "-1", "1.5GiB", "", "MB", "99999999999999999999", "9999999999TiB"]
         {

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::any_message::{AnyMessage, Untyped};
+use super::methods::{Method, Methods};
 use super::unsent;
 
 /// The response stream of a streaming method.
@@ -36,12 +37,14 @@ pub(super) type Served = Arc<Call>;
 pub(super) struct Calls {
     bytes_max: usize,
     by_path: HashMap<&'static str, Box<Call>>,
+    /// Callers also add the methods that generated tonic servers handle.
+    pub(super) methods: Methods,
 }
 
 impl Calls {
     /// Creates an empty table with a message size limit for both directions.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, by_path: HashMap::new() }
+        Self { bytes_max, by_path: HashMap::new(), methods: Methods::default() }
     }
 
     /// Adds a unary method.
@@ -50,7 +53,8 @@ impl Calls {
         path: &'static str,
         service: &S,
         method: fn(S, Request<Q>) -> F,
-    ) where
+    ) -> &mut Method
+    where
         S: Clone + Send + Sync + 'static,
         Q: Message + Default + 'static,
         A: Message + 'static,
@@ -69,6 +73,7 @@ impl Calls {
             answer.map(move |answer| answer.map(encodable)).boxed()
         };
         self.add_unary(path, Unary(Arc::new(method)));
+        self.methods.add(path, true)
     }
 
     fn add_unary(&mut self, path: &'static str, method: Unary) {
@@ -82,7 +87,8 @@ impl Calls {
         path: &'static str,
         service: &S,
         method: fn(S, Request<Q>) -> F,
-    ) where
+    ) -> &mut Method
+    where
         S: Clone + Send + Sync + 'static,
         Q: Message + Default + 'static,
         A: Message + 'static,
@@ -93,7 +99,7 @@ impl Calls {
             let message = messages.message().await?;
             let message = message.ok_or_else(|| Status::internal("the request is missing"))?;
             method(service, Request::from_parts(metadata, extensions, message)).await
-        });
+        })
     }
 
     /// Adds a bidirectional streaming method. Large payloads are not copied.
@@ -102,7 +108,8 @@ impl Calls {
         path: &'static str,
         service: &S,
         method: impl Fn(S, Request<Streaming<Q>>) -> F + Copy + Send + Sync + 'static,
-    ) where
+    ) -> &mut Method
+    where
         S: Clone + Send + Sync + 'static,
         Q: Message + Default + 'static,
         A: Message + 'static,
@@ -116,11 +123,11 @@ impl Calls {
             answered.map(|response| response.map(unsent::track)).boxed()
         };
         self.add(path, Box::new(call));
+        self.methods.add(path, false)
     }
 
     fn add(&mut self, path: &'static str, call: Box<Call>) {
-        let before = self.by_path.insert(path, call);
-        debug_assert!(before.is_none(), "{path} is there twice");
+        self.by_path.insert(path, call);
     }
 
     /// Builds the handler, which falls back to `others` for unknown paths.

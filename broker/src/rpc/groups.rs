@@ -6,10 +6,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
+use super::methods::Admission;
 use super::{caller_of, membership};
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.stream("/highwater.v1.GroupService/Join", door, join);
+    calls.stream("/highwater.v1.GroupService/Join", door, join).admit(Admission::Session);
     calls.unary("/highwater.v1.GroupService/List", door, list);
     calls.unary("/highwater.v1.GroupService/Describe", door, describe);
     calls.unary("/highwater.v1.GroupService/Delete", door, delete);

@@ -9,23 +9,22 @@ use http::{Request, header};
 
 use super::calls::Served;
 use super::listener_context::ListenerContext;
-use super::methods::{self, Needs};
+use super::methods::{Admission, Method, Methods};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::Connection;
 
-/// The calls that keep a group membership or a lease alive, and how long a quota may delay them.
-const SESSION_CALLS: [&str; 2] =
-    ["/highwater.v1.GroupService/Join", "/highwater.v1.RegistryService/Renew"];
+/// How long a quota may delay an [`Admission::Session`] call.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Wraps `served` so that each call is authenticated and carries its `Principal`.
-pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
+pub(super) fn guarded(door: ListenerContext, methods: Arc<Methods>, served: Served) -> Served {
     Arc::new(move |request| {
         let (door, served) = (door.clone(), Arc::clone(&served));
+        let method = methods.find(request.uri().path()).copied();
         async move {
             let (mut head, body) = request.into_parts();
-            let caller = match admit(&door, &head).await {
+            let caller = match admit(&door, method, &head).await {
                 Ok(caller) => caller,
                 Err(error) => return Ok(door.status(&error.into()).into_http()),
             };
@@ -36,24 +35,23 @@ pub(super) fn guarded(door: ListenerContext, served: Served) -> Served {
     })
 }
 
-async fn admit(door: &ListenerContext, request: &Parts) -> Result<Principal, BrokerError> {
+async fn admit(
+    door: &ListenerContext,
+    method: Option<Method>,
+    request: &Parts,
+) -> Result<Principal, BrokerError> {
     let shown = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let connection = request.extensions.get::<Connection>();
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("a request without its connection".into()))?;
-    let method = methods::find(request.uri.path());
     let call = method.map_or("unknown", |method| method.name);
     let caller = door.identify_on(connection, shown, call).await?;
-    let path = request.uri.path();
-    // A busy user must not make the node's health checks fail.
-    if !path.starts_with("/grpc.health.") {
-        let wait_max = SESSION_CALLS.contains(&path).then_some(SESSION_WAIT_MAX);
+    // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
+    let admission = method.map(|method| method.admission).unwrap_or_default();
+    if admission != Admission::Open {
+        let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
         door.throttle_request(&caller, wait_max).await?;
-    }
-    match method.map(|method| method.needs) {
-        Some(Needs::Nothing) => {}
-        // Unknown methods require authentication too, so anonymous callers cannot probe for them.
-        Some(Needs::Proof | Needs::Inside) | None => door.check_proven(&caller)?,
+        door.check_proven(&caller)?;
     }
     Ok(caller)
 }

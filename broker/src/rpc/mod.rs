@@ -51,6 +51,7 @@ use crate::service::Service;
 use calls::{Calls, Served};
 use guard::guarded;
 use listener_context::ListenerContext;
+use methods::Admission;
 use observe::Observer;
 use opening::HTTP2;
 use serve::serve;
@@ -192,12 +193,6 @@ impl Servers {
     /// The client-facing services, for the listener of this name.
     fn client_services(&self, listener: &str) -> Result<Served, tonic_reflection::server::Error> {
         let door = ListenerContext::new(Arc::clone(&self.service), listener);
-        let health = HealthServer::new(HealthOf(self.is_serving.subscribe()));
-        let observer = Observer {
-            metrics: Arc::clone(&self.service.metrics),
-            clock: Arc::clone(&self.service.clock),
-            traces: Arc::clone(&self.service.traces),
-        };
         let mut calls = Calls::new(MESSAGE_BYTES_MAX);
         produce::add_to(&mut calls, &door);
         consume::add_to(&mut calls, &door);
@@ -208,6 +203,14 @@ impl Servers {
         acls::add_to(&mut calls, &door);
         registry::add_to(&mut calls, &door);
         ask::add_to(&mut calls, &door);
+        let services = calls.methods.services();
+        let health =
+            HealthServer::new(HealthOf { is_serving: self.is_serving.subscribe(), services });
+        // The generated servers in `others` handle these.
+        calls.methods.add("/grpc.health.v1.Health/Check", true).admit(Admission::Open);
+        calls.methods.add("/grpc.health.v1.Health/Watch", false).admit(Admission::Open);
+        calls.methods.add("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", false);
+        calls.methods.add("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", false);
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(highwater_proto::PUBLIC_DESCRIPTORS)
@@ -216,7 +219,14 @@ impl Servers {
         let others = Routes::new(health)
             .add_service(reflection().build_v1()?)
             .add_service(reflection().build_v1alpha()?);
-        Ok(observer.observed(guarded(door, calls.served(others))))
+        let methods = Arc::new(calls.methods.clone());
+        let observer = Observer {
+            metrics: Arc::clone(&self.service.metrics),
+            clock: Arc::clone(&self.service.clock),
+            traces: Arc::clone(&self.service.traces),
+            methods: Arc::clone(&methods),
+        };
+        Ok(observer.observed(guarded(door, methods, calls.served(others))))
     }
 
     /// Serves other nodes, until closing.

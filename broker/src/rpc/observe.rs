@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::calls::Served;
-use super::methods;
+use super::methods::Methods;
 use super::status::code_name;
 use crate::env::Clock;
 use crate::metrics::Metrics;
@@ -27,6 +27,7 @@ pub(super) struct Observer {
     pub(super) metrics: Arc<Metrics>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) traces: Arc<Traces>,
+    pub(super) methods: Arc<Methods>,
 }
 
 impl Observer {
@@ -60,7 +61,7 @@ struct Call {
 
 impl Call {
     fn begin(observer: Observer, path: &str) -> Self {
-        let known = methods::find(path);
+        let known = observer.methods.find(path);
         let (method, is_unary) = known.map_or(("unknown", false), |it| (it.name, it.is_unary));
         let started = is_unary.then(|| observer.clock.monotonic());
         Self { observer, method, started, is_counted: false, traced: None }
@@ -137,42 +138,19 @@ impl http_body::Body for ObservedBody {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use prost::Message;
-
     use super::*;
     use crate::env::SystemClock;
     use crate::metrics::ScrapeFigures;
-
-    #[test]
-    fn every_method_of_the_public_services_has_a_series_and_a_right_of_its_own() {
-        let descriptors =
-            prost_types::FileDescriptorSet::decode(highwater_proto::PUBLIC_DESCRIPTORS).unwrap();
-        let mut declared = BTreeSet::new();
-        for file in &descriptors.file {
-            for service in &file.service {
-                for method in &service.method {
-                    let is_unary = !method.client_streaming() && !method.server_streaming();
-                    let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                    declared.insert((path, is_unary));
-                }
-            }
-        }
-        let observed: BTreeSet<_> = methods::METHODS
-            .iter()
-            .filter(|method| method.path.starts_with("/highwater."))
-            .map(|method| (method.path.to_owned(), method.is_unary))
-            .collect();
-        assert_eq!(observed, declared);
-    }
 
     #[test]
     fn a_call_is_counted_once_and_an_abandoned_one_as_cancelled() {
         let metrics = Arc::new(Metrics::new());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let traces = Arc::new(Traces::new(None, Default::default(), Arc::clone(&clock)).unwrap());
-        let observer = Observer { metrics: Arc::clone(&metrics), clock, traces };
+        let mut methods = Methods::default();
+        methods.add("/highwater.v1.TopicService/List", true);
+        let methods = Arc::new(methods);
+        let observer = Observer { metrics: Arc::clone(&metrics), clock, traces, methods };
         let mut ended = Call::begin(observer.clone(), "/highwater.v1.TopicService/List");
         ended.end(Code::Ok);
         drop(ended);

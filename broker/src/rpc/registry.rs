@@ -7,10 +7,11 @@ use tonic::{Request, Response, Status};
 use super::caller_of;
 use super::calls::{Answers, Calls};
 use super::listener_context::{ListenerContext, deadline};
+use super::methods::Admission;
 
 pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
     calls.unary("/highwater.v1.RegistryService/Register", door, register);
-    calls.unary("/highwater.v1.RegistryService/Renew", door, renew);
+    calls.unary("/highwater.v1.RegistryService/Renew", door, renew).admit(Admission::Session);
     calls.unary("/highwater.v1.RegistryService/Deregister", door, deregister);
     calls.unary("/highwater.v1.RegistryService/List", door, list);
     calls.listing("/highwater.v1.RegistryService/Watch", door, watch);

@@ -1,38 +1,29 @@
 //! The `grpc.health.v1` service, which reports the broker's readiness.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt, stream};
-use highwater_proto::v1::{
-    access_service_server, acl_service_server, ask_service_server, audit_service_server,
-    cluster_service_server, consumer_service_server, epoch_service_server, group_service_server,
-    producer_service_server, registry_service_server, topic_service_server,
-};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-/// The broker as a whole, and its services: all are in the same state.
-const SERVICES: [&str; 12] = [
-    "",
-    producer_service_server::SERVICE_NAME,
-    consumer_service_server::SERVICE_NAME,
-    epoch_service_server::SERVICE_NAME,
-    topic_service_server::SERVICE_NAME,
-    group_service_server::SERVICE_NAME,
-    cluster_service_server::SERVICE_NAME,
-    registry_service_server::SERVICE_NAME,
-    ask_service_server::SERVICE_NAME,
-    access_service_server::SERVICE_NAME,
-    acl_service_server::SERVICE_NAME,
-    audit_service_server::SERVICE_NAME,
-];
-
-/// Reports the readiness in the watch channel.
+/// Reports the broker's readiness.
 #[derive(Debug)]
-pub(super) struct HealthOf(pub(super) watch::Receiver<bool>);
+pub(super) struct HealthOf {
+    pub(super) is_serving: watch::Receiver<bool>,
+    /// The broker's services, which all have the same status.
+    pub(super) services: BTreeSet<&'static str>,
+}
+
+impl HealthOf {
+    /// The empty name stands for the broker as a whole.
+    fn has(&self, service: &str) -> bool {
+        service.is_empty() || self.services.contains(service)
+    }
+}
 
 fn answer(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
@@ -49,10 +40,10 @@ impl Health for HealthOf {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         let service = request.into_inner().service;
-        if !SERVICES.contains(&&*service) {
+        if !self.has(&service) {
             return Err(Status::not_found(format!("there is no service '{service}'")));
         }
-        Ok(Response::new(serving(*self.0.borrow())))
+        Ok(Response::new(serving(*self.is_serving.borrow())))
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
@@ -63,8 +54,8 @@ impl Health for HealthOf {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let is_known = SERVICES.contains(&&*request.into_inner().service);
-        let mut states = self.0.clone();
+        let is_known = self.has(&request.into_inner().service);
+        let mut states = self.is_serving.clone();
         states.mark_changed();
         let changes = stream::unfold(states, |mut states| async {
             states.changed().await.ok()?;
@@ -89,7 +80,7 @@ mod tests {
     #[tokio::test]
     async fn who_watches_a_service_that_is_not_known_is_told_so_and_not_sent_away() {
         let (switch, states) = watch::channel(false);
-        let health = HealthOf(states);
+        let health = HealthOf { is_serving: states, services: BTreeSet::new() };
         let request = |service: &str| Request::new(HealthCheckRequest { service: service.into() });
         let mut known = health.watch(request("")).await.unwrap().into_inner();
         let mut unknown = health.watch(request("nobody.v1.Nothing")).await.unwrap().into_inner();

@@ -86,7 +86,9 @@ async fn every_method_that_is_declared_is_served() {
 async fn health_turns_to_serving_and_back_when_the_broker_stops() {
     let broker = TestBroker::start().await;
     let mut health = HealthClient::new(broker.clients().channel());
-    for service in ["", "highwater.v1.ProducerService"] {
+    let methods = access::methods();
+    let services = methods.iter().filter_map(|path| path.split('/').nth(1));
+    for service in services.chain([""]) {
         let request = HealthCheckRequest { service: service.to_owned() };
         until("serving", || {
             let (mut health, request) = (health.clone(), request.clone());

@@ -370,11 +370,9 @@ fn own_address() -> Option<std::net::IpAddr> {
 }
 
 #[tokio::test]
+#[ignore = "needs a non-loopback address"]
 async fn credentials_over_remote_plaintext_are_rejected_by_default() {
-    let Some(address) = own_address() else {
-        println!("skipped: this machine has no address but loopback");
-        return;
-    };
+    let address = own_address().expect("this machine has only a loopback address");
     for (is_accepted, reason) in [(false, Some(reason::NOT_AUTHENTICATED)), (true, None)] {
         let broker = TestBroker::start_with(|config| {
             config.listen.client = format!("{address}:0");

@@ -511,13 +511,11 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs a tmpfs at /dev/shm"]
     fn a_file_system_that_may_hide_errors_is_not_synced_as_a_whole() {
-        // On Linux this is normally a tmpfs.
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let disk = RealDisk::new();
-        if disk.file_system_name(dir.path()) != Some("tmpfs") {
-            return;
-        }
+        assert_eq!(disk.file_system_name(dir.path()), Some("tmpfs"));
         assert!(!disk.sync_tree(dir.path()).unwrap());
         let files: Vec<_> = (0..SYNCFS_FILES_MIN)
             .map(|n| disk.create(&dir.path().join(n.to_string()), 0).unwrap())

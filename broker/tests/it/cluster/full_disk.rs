@@ -99,11 +99,9 @@ async fn first_values(clients: &Clients, topic: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
 async fn full_disk_rejects_only_writes_until_space_is_freed() {
-    let Some(disk) = SmallDisk::mount("32m") else {
-        eprintln!("skipped: mounting a small file system is not allowed here");
-        return;
-    };
+    let disk = SmallDisk::mount("32m").expect("cannot mount a tmpfs");
     let flags = ["--node-id=1".to_owned()];
     let mut process = Process::prepare(disk.path().join("data"), &free_address(), &flags);
     process.run();
@@ -180,12 +178,10 @@ async fn full_disk_rejects_only_writes_until_space_is_freed() {
 
 /// Each node has its own file system, filled to the last block.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a loop device"]
 async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     let disks: Vec<SmallDisk> = (0..3).map_while(|_| SmallDisk::mount_loop(96 << 20)).collect();
-    if disks.len() < 3 {
-        eprintln!("skipped: a loop file system cannot be mounted here");
-        return;
-    }
+    assert_eq!(disks.len(), 3, "cannot mount a loop device");
     let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
     let flags = [format!("--seeds={}", seeds.join(","))];
     let mut nodes: Vec<Process> = disks

@@ -26,7 +26,7 @@ const LOG: &str = "TEST_MEMBER_LOG";
 #[tokio::test]
 #[ignore = "the other tests here start it as a process"]
 async fn member_process() {
-    let (Ok(servers), Ok(log)) = (std::env::var(SERVERS), std::env::var(LOG)) else { return };
+    let (servers, log) = (std::env::var(SERVERS).expect(SERVERS), std::env::var(LOG).expect(LOG));
     // All members append to one file, so that its order is the order in which events were handled.
     let mut log = std::fs::File::options().append(true).open(log).unwrap();
     let client = Client::builder().servers(servers).connect().await.unwrap();

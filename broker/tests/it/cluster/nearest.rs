@@ -174,11 +174,9 @@ async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_moved_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
 async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_behind() {
-    let Some(disk) = SmallDisk::mount("96m") else {
-        eprintln!("skipped: mounting a small file system is not allowed here");
-        return;
-    };
+    let disk = SmallDisk::mount("96m").expect("cannot mount a tmpfs");
     let mut cluster = start().await;
     let client = client(&cluster).await;
     let (_, near) = create(&cluster, &client, 3).await;

@@ -1,7 +1,6 @@
 //! Rolling replacement of machines and rolling upgrades under load lose no acknowledged event.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -12,9 +11,6 @@ use super::processes::*;
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
-/// An archive of the first release's binaries, kept outside the repository.
-const FIRST_RELEASE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data/bin-6109f82.tar.zst");
 
 /// The current nodes of a cluster whose membership changes.
 struct Members {
@@ -125,21 +121,24 @@ async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
     assert_found(&members.client().await, &acknowledged).await;
 }
 
-/// Unpacks the first release. Returns `None` if the archive is missing.
-fn first_release(to: &Path) -> Option<PathBuf> {
-    if !Path::new(FIRST_RELEASE).exists() {
-        eprintln!("skipped: there is no {FIRST_RELEASE}");
-        return None;
-    }
-    let unpacked = Command::new("tar").arg("-xf").arg(FIRST_RELEASE).arg("-C").arg(to).status();
-    assert!(unpacked.unwrap().success());
-    Some(to.join("broker"))
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_6109f82_loses_no_event() {
+    upgrade_under_load("6109f82").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_the_first_release_are_upgraded_one_after_the_other_under_load() {
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_6229031_loses_no_event() {
+    upgrade_under_load("6229031").await;
+}
+
+/// Starts three nodes of `release`, and upgrades them one at a time while a client publishes.
+async fn upgrade_under_load(release: &str) {
+    let releases = std::env::var_os("HIGHWATER_RELEASES")
+        .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
+    let old = Path::new(&releases).join(release).join("broker");
     let dir = tempfile::tempdir().unwrap();
-    let Some(old) = first_release(dir.path()) else { return };
     let mut members = Members::start(dir.path(), &old).await;
     let client = members.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();

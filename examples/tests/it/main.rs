@@ -2,8 +2,10 @@
 
 mod architecture;
 mod authorization;
+mod broker_directories;
 mod dev_certs;
 mod docs;
 mod imports;
+mod messages;
 mod monitoring;
 mod packages;

@@ -1,0 +1,83 @@
+//! Checks that every directory of `broker/src` has a place in the broker's layering.
+
+use std::collections::BTreeSet;
+
+use crate::architecture::{File, before_tests, code, files, is_test_file, none};
+
+/// Each directory of `broker/src`, and the other directories that it may import from. A file such
+/// as `config.rs` belongs to the directory of the same name.
+const DIRECTORIES: &[(&str, &str)] = &[
+    // Programs, which see only the library's public interface.
+    ("bin", ""),
+    // Protocols. Only `rpc/peers` may use `cluster`, which `architecture.rs` checks.
+    ("rpc", "service groups cluster access budget config error metrics net traces"),
+    ("kafka", "service groups access config error net"),
+    ("web", "service access budget config error metrics net"),
+    // The layers below them, from the top down.
+    ("service", "groups cluster replica access budget config error metrics net traces"),
+    ("groups", "cluster replica error metrics"),
+    ("cluster", "replica access config error metrics"),
+    ("replica", "budget error metrics"),
+    // Shared by several layers.
+    ("access", "error"),
+    ("budget", "error metrics"),
+    ("config", "cluster groups metrics net"),
+    ("error", ""),
+    ("metrics", ""),
+    ("net", "access cluster config metrics"),
+    ("traces", "net"),
+];
+
+fn allowed_imports(directory: &str) -> Option<Vec<&'static str>> {
+    let (_, allowed) = DIRECTORIES.iter().find(|(name, _)| *name == directory)?;
+    Some(allowed.split_whitespace().collect())
+}
+
+fn violations(file: &File) -> Vec<String> {
+    let Some(path) = file.path.strip_prefix("broker/src/") else { return Vec::new() };
+    let directory = path.split(['/', '.']).next().unwrap_or_default();
+    let allowed = match allowed_imports(directory) {
+        Some(allowed) => allowed,
+        None if path.contains('/') => {
+            return vec![format!("{}: add {directory}/ to DIRECTORIES", file.path)];
+        }
+        None => return Vec::new(),
+    };
+    // Tests and simulations assemble parts of several layers.
+    if is_test_file(path) || path.contains("/simulation") {
+        return Vec::new();
+    }
+    let mut problems = Vec::new();
+    for (number, line) in before_tests(&file.text) {
+        for rest in code(line).split("crate::").skip(1) {
+            let module = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next();
+            let other = module.filter(|it| *it != directory && allowed_imports(it).is_some());
+            if let Some(other) = other.filter(|other| !allowed.contains(other)) {
+                problems.push(format!("{}:{number}: {directory} must not use {other}", file.path));
+            }
+        }
+    }
+    problems
+}
+
+#[test]
+fn every_directory_is_listed_and_imports_only_what_it_may() {
+    let files = files(&[".rs"]);
+    none(files.iter().flat_map(violations).collect());
+    let existing: BTreeSet<&str> = files
+        .iter()
+        .filter_map(|file| Some(file.path.strip_prefix("broker/src/")?.split_once('/')?.0))
+        .collect();
+    assert_eq!(existing, DIRECTORIES.iter().map(|(name, _)| *name).collect());
+}
+
+#[test]
+fn unknown_directories_and_upward_imports_are_reported() {
+    let count = |path: &str, text: &str| {
+        violations(&File { path: format!("broker/src/{path}"), text: text.to_owned() }).len()
+    };
+    assert_eq!(count("unlisted/mod.rs", ""), 1);
+    assert_eq!(count("net/tls.rs", "use crate::service::Service;"), 1);
+    assert_eq!(count("metrics.rs", "use crate::web::Web;"), 1);
+    assert_eq!(count("net/tls.rs", "use crate::config::Config;"), 0);
+}

@@ -1,0 +1,42 @@
+//! Checks that no code branches on the text of a message, so that messages can be reworded.
+//!
+//! The check is a heuristic: it finds string searches in values with the usual names of messages.
+
+use crate::architecture::{File, before_tests, code, files, is_test_file, none};
+
+const MESSAGES: [&str; 6] = ["message", "message()", "what", "why", "to_string()", "detail"];
+const SEARCHES: [&str; 7] =
+    ["contains", "starts_with", "ends_with", "find", "split_once", "strip_prefix", "strip_suffix"];
+
+/// Files in which a `message` is protocol data: SCRAM's.
+const EXEMPT: [&str; 1] = ["broker/src/access/secrets.rs"];
+
+fn searches_a_message(line: &str) -> bool {
+    MESSAGES.iter().any(|name| {
+        let mut searches = SEARCHES.iter().map(|search| format!("{name}.{search}(\""));
+        searches.any(|search| line.contains(&search))
+            || ["==", "!="].iter().any(|operator| line.contains(&format!("{name} {operator} \"")))
+    })
+}
+
+fn violations(file: &File) -> Vec<String> {
+    if is_test_file(&file.path) || EXEMPT.contains(&file.path.as_str()) {
+        return Vec::new();
+    }
+    before_tests(&file.text)
+        .filter(|(_, line)| searches_a_message(code(line)))
+        .map(|(number, _)| format!("{}:{number}: branch on a type, not on text", file.path))
+        .collect()
+}
+
+#[test]
+fn no_code_branches_on_message_text() {
+    none(files(&[".rs"]).iter().flat_map(violations).collect());
+}
+
+#[test]
+fn searches_in_messages_are_recognised() {
+    assert!(searches_a_message(r#"Overloaded { what, .. } if what.contains("(limits.")"#));
+    assert!(searches_a_message(r#"if status.message() == "not found" {"#));
+    assert!(!searches_a_message(r#"if reason == "NOT_LEADER" {"#));
+}

@@ -14,17 +14,17 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::harness::*;
-use crate::kafka::Wire;
+use crate::kafka::KafkaConnection;
 
 pub(crate) const PASSWORD: &str = "correct horse battery";
 
 /// A broker with authorization on and the administrator `ada`, plus a client on its admin socket.
-pub(crate) struct Guarded {
+pub(crate) struct SecuredBroker {
     pub(crate) broker: TestBroker,
     pub(crate) local: Client,
 }
 
-impl Guarded {
+impl SecuredBroker {
     pub(crate) async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
@@ -39,10 +39,10 @@ impl Guarded {
         .await;
         let socket = broker.dir.path().join("admin.sock");
         let local = Client::connect(&format!("unix:{}", socket.display())).await.unwrap();
-        let guarded = Self { broker, local };
-        guarded.user("ada", &["admin cluster"]).await;
-        guarded.local.admin().set_auth(Auth::On).await.unwrap();
-        guarded
+        let secured = Self { broker, local };
+        secured.user("ada", &["admin cluster"]).await;
+        secured.local.admin().set_auth(Auth::On).await.unwrap();
+        secured
     }
 
     pub(crate) async fn user(&self, name: &str, rights: &[&str]) {
@@ -71,22 +71,22 @@ impl Guarded {
 }
 
 #[track_caller]
-fn refused<T: std::fmt::Debug>(outcome: Result<T, AdminError>, names: &str) {
+fn assert_denied<T: std::fmt::Debug>(outcome: Result<T, AdminError>, expected: &str) {
     let error = outcome.expect_err("the call must be denied");
     assert_eq!(error.reason(), reason::NOT_ALLOWED, "{error}");
-    assert!(error.to_string().contains(names), "{error}");
+    assert!(error.to_string().contains(expected), "{error}");
 }
 
 #[tokio::test]
 async fn users_are_limited_to_their_permissions() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders.*"]).await;
-    guarded.user("billing", &["consume topic orders.eu", "consume group billing"]).await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders.*"]).await;
+    secured.user("billing", &["consume topic orders.eu", "consume group billing"]).await;
     for topic in ["orders.eu", "salaries"] {
-        guarded.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
+        secured.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
     }
 
-    let (shop, _) = guarded.with_key("shop").await;
+    let (shop, _) = secured.with_key("shop").await;
     shop.producer("orders.eu").build().send("an order").await.unwrap().await.unwrap();
     let ticket = shop.producer("salaries").build().send("a lot").await;
     let error = match ticket {
@@ -95,7 +95,7 @@ async fn users_are_limited_to_their_permissions() {
     };
     assert!(!error.to_string().contains("an order"), "{error}");
     let command = "broker-cli user may shop admin topic orders.us";
-    refused(shop.admin().create_topic(NewTopic::new("orders.us")).await, command);
+    assert_denied(shop.admin().create_topic(NewTopic::new("orders.us")).await, command);
     let seen = shop.admin().list_topics(false).await.unwrap();
     assert_eq!(seen.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["orders.eu"]);
     // The error for a hidden topic is the same whether or not the topic exists.
@@ -105,27 +105,27 @@ async fn users_are_limited_to_their_permissions() {
     };
     assert_eq!(ask("salaries").await, ask("nothing").await);
 
-    let billing = guarded.with_password("billing", PASSWORD).await.unwrap();
+    let billing = secured.with_password("billing", PASSWORD).await.unwrap();
     let mut events = billing.consumer("orders.eu").group("billing").subscribe().await.unwrap();
     let delivery = soon("an event", events.next()).await.unwrap().unwrap();
     assert_eq!(delivery.event().value_str(), Some("an order"));
-    refused(billing.admin().delete_topic("orders.eu").await, "admin topic orders.eu");
+    assert_denied(billing.admin().delete_topic("orders.eu").await, "admin topic orders.eu");
 
-    let nobody = Client::connect(&guarded.servers()).await.unwrap_err();
-    let wrong = guarded.with_password("billing", "another password").await.unwrap_err();
-    for error in [nobody, wrong] {
+    let anonymous = Client::connect(&secured.servers()).await.unwrap_err();
+    let wrong = secured.with_password("billing", "another password").await.unwrap_err();
+    for error in [anonymous, wrong] {
         assert_eq!(error.reason(), reason::NOT_AUTHENTICATED, "{error}");
     }
 }
 
 #[tokio::test]
 async fn subscription_ends_when_its_key_or_permission_is_revoked() {
-    let guarded = Guarded::start().await;
-    guarded.user("billing", &["consume topic orders"]).await;
-    guarded.user("shop", &["publish topic orders", "consume topic orders"]).await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let (billing, id) = guarded.with_key("billing").await;
-    let (shop, _) = guarded.with_key("shop").await;
+    let secured = SecuredBroker::start().await;
+    secured.user("billing", &["consume topic orders"]).await;
+    secured.user("shop", &["publish topic orders", "consume topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let (billing, id) = secured.with_key("billing").await;
+    let (shop, _) = secured.with_key("shop").await;
     let mut with_key = billing.consumer("orders").subscribe().await.unwrap();
     let mut with_right = shop.consumer("orders").subscribe().await.unwrap();
     let producer = shop.producer("orders").build();
@@ -134,14 +134,14 @@ async fn subscription_ends_when_its_key_or_permission_is_revoked() {
         soon("an event", events.next()).await.unwrap().unwrap();
     }
 
-    guarded.local.admin().revoke_key("billing", &id).await.unwrap();
+    secured.local.admin().revoke_key("billing", &id).await.unwrap();
     let ended = soon("the stream closing after the key's revocation", with_key.next())
         .await
         .unwrap()
         .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
     let right = "consume topic orders".parse().unwrap();
-    guarded.local.admin().withdraw("shop", &right).await.unwrap();
+    secured.local.admin().withdraw("shop", &right).await.unwrap();
     let ended = soon("the stream closing after the permission's revocation", with_right.next())
         .await
         .unwrap()
@@ -153,21 +153,21 @@ async fn subscription_ends_when_its_key_or_permission_is_revoked() {
 
 #[tokio::test]
 async fn kafka_clients_log_in_and_have_the_same_permissions() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders"]).await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders"]).await;
     for topic in ["orders", "salaries"] {
-        guarded.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
+        secured.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
     }
-    const WRONG: i16 = 58;
-    const NO_RIGHT: i16 = 29;
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("shop", "another password").await, WRONG);
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("shop", PASSWORD).await, 0);
-    assert_eq!(wire.produce("orders", -1, batch(&["one"])).await, (0, 0));
-    assert_eq!(wire.produce("salaries", -1, batch(&["one"])).await.0, NO_RIGHT);
-    let answer = wire.fetch("orders", 0, 0).await;
-    assert_eq!(answer.responses[0].partitions[0].error_code, NO_RIGHT);
+    const SASL_AUTHENTICATION_FAILED: i16 = 58;
+    const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("shop", "another password").await, SASL_AUTHENTICATION_FAILED);
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
+    assert_eq!(conn.produce("orders", -1, batch(&["one"])).await, (0, 0));
+    assert_eq!(conn.produce("salaries", -1, batch(&["one"])).await.0, TOPIC_AUTHORIZATION_FAILED);
+    let response = conn.fetch("orders", 0, 0).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, TOPIC_AUTHORIZATION_FAILED);
 }
 
 /// Returns the path of every public gRPC method, from the reflection descriptors.
@@ -190,20 +190,21 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
     grpc.ready().await.unwrap();
     let mut request = Request::new(tokio_stream::once(()));
     if let Some(key) = key {
-        let shown = format!("Bearer {key}").parse().unwrap();
-        request.metadata_mut().insert("authorization", shown);
+        let bearer = format!("Bearer {key}").parse().unwrap();
+        request.metadata_mut().insert("authorization", bearer);
     }
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
-    let answer = async {
-        let mut answer = grpc.streaming(request, path.parse().unwrap(), codec).await?.into_inner();
-        answer.message().await.map(drop)
+    let response = async {
+        let mut response =
+            grpc.streaming(request, path.parse().unwrap(), codec).await?.into_inner();
+        response.message().await.map(drop)
     };
     // A call that is still waiting has passed authorization.
-    tokio::time::timeout(Duration::from_millis(500), answer).await.unwrap_or(Ok(()))
+    tokio::time::timeout(Duration::from_millis(500), response).await.unwrap_or(Ok(()))
 }
 
 /// Methods open to every authenticated caller. They return only what the caller may see.
-const FOR_ALL: [&str; 11] = [
+const OPEN_TO_ALL: [&str; 11] = [
     "AccessService/Explain",
     "AccessService/GetAuth",
     "ClusterService/GetCluster",
@@ -219,16 +220,16 @@ const FOR_ALL: [&str; 11] = [
 
 #[tokio::test]
 async fn every_method_requires_authentication_and_authorization() {
-    let guarded = Guarded::start().await;
-    guarded.user("guest", &[]).await;
-    let key = async |user: &str| guarded.local.admin().create_key(user, None).await.unwrap().key;
+    let secured = SecuredBroker::start().await;
+    secured.user("guest", &[]).await;
+    let key = async |user: &str| secured.local.admin().create_key(user, None).await.unwrap().key;
     let (guest, ada) = (key("guest").await, key("ada").await);
-    let channel = guarded.broker.clients().channel();
+    let channel = secured.broker.clients().channel();
     let mut open = Vec::new();
     for path in methods() {
         let ask = async |key: Option<&str>| {
-            let answer = call(channel.clone(), &path, key).await;
-            answer.as_ref().map_or_else(Status::code, |()| Code::Ok)
+            let response = call(channel.clone(), &path, key).await;
+            response.as_ref().map_or_else(Status::code, |()| Code::Ok)
         };
         assert_eq!(ask(None).await, Code::Unauthenticated, "{path}");
         let code = ask(Some(&guest)).await;
@@ -239,52 +240,58 @@ async fn every_method_requires_authentication_and_authorization() {
         let code = ask(Some(&ada)).await;
         assert!(![Code::PermissionDenied, Code::Unauthenticated].contains(&code), "{path}: {code}");
     }
-    let unknown = open.iter().filter(|path| !FOR_ALL.contains(&path.as_str()));
+    let unknown = open.iter().filter(|path| !OPEN_TO_ALL.contains(&path.as_str()));
     assert_eq!(unknown.collect::<Vec<_>>(), Vec::<&String>::new());
 }
 
 #[tokio::test]
 async fn audit_log_records_changes_and_denials_and_is_read_only() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders", "consume topic *"]).await;
-    let (ada, _) = guarded.with_key("ada").await;
-    let (shop, _) = guarded.with_key("shop").await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders", "consume topic *"]).await;
+    let (ada, _) = secured.with_key("ada").await;
+    let (shop, _) = secured.with_key("shop").await;
     ada.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let keep = |ms: &str| [("retention.ms".to_owned(), ms.to_owned())];
     ada.admin().update_topic("orders", keep("60000"), []).await.unwrap();
     ada.admin().update_topic("orders", keep("90000"), []).await.unwrap();
     for _ in 0..3 {
-        refused(shop.admin().delete_topic("orders").await, "admin topic orders");
+        assert_denied(shop.admin().delete_topic("orders").await, "admin topic orders");
     }
-    guarded.with_password("ada", "another password").await.unwrap_err();
+    secured.with_password("ada", "another password").await.unwrap_err();
 
     let mut events = ada.consumer("__audit").start(Start::Earliest).subscribe().await.unwrap();
-    let mut deeds = Vec::new();
+    let mut records = Vec::new();
     let wanted = [
         ("ada", "ALTER", "topic 'orders'", true),
         ("shop", "ALTER", "topic 'orders'", false),
         ("ada", "LOGIN", "the cluster", false),
     ];
-    let is_there = |deeds: &[serde_json::Value],
-                    (user, operation, on, allowed): (&str, &str, &str, bool)| {
-        let is_it = |deed: &&serde_json::Value| {
-            deed["user"] == user
-                && deed["operation"] == operation
-                && deed["on"] == on
-                && deed["allowed"] == allowed
+    let count_matches =
+        |records: &[serde_json::Value],
+         (user, operation, on, allowed): (&str, &str, &str, bool)| {
+            let is_match = |record: &&serde_json::Value| {
+                record["user"] == user
+                    && record["operation"] == operation
+                    && record["on"] == on
+                    && record["allowed"] == allowed
+            };
+            records.iter().filter(is_match).count()
         };
-        deeds.iter().filter(is_it).count()
-    };
-    while !wanted.iter().all(|it| is_there(&deeds, *it) > 0) {
-        let event = soon(&format!("more than {deeds:#?}"), events.next()).await.unwrap().unwrap();
-        deeds.push(serde_json::from_str(event.value_str().unwrap()).unwrap());
+    while !wanted.iter().all(|it| count_matches(&records, *it) > 0) {
+        let event = soon(&format!("more than {records:#?}"), events.next()).await.unwrap().unwrap();
+        records.push(serde_json::from_str(event.value_str().unwrap()).unwrap());
     }
-    assert_eq!(is_there(&deeds, wanted[1]), 1, "repeated denials are aggregated: {deeds:#?}");
-    let changes: Vec<&str> = deeds.iter().filter_map(|deed| deed["change"].as_str()).collect();
+    assert_eq!(
+        count_matches(&records, wanted[1]),
+        1,
+        "repeated denials are aggregated: {records:#?}"
+    );
+    let changes: Vec<&str> =
+        records.iter().filter_map(|record| record["change"].as_str()).collect();
     for change in ["retention.ms default -> 60000", "retention.ms 60000 -> 90000"] {
         assert!(changes.contains(&change), "{changes:?}");
     }
-    let text = format!("{deeds:?}");
+    let text = format!("{records:?}");
     assert!(!text.contains(PASSWORD) && !text.contains("another password"), "{text}");
 
     // The pattern `*` does not match the audit log, and not even an administrator can write to it.
@@ -299,12 +306,12 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
 
 #[tokio::test]
 async fn quota_throttles_only_the_user_that_exceeds_it() {
-    let guarded = Guarded::start().await;
-    guarded.user("greedy", &["publish topic orders", "consume topic orders"]).await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let secured = SecuredBroker::start().await;
+    secured.user("greedy", &["publish topic orders", "consume topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let throttled = async || {
-        let (_, figures) = http_get(guarded.broker.broker.http_addr(), "/metrics").await;
-        let line = figures.lines().find(|it| it.starts_with("highwater_throttled_seconds_total"));
+        let (_, metrics) = http_get(secured.broker.broker.http_addr(), "/metrics").await;
+        let line = metrics.lines().find(|it| it.starts_with("highwater_throttled_seconds_total"));
         line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap()
     };
     let publish = async |client: &Client| {
@@ -316,13 +323,13 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
     let mut quota = Quota::new("greedy");
     quota.publish_bytes_per_s = Some(100_000);
     quota.consume_bytes_per_s = Some(100_000);
-    guarded.local.admin().set_quota(&quota).await.unwrap();
-    assert_eq!(guarded.local.admin().quotas().await.unwrap(), [quota]);
+    secured.local.admin().set_quota(&quota).await.unwrap();
+    assert_eq!(secured.local.admin().quotas().await.unwrap(), [quota]);
 
-    let (ada, _) = guarded.with_key("ada").await;
+    let (ada, _) = secured.with_key("ada").await;
     publish(&ada).await;
     assert_eq!(throttled().await, 0.0);
-    let (greedy, _) = guarded.with_key("greedy").await;
+    let (greedy, _) = secured.with_key("greedy").await;
     publish(&greedy).await;
     let publishing = throttled().await;
     assert!(publishing > 0.0);
@@ -331,14 +338,14 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
     assert!(throttled().await > publishing);
 
     // A Kafka client receives the throttle time.
-    guarded.local.admin().set_quota(&Quota::new("greedy")).await.unwrap();
+    secured.local.admin().set_quota(&Quota::new("greedy")).await.unwrap();
     let mut all_others = Quota::new("*");
     all_others.consume_bytes_per_s = Some(100_000);
-    guarded.local.admin().set_quota(&all_others).await.unwrap();
-    guarded.local.admin().set_auth(Auth::Open).await.unwrap();
-    let mut wire = Wire::to(&guarded.broker).await;
-    let answer = wire.fetch("orders", 0, 0).await;
-    assert!(answer.throttle_time_ms > 0, "{}", answer.throttle_time_ms);
+    secured.local.admin().set_quota(&all_others).await.unwrap();
+    secured.local.admin().set_auth(Auth::Open).await.unwrap();
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let response = conn.fetch("orders", 0, 0).await;
+    assert!(response.throttle_time_ms > 0, "{}", response.throttle_time_ms);
 }
 
 #[tokio::test]
@@ -356,8 +363,8 @@ async fn health_warns_about_a_reachable_cluster_without_authentication() {
         assert!(health.is_safe, "{health:?}");
         health.notices
     };
-    let told = notices(Some("node1.example.org:7420"), Auth::Open).await;
-    assert!(told.len() == 1 && told[0].contains("broker-cli auth on"), "{told:?}");
+    let warnings = notices(Some("node1.example.org:7420"), Auth::Open).await;
+    assert!(warnings.len() == 1 && warnings[0].contains("broker-cli auth on"), "{warnings:?}");
     assert_eq!(notices(Some("node1.example.org:7420"), Auth::On).await, [""; 0]);
     assert_eq!(notices(None, Auth::Open).await, [""; 0]);
 }

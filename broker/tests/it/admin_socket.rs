@@ -7,13 +7,13 @@ use highwater_proto::v1;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
 use tonic::{Code, Request};
 
-use crate::access::Guarded;
+use crate::access::SecuredBroker;
 use crate::harness::Clients;
 
 #[tokio::test]
 async fn only_another_node_may_forward_a_call() {
-    let guarded = Guarded::start().await;
-    let broker = &guarded.broker.broker;
+    let secured = SecuredBroker::start().await;
+    let broker = &secured.broker.broker;
     let own = broker.node().id();
     let list_users = async |address: SocketAddr, sender: Option<u64>| {
         let mut request = Request::new(v1::ListUsersRequest {});

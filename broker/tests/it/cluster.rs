@@ -50,12 +50,12 @@ use v1::subscribe_response::Message as Response;
 
 use crate::harness::*;
 
-struct Three {
+struct ThreeNodes {
     brokers: Vec<Broker>,
     _dirs: Vec<TempDir>,
 }
 
-impl Three {
+impl ThreeNodes {
     async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
@@ -79,12 +79,12 @@ impl Three {
         Self { brokers, _dirs: dirs }
     }
 
-    fn clients(&self, place: usize) -> Clients {
-        Clients::of(self.brokers[place].client_addr())
+    fn clients(&self, index: usize) -> Clients {
+        Clients::of(self.brokers[index].client_addr())
     }
 
     /// Returns a node's index in `brokers`.
-    fn place_of(&self, node: u64) -> usize {
+    fn index_of(&self, node: u64) -> usize {
         self.brokers.iter().position(|broker| broker.node().id() == node).unwrap()
     }
 
@@ -102,21 +102,21 @@ impl Three {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_serves_produce_fetch_trim_and_describe() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     let created = three.clients(0).create_topic("orders", 3).await;
     assert_eq!(created.replication_factor, 3);
     let leaders: BTreeSet<u64> =
         created.partitions.iter().map(|partition| partition.leader).collect();
     assert_eq!(leaders.len(), 3, "leaders are spread: {created:?}");
-    for place in 0..3 {
-        let clients = three.clients(place);
+    for index in 0..3 {
+        let clients = three.clients(index);
         for partition in 0..3 {
             let ack = clients.publish("orders", partition, &["x"]).await;
-            assert_eq!(ack.base_offset, i64::try_from(place).unwrap());
+            assert_eq!(ack.base_offset, i64::try_from(index).unwrap());
         }
     }
-    for place in 0..3 {
-        let clients = three.clients(place);
+    for index in 0..3 {
+        let clients = three.clients(index);
         for partition in 0..3 {
             let fetched = clients.fetch("orders", partition, start()).await.unwrap();
             assert_eq!(fetched.records.len(), 3);
@@ -139,12 +139,12 @@ async fn any_node_serves_produce_fetch_trim_and_describe() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_to_the_wrong_node_learn_the_leaders_address() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 1).await;
     let leader = three.leader_of("orders", 0).await;
-    let place = three.place_of(leader);
-    let address = three.brokers[place].client_addr().to_string();
-    let clients = three.clients((place + 1) % 3);
+    let index = three.index_of(leader);
+    let address = three.brokers[index].client_addr().to_string();
+    let clients = three.clients((index + 1) % 3);
     let mut stream = clients.produce_stream(v1::ProduceInit::default()).await;
     stream.initialized().await;
     let message = v1::ProduceBatch {
@@ -172,19 +172,19 @@ async fn streams_to_the_wrong_node_learn_the_leaders_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_transfer_redirects_subscribers() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 1).await;
     let leader = three.leader_of("orders", 0).await;
-    let place = three.place_of(leader);
+    let index = three.index_of(leader);
     let wanted = v1::SubscribePartition { topic: "orders".into(), ..Default::default() };
     let init = v1::SubscribeInit { partitions: vec![wanted], ..Default::default() };
-    let mut subscription = three.clients(place).subscribe(init).await;
+    let mut subscription = three.clients(index).subscribe(init).await;
     subscription.assigned().await;
     // One follower receives the request to transfer leadership to the other follower.
-    let other = three.brokers[(place + 1) % 3].node().id();
+    let other = three.brokers[(index + 1) % 3].node().id();
     let transfer =
         v1::TransferLeadershipRequest { topic: "orders".into(), partition: 0, to_node_id: other };
-    let moved = three.clients((place + 2) % 3).cluster().transfer_leadership(transfer).await;
+    let moved = three.clients((index + 2) % 3).cluster().transfer_leadership(transfer).await;
     assert_eq!(moved.unwrap().into_inner().leader, other);
     match subscription.next().await.unwrap().unwrap() {
         Response::Redirect(_) => {}
@@ -192,13 +192,13 @@ async fn leadership_transfer_redirects_subscribers() {
     }
     until("the new leader being known", || async { three.leader_of("orders", 0).await == other })
         .await;
-    three.clients(place).publish("orders", 0, &["after"]).await;
+    three.clients(index).publish("orders", 0, &["after"]).await;
     three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_node_is_reported_while_the_others_serve() {
-    let mut three = Three::start().await;
+    let mut three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 3).await;
     three.clients(0).publish("orders", 0, &["before"]).await;
     until("health", || async {

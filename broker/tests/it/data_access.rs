@@ -5,23 +5,23 @@ use highwater_proto::v1;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, RequestKind, ResponseKind};
 use tonic::{Code, Request};
 
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 use crate::harness::*;
-use crate::kafka::{Wire, produce};
+use crate::kafka::{KafkaConnection, produce};
 use crate::web;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 
-pub(crate) async fn kafka_as(guarded: &Guarded, user: &str) -> Wire {
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in(user, PASSWORD).await, 0);
-    wire
+pub(crate) async fn kafka_as(secured: &SecuredBroker, user: &str) -> KafkaConnection {
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in(user, PASSWORD).await, 0);
+    conn
 }
 
-pub(crate) async fn new_key(guarded: &Guarded, user: &str) -> String {
-    guarded.local.admin().create_key(user, None).await.unwrap().key
+pub(crate) async fn new_key(secured: &SecuredBroker, user: &str) -> String {
+    secured.local.admin().create_key(user, None).await.unwrap().key
 }
 
 pub(crate) fn with_key<T>(key: &str, message: T) -> Request<T> {
@@ -31,26 +31,26 @@ pub(crate) fn with_key<T>(key: &str, message: T) -> Request<T> {
 }
 
 pub(crate) async fn http(
-    guarded: &Guarded,
+    secured: &SecuredBroker,
     key: &str,
     method: &str,
     path: &str,
     body: &str,
-) -> web::Answer {
+) -> web::HttpResponse {
     let head =
         format!("host: localhost\r\naccept: application/json\r\nauthorization: Bearer {key}\r\n");
-    web::ask(guarded.broker.broker.web_addr().unwrap(), method, path, &head, body).await
+    web::ask(secured.broker.broker.web_addr().unwrap(), method, path, &head, body).await
 }
 
 #[tokio::test]
 async fn denied_produce_does_not_reveal_whether_the_topic_exists() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders"]).await;
-    guarded.local.admin().create_topic(NewTopic::new("salaries")).await.unwrap();
-    guarded.local.producer("salaries").build().send("a lot").await.unwrap().await.unwrap();
-    let mut wire = kafka_as(&guarded, "shop").await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("salaries")).await.unwrap();
+    secured.local.producer("salaries").build().send("a lot").await.unwrap().await.unwrap();
+    let mut conn = kafka_as(&secured, "shop").await;
     for topic in ["salaries", "missing"] {
-        let response = wire.ask(ApiKey::Produce, 9, produce(topic, -1, batch(&["one"]))).await;
+        let response = conn.ask(ApiKey::Produce, 9, produce(topic, -1, batch(&["one"]))).await;
         let ResponseKind::Produce(response) = response else { unreachable!() };
         let partition = &response.responses[0].partition_responses[0];
         let found = (partition.error_code, partition.log_start_offset);
@@ -60,14 +60,14 @@ async fn denied_produce_does_not_reveal_whether_the_topic_exists() {
 
 #[tokio::test]
 async fn kafka_producer_id_needs_write_on_some_topic() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders.*"]).await;
-    guarded.user("billing", &["consume topic orders.*"]).await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders.*"]).await;
+    secured.user("billing", &["consume topic orders.*"]).await;
     for (user, expected) in [("shop", 0), ("billing", CLUSTER_AUTHORIZATION_FAILED)] {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let mut wire = kafka_as(&guarded, user).await;
+        let mut conn = kafka_as(&secured, user).await;
         let response =
-            wire.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request)).await;
+            conn.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request)).await;
         let ResponseKind::InitProducerId(response) = response else { unreachable!() };
         assert_eq!(response.error_code, expected, "{user}");
     }
@@ -75,39 +75,39 @@ async fn kafka_producer_id_needs_write_on_some_topic() {
 
 #[tokio::test]
 async fn auto_creation_needs_create_over_kafka_and_publish_elsewhere() {
-    let guarded = Guarded::start_with(|config| config.topics.auto_create = true).await;
-    guarded.user("shop", &["publish topic new.*"]).await;
-    let mut wire = kafka_as(&guarded, "shop").await;
-    assert_eq!(wire.produce("new.a", -1, batch(&["one"])).await.0, UNKNOWN_TOPIC_OR_PARTITION);
-    let key = new_key(&guarded, "shop").await;
-    assert_eq!(http(&guarded, &key, "POST", "/v1/topics/new.b/events", "one").await.code, 201);
-    assert_eq!(http(&guarded, &key, "POST", "/v1/topics/other/events", "one").await.code, 403);
+    let secured = SecuredBroker::start_with(|config| config.topics.auto_create = true).await;
+    secured.user("shop", &["publish topic new.*"]).await;
+    let mut conn = kafka_as(&secured, "shop").await;
+    assert_eq!(conn.produce("new.a", -1, batch(&["one"])).await.0, UNKNOWN_TOPIC_OR_PARTITION);
+    let key = new_key(&secured, "shop").await;
+    assert_eq!(http(&secured, &key, "POST", "/v1/topics/new.b/events", "one").await.code, 201);
+    assert_eq!(http(&secured, &key, "POST", "/v1/topics/other/events", "one").await.code, 403);
     // The new topic may not have a leader yet, so only its existence is checked.
-    kafka_as(&guarded, "ada").await.produce("new.c", -1, batch(&["one"])).await;
-    let topics = guarded.local.admin().list_topics(false).await.unwrap();
+    kafka_as(&secured, "ada").await.produce("new.c", -1, batch(&["one"])).await;
+    let topics = secured.local.admin().list_topics(false).await.unwrap();
     assert_eq!(topics.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["new.b", "new.c"]);
 }
 
 #[tokio::test]
 async fn long_polls_end_with_the_permission() {
-    let guarded = Guarded::start().await;
-    guarded.user("billing", &["consume topic orders"]).await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let key = new_key(&guarded, "billing").await;
-    let mut wire = kafka_as(&guarded, "billing").await;
+    let secured = SecuredBroker::start().await;
+    secured.user("billing", &["consume topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let key = new_key(&secured, "billing").await;
+    let mut conn = kafka_as(&secured, "billing").await;
     let request =
         v1::FetchRequest { topic: "orders".into(), wait_ms_max: 60_000, ..Default::default() };
-    let mut consumer = guarded.broker.clients().consumer();
+    let mut consumer = secured.broker.clients().consumer();
     let (grpc, page, kafka, ()) = tokio::join!(
         consumer.fetch(with_key(&key, request)),
-        http(&guarded, &key, "GET", "/v1/topics/orders/events?wait=60s", ""),
-        wire.try_fetch("orders", 0, 60_000),
+        http(&secured, &key, "GET", "/v1/topics/orders/events?wait=60s", ""),
+        conn.try_fetch("orders", 0, 60_000),
         async {
             // The result is the same whether or not the polls have begun to wait by then.
-            http(&guarded, &key, "GET", "/v1/topics/orders/events?wait=200ms", "").await;
+            http(&secured, &key, "GET", "/v1/topics/orders/events?wait=200ms", "").await;
             let right = "consume topic orders".parse().unwrap();
-            guarded.local.admin().withdraw("billing", &right).await.unwrap();
-            guarded.local.producer("orders").build().send("secret").await.unwrap().await.unwrap();
+            secured.local.admin().withdraw("billing", &right).await.unwrap();
+            secured.local.producer("orders").build().send("secret").await.unwrap().await.unwrap();
         }
     );
     assert_eq!(grpc.unwrap_err().code(), Code::PermissionDenied);

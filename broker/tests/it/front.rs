@@ -23,10 +23,10 @@ async fn reflect(
 ) -> Result<MessageResponse, tonic::Status> {
     let request = ServerReflectionRequest { host: String::new(), message_request: Some(message) };
     let mut client = ServerReflectionClient::new(clients.channel());
-    let answers = client.server_reflection_info(tokio_stream::iter([request])).await.unwrap();
-    let answer: ServerReflectionResponse =
-        soon("reflection", answers.into_inner().message()).await?.unwrap();
-    Ok(answer.message_response.unwrap())
+    let responses = client.server_reflection_info(tokio_stream::iter([request])).await.unwrap();
+    let response: ServerReflectionResponse =
+        soon("reflection", responses.into_inner().message()).await?.unwrap();
+    Ok(response.message_response.unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,8 +77,8 @@ async fn every_method_that_is_declared_is_served() {
     all.extend(internal.map(|path| (node.clone(), path)));
     assert!(all.len() > before + 20, "{all:?}");
     for (channel, path) in all {
-        let answer = access::call(channel, &path, None).await;
-        assert_ne!(answer.map_err(|status| status.code()), Err(Code::Unimplemented), "{path}");
+        let response = access::call(channel, &path, None).await;
+        assert_ne!(response.map_err(|status| status.code()), Err(Code::Unimplemented), "{path}");
     }
 }
 
@@ -93,8 +93,8 @@ async fn health_turns_to_serving_and_back_when_the_broker_stops() {
         until("serving", || {
             let (mut health, request) = (health.clone(), request.clone());
             async move {
-                let answer = health.check(request).await.unwrap().into_inner();
-                answer.status() == ServingStatus::Serving
+                let response = health.check(request).await.unwrap().into_inner();
+                response.status() == ServingStatus::Serving
             }
         })
         .await;
@@ -116,9 +116,9 @@ async fn health_is_served_over_plaintext_http2() {
     let channel = Clients::of(broker.broker.http_addr()).channel();
     for (path, code, text) in [("/readyz", 200, "ready\n"), ("/nothing", 404, "")] {
         let request = http::Request::get(path).body(tonic::body::Body::empty()).unwrap();
-        let answer = soon(path, channel.clone().oneshot(request)).await.unwrap();
-        assert_eq!((answer.version(), answer.status().as_u16()), (http::Version::HTTP_2, code));
-        assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), text);
+        let response = soon(path, channel.clone().oneshot(request)).await.unwrap();
+        assert_eq!((response.version(), response.status().as_u16()), (http::Version::HTTP_2, code));
+        assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), text);
     }
 }
 
@@ -152,16 +152,17 @@ async fn http_serves_liveness_readiness_and_metrics() {
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line} is missing in\n{metrics}");
     }
-    let figure = |name: &str| {
+    let metric = |name: &str| {
         let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.and_then(|value| value.parse::<f64>().ok())
     };
-    for door in ["produce", "fetch"] {
-        let of_topic = figure(&format!("highwater_topic_{door}_bytes_total{{topic=\"orders\"}}"));
+    for direction in ["produce", "fetch"] {
+        let of_topic =
+            metric(&format!("highwater_topic_{direction}_bytes_total{{topic=\"orders\"}}"));
         assert!(of_topic > Some(0.0), "{metrics}");
-        assert_eq!(of_topic, figure(&format!("highwater_{door}_bytes_total")));
+        assert_eq!(of_topic, metric(&format!("highwater_{direction}_bytes_total")));
     }
-    assert!(figure("highwater_disk_free_bytes") > Some(0.0));
+    assert!(metric("highwater_disk_free_bytes") > Some(0.0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,21 +200,21 @@ async fn metadata_watch_sends_the_current_state_and_every_change() {
     assert_eq!(first.nodes[0].address, broker.broker.client_addr().to_string());
     clients.create_topic("other", 1).await;
     let created = clients.create_topic("orders", 2).await;
-    let told = soon("the topic with its leaders", async {
+    let update = soon("the topic with its leaders", async {
         loop {
-            let told = watching.message().await.unwrap().unwrap().metadata.unwrap();
+            let update = watching.message().await.unwrap().unwrap().metadata.unwrap();
             let is_led =
                 |topic: &v1::TopicMetadata| topic.partitions.iter().all(|place| place.leader != 0);
-            if told.topics.first().is_some_and(is_led) {
-                return told;
+            if update.topics.first().is_some_and(is_led) {
+                return update;
             }
         }
     })
     .await;
-    assert!(told.version > first.version);
-    assert_eq!((told.topics.len(), &told.topics[0].id), (1, &created.id));
+    assert!(update.version > first.version);
+    assert_eq!((update.topics.len(), &update.topics[0].id), (1, &created.id));
     let node = broker.broker.node().id();
-    assert!(told.topics[0].partitions.iter().all(|partition| partition.leader == node));
+    assert!(update.topics[0].partitions.iter().all(|partition| partition.leader == node));
     let all = clients.cluster().get_metadata(v1::GetMetadataRequest::default()).await.unwrap();
     assert_eq!(all.into_inner().topics.len(), 2);
 }
@@ -249,8 +250,8 @@ async fn every_listener_advertises_its_own_addresses() {
     .await;
     let address_by = |clients: Clients| async move {
         let request = v1::GetMetadataRequest::default();
-        let answer = clients.cluster().get_metadata(request).await.unwrap().into_inner();
-        answer.nodes[0].address.clone()
+        let response = clients.cluster().get_metadata(request).await.unwrap().into_inner();
+        response.nodes[0].address.clone()
     };
     let inside = Clients::of(broker.broker.listener_addr("inside").unwrap());
     assert_eq!(address_by(inside).await, "inside.example:7777");

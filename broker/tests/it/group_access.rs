@@ -12,7 +12,7 @@ use v1::join_request::Message;
 
 use self::kafka::{assignment, subscription};
 use self::user::User;
-use crate::access::Guarded;
+use crate::access::SecuredBroker;
 use crate::harness::*;
 
 const ORDERS: &str = "orders";
@@ -28,30 +28,31 @@ const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 
 /// A broker with both topics, and its administrator.
-async fn start() -> (Guarded, User) {
-    let guarded = Guarded::start_with(|config| config.groups.session_timeout_ms = 300_000).await;
+async fn start() -> (SecuredBroker, User) {
+    let secured =
+        SecuredBroker::start_with(|config| config.groups.session_timeout_ms = 300_000).await;
     for topic in BOTH {
-        guarded.local.admin().create_topic(NewTopic::new(topic).partitions(1)).await.unwrap();
-        let producer = guarded.local.producer(topic).build();
+        secured.local.admin().create_topic(NewTopic::new(topic).partitions(1)).await.unwrap();
+        let producer = secured.local.producer(topic).build();
         for _ in 0..END {
             producer.send("event").await.unwrap().await.unwrap();
         }
     }
-    let admin = User::add(&guarded, "root", &["admin cluster"]).await;
-    (guarded, admin)
+    let admin = User::add(&secured, "root", &["admin cluster"]).await;
+    (secured, admin)
 }
 
 /// Creates a group, or moves it back, to [`COMMITTED`] in both topics.
-async fn seed(guarded: &Guarded, group: &str) {
+async fn seed(secured: &SecuredBroker, group: &str) {
     let to = highwater_client::Start::Offset(COMMITTED);
     for topic in BOTH {
-        guarded.local.admin().reset_group_offsets(group, topic, &[], to, false).await.unwrap();
+        secured.local.admin().reset_group_offsets(group, topic, &[], to, false).await.unwrap();
     }
 }
 
 /// A group's offsets in both topics.
-async fn committed(guarded: &Guarded, group: &str) -> [Option<i64>; 2] {
-    let all: Vec<GroupOffset> = guarded.local.admin().group_offsets(group).await.unwrap();
+async fn committed(secured: &SecuredBroker, group: &str) -> [Option<i64>; 2] {
+    let all: Vec<GroupOffset> = secured.local.admin().group_offsets(group).await.unwrap();
     BOTH.map(|topic| all.iter().find(|it| it.topic == topic).map(|it| it.offset))
 }
 
@@ -78,7 +79,7 @@ impl Permissions {
     }
 }
 
-async fn users_with_all_combinations(guarded: &Guarded) -> Vec<(Permissions, User)> {
+async fn users_with_all_combinations(secured: &SecuredBroker) -> Vec<(Permissions, User)> {
     let mut users = Vec::new();
     for group in [Permissions::NONE, "see", "consume", "admin"] {
         for salaries in [Permissions::NONE, "see", "consume"] {
@@ -89,7 +90,7 @@ async fn users_with_all_combinations(guarded: &Guarded) -> Vec<(Permissions, Use
             ];
             let rules = rules.iter().map(String::as_str);
             let rules: Vec<&str> = rules.filter(|it| !it.starts_with(Permissions::NONE)).collect();
-            let user = User::add(guarded, &format!("{group}-{salaries}"), &rules).await;
+            let user = User::add(secured, &format!("{group}-{salaries}"), &rules).await;
             users.push((Permissions { group, salaries }, user));
         }
     }
@@ -107,11 +108,11 @@ fn join(group: &str, member_id: &str, topics: &[&str]) -> v1::JoinInit {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn response_names_a_topic_exactly_if_the_caller_sees_the_group_and_the_topic() {
-    let (guarded, mut admin) = start().await;
-    let users = users_with_all_combinations(&guarded).await;
+    let (secured, mut admin) = start().await;
+    let users = users_with_all_combinations(&secured).await;
     let groups = ["idle", "stream", "classic", "kip-848"];
     for group in groups {
-        seed(&guarded, group).await;
+        seed(&secured, group).await;
     }
     let mut member = admin.join(join("stream", "member", &BOTH)).await.unwrap();
     member.assigned(2, 0).await;
@@ -250,9 +251,9 @@ impl Change {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_the_topic() {
-    let (guarded, admin) = start().await;
-    let mut users = users_with_all_combinations(&guarded).await;
-    seed(&guarded, "billing").await;
+    let (secured, admin) = start().await;
+    let mut users = users_with_all_combinations(&secured).await;
+    seed(&secured, "billing").await;
     for (index, topic) in BOTH.into_iter().enumerate() {
         let (_, page) =
             admin.http("GET", &format!("/v1/topics/{topic}/events?from=start"), "").await;
@@ -268,9 +269,9 @@ async fn offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_th
                 if is_allowed {
                     expected[index] = (!matches!(change, Change::KafkaDelete)).then_some(END);
                 }
-                assert_eq!(committed(&guarded, "billing").await, expected, "{case}");
+                assert_eq!(committed(&secured, "billing").await, expected, "{case}");
                 if is_allowed {
-                    seed(&guarded, "billing").await;
+                    seed(&secured, "billing").await;
                 }
             }
         }
@@ -279,9 +280,9 @@ async fn offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_th
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dry_run_reveals_neither_the_offsets_nor_the_existence_of_a_hidden_topic() {
-    let (guarded, _) = start().await;
-    seed(&guarded, "billing").await;
-    let user = User::add(&guarded, "support", &["admin group billing", "see topic orders"]).await;
+    let (secured, _) = start().await;
+    seed(&secured, "billing").await;
+    let user = User::add(&secured, "support", &["admin group billing", "see topic orders"]).await;
     let preview = async |topic: &str| {
         let grpc = user.reset_to_end("billing", topic, true).await;
         let path = format!("/groups/billing/reset?topic={topic}&to=end");
@@ -297,9 +298,9 @@ async fn dry_run_reveals_neither_the_offsets_nor_the_existence_of_a_hidden_topic
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
-    let (guarded, admin) = start().await;
-    seed(&guarded, "billing").await;
-    let user = User::add(&guarded, "shop", &["consume group *", "consume topic orders"]).await;
+    let (secured, admin) = start().await;
+    seed(&secured, "billing").await;
+    let user = User::add(&secured, "shop", &["consume group *", "consume topic orders"]).await;
     let mut first = admin.join(join("billing", "member", &BOTH)).await.unwrap();
     let owned = first.assigned(2, 0).await;
     let mut payroll = admin.join(join("billing", "payroll", &[SALARIES])).await.unwrap();
@@ -315,19 +316,19 @@ async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_offset_requests_succeed_or_fail_by_topic() {
-    let (guarded, _) = start().await;
+    let (secured, _) = start().await;
     let rules = ["consume group billing", "admin group billing", "consume topic orders*"];
-    let mut user = User::add(&guarded, "shop", &rules).await;
+    let mut user = User::add(&secured, "shop", &rules).await;
     // A commit that stores nothing does not create the group.
     assert_eq!(user.kafka_commit("billing", &[SALARIES], END).await, [TOPIC_AUTHORIZATION_FAILED]);
-    assert!(guarded.local.admin().list_groups().await.unwrap().is_empty());
-    seed(&guarded, "billing").await;
+    assert!(secured.local.admin().list_groups().await.unwrap().is_empty());
+    seed(&secured, "billing").await;
 
     let topics = [SALARIES, ORDERS, "orders.missing", "hidden.missing"];
     let denied = TOPIC_AUTHORIZATION_FAILED;
     let codes = [denied, 0, UNKNOWN_TOPIC_OR_PARTITION, denied];
     assert_eq!(user.kafka_commit("billing", &topics, END).await, codes);
-    assert_eq!(committed(&guarded, "billing").await, [Some(END), Some(COMMITTED)]);
+    assert_eq!(committed(&secured, "billing").await, [Some(END), Some(COMMITTED)]);
     assert_eq!(user.kafka_commit("other", &topics, END).await, [GROUP_AUTHORIZATION_FAILED; 4]);
 
     for version in [1, 2, 7, 8, 9] {
@@ -342,17 +343,17 @@ async fn kafka_offset_requests_succeed_or_fail_by_topic() {
     }
 
     assert_eq!(user.kafka_delete_offsets("billing", &topics).await.unwrap(), codes);
-    assert_eq!(committed(&guarded, "billing").await, [None, Some(COMMITTED)]);
+    assert_eq!(committed(&secured, "billing").await, [None, Some(COMMITTED)]);
     assert_eq!(user.kafka_delete_offsets("other", &topics).await, Err(GROUP_AUTHORIZATION_FAILED));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_kafka_request_needs_the_group_operation_that_kafka_checks() {
-    let (guarded, _) = start().await;
+    let (secured, _) = start().await;
     // Bits 3, 6 and 8 stand for READ, DELETE and DESCRIBE.
     for (right, operations) in [("see", 0x100), ("consume", 0x108), ("admin", 0x140)] {
-        seed(&guarded, "billing").await;
-        let mut user = User::add(&guarded, right, &[&format!("{right} group billing")]).await;
+        seed(&secured, "billing").await;
+        let mut user = User::add(&secured, right, &[&format!("{right} group billing")]).await;
         assert_eq!(user.kafka_describe("billing", true).await.authorized_operations, operations);
         assert_eq!(user.kafka_describe("billing", false).await.authorized_operations, i32::MIN);
         let other = user.kafka_describe("other", true).await;
@@ -371,9 +372,9 @@ async fn each_kafka_request_needs_the_group_operation_that_kafka_checks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn describe_on_the_cluster_lists_all_groups_to_kafka_clients() {
-    let (guarded, _) = start().await;
-    seed(&guarded, "billing").await;
-    let mut user = User::add(&guarded, "monitor", &["see cluster"]).await;
+    let (secured, _) = start().await;
+    seed(&secured, "billing").await;
+    let mut user = User::add(&secured, "monitor", &["see cluster"]).await;
     assert_eq!(user.kafka_list().await, ["billing"]);
     assert_eq!(user.kafka_describe("billing", false).await.error_code, GROUP_AUTHORIZATION_FAILED);
     // A backup reads every group in this list.
@@ -382,9 +383,9 @@ async fn describe_on_the_cluster_lists_all_groups_to_kafka_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
-    let (guarded, mut admin) = start().await;
-    seed(&guarded, "billing").await;
-    let mut user = User::add(&guarded, "shop", &["consume group *", "consume topic orders"]).await;
+    let (secured, mut admin) = start().await;
+    seed(&secured, "billing").await;
+    let mut user = User::add(&secured, "shop", &["consume group *", "consume topic orders"]).await;
 
     // Alone, it leads even with a topic that it may not see: the name is its own input.
     let first = user.join_classic("billing", "", &BOTH).await;
@@ -392,7 +393,7 @@ async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
     let (rejoined, joined) = tokio::join!(
         async {
             let is_waiting = || async {
-                let described = guarded.local.admin().describe_group("billing").await.unwrap();
+                let described = secured.local.admin().describe_group("billing").await.unwrap();
                 described.members.len() == 2
             };
             until("the second member's join", is_waiting).await;
@@ -419,9 +420,9 @@ async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
-    let (guarded, mut admin) = start().await;
-    seed(&guarded, "billing").await;
-    let mut user = User::add(&guarded, "shop", &["consume group *", "see topic orders"]).await;
+    let (secured, mut admin) = start().await;
+    seed(&secured, "billing").await;
+    let mut user = User::add(&secured, "shop", &["consume group *", "see topic orders"]).await;
     let denied = user.consumer_heartbeat("billing", "shop", 0, Some(&BOTH)).await;
     assert_eq!(denied.error_code, TOPIC_AUTHORIZATION_FAILED);
     assert!(admin.describe("billing").await.unwrap().members.is_empty());
@@ -429,7 +430,7 @@ async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
     let joined = admin.consumer_heartbeat("billing", "member", 0, Some(&BOTH)).await;
     assert_eq!(joined.assignment.unwrap().topic_partitions.len(), 2);
     let resumed = user.consumer_heartbeat("billing", "member", joined.member_epoch, None).await;
-    let orders = guarded.local.admin().get_topic(ORDERS).await.unwrap();
+    let orders = secured.local.admin().get_topic(ORDERS).await.unwrap();
     let assigned = resumed.assignment.unwrap().topic_partitions;
     assert_eq!(assigned.iter().map(|it| it.topic_id.to_string()).collect::<Vec<_>>(), [orders.id]);
 }
@@ -438,9 +439,9 @@ async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
 async fn dead_letters_return_only_with_every_permission_and_their_group_hides_with_their_topic() {
     const TOPIC: &str = "payroll.dead-letter";
     const GROUP: &str = "payroll.dead-letter.returned";
-    let (guarded, mut admin) = start().await;
-    guarded.local.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
-    let producer = guarded.local.producer(TOPIC).build();
+    let (secured, mut admin) = start().await;
+    secured.local.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
+    let producer = secured.local.producer(TOPIC).build();
     for origin in BOTH {
         let record = Record::new("failed")
             .with_header("dead-letter-topic", origin)
@@ -449,7 +450,7 @@ async fn dead_letters_return_only_with_every_permission_and_their_group_hides_wi
         producer.send(record).await.unwrap().await.unwrap();
     }
     let events_in = async |topic: &str| {
-        guarded.local.admin().get_complete_topic(topic).await.unwrap().records().unwrap()
+        secured.local.admin().get_complete_topic(topic).await.unwrap().records().unwrap()
     };
     let (before, path) = (events_in(ORDERS).await, format!("/topics/{TOPIC}/return"));
 
@@ -461,7 +462,7 @@ async fn dead_letters_return_only_with_every_permission_and_their_group_hides_wi
     ];
     for (number, missing) in needed.into_iter().enumerate() {
         let rules: Vec<&str> = needed.into_iter().filter(|it| *it != missing).collect();
-        let user = User::add(&guarded, &format!("user-{number}"), &rules).await;
+        let user = User::add(&secured, &format!("user-{number}"), &rules).await;
         assert_eq!(user.http("POST", &path, "").await.0, 403, "without {missing}");
         if [needed[0], needed[3]].contains(&missing) {
             let second = format!("/topics/{TOPIC}/0/1/return");
@@ -469,11 +470,11 @@ async fn dead_letters_return_only_with_every_permission_and_their_group_hides_wi
         }
         assert_eq!([events_in(ORDERS).await, events_in(SALARIES).await], [before; 2]);
     }
-    let user = User::add(&guarded, "operator", &needed).await;
+    let user = User::add(&secured, "operator", &needed).await;
     assert_eq!(user.http("POST", &path, "").await.0, 303);
     assert_eq!([events_in(ORDERS).await, events_in(SALARIES).await], [before + 1; 2]);
 
-    let mut monitor = User::add(&guarded, "monitor", &["see group *", "see cluster"]).await;
+    let mut monitor = User::add(&secured, "monitor", &["see group *", "see cluster"]).await;
     for (user, is_listed) in [(&mut admin, true), (&mut monitor, false)] {
         let lists = [
             user.http("GET", "/groups", "").await.1,

@@ -48,11 +48,11 @@ async fn rebalance_revokes_only_the_partitions_that_move() {
     let all = a.assigned(6, 0).await;
     let mut b = clients.join("billing", "b", "orders").await;
     b.assigned(0, 0).await;
-    let asked = a.assigned(6, 3).await;
-    for partition in asked.iter().filter(|partition| !partition.is_wanted_back) {
+    let pending = a.assigned(6, 3).await;
+    for partition in pending.iter().filter(|partition| !partition.is_wanted_back) {
         assert!(all.contains(partition), "what stays keeps its epoch");
     }
-    a.release(&wanted_back(&asked)).await;
+    a.release(&wanted_back(&pending)).await;
     let of_b = b.assigned(3, 0).await;
     let of_a = a.assigned(3, 0).await;
     assert!(numbers(&of_a).is_disjoint(&numbers(&of_b)));
@@ -168,7 +168,9 @@ async fn member_without_progress_is_fenced_despite_heartbeats() {
     let beat = v1::MemberHeartbeat { sequence: 9, extend_ms: 1_500, ..Default::default() };
     a.send(v1::join_request::Message::Heartbeat(beat)).await;
     match a.next().await {
-        Some(Ok(v1::join_response::Message::Heartbeat(answer))) => assert_eq!(answer.sequence, 9),
+        Some(Ok(v1::join_response::Message::Heartbeat(response))) => {
+            assert_eq!(response.sequence, 9)
+        }
         other => panic!("{other:?}"),
     }
     let status = a.ended().await.unwrap();
@@ -338,8 +340,8 @@ async fn group_behind_retention_resumes_at_the_log_start() {
         fetch_offsets(&clients, "billing").await == [(0, 5)]
     })
     .await;
-    let (_, figures) = http_get(broker.broker.http_addr(), "/metrics").await;
-    assert!(figures.contains("highwater_group_skipped_records_total 3"), "{figures}");
+    let (_, metrics) = http_get(broker.broker.http_addr(), "/metrics").await;
+    assert!(metrics.contains("highwater_group_skipped_records_total 3"), "{metrics}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -409,16 +411,16 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     soon("readiness", broker.wait_ready()).await;
     assert!(broker.node().view().metadata_index < ahead);
     let clients = Clients::of(broker.client_addr());
-    let asking = clients.clone();
+    let background = clients.clone();
     let runtime = tokio::runtime::Handle::current();
-    let asked = runtime.spawn(async move { fetch_offsets(&asking, "billing").await });
+    let pending = runtime.spawn(async move { fetch_offsets(&background, "billing").await });
     let mut topics = 0;
     while broker.node().view().metadata_index < ahead {
-        assert!(!asked.is_finished(), "the coordinator responded with stale metadata");
+        assert!(!pending.is_finished(), "the coordinator responded with stale metadata");
         clients.create_topic(&format!("other-{topics}"), 1).await;
         topics += 1;
     }
-    assert_eq!(soon("a response", asked).await.unwrap(), [(0, 5)]);
+    assert_eq!(soon("a response", pending).await.unwrap(), [(0, 5)]);
     broker.stop().await;
 }
 

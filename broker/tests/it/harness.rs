@@ -26,13 +26,13 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt;
 
 /// The longest that a test waits for anything before it fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Awaits `future`, and panics with `what` on timeout.
 pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(TIMEOUT, future).await {
         Ok(output) => output,
-        Err(_) => panic!("{what} did not happen within {PATIENCE:?}"),
+        Err(_) => panic!("{what} did not happen within {TIMEOUT:?}"),
     }
 }
 
@@ -508,9 +508,9 @@ pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    soon("an HTTP response", stream.read_to_string(&mut answer)).await.unwrap();
-    let code = answer.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap();
+    let mut response = String::new();
+    soon("an HTTP response", stream.read_to_string(&mut response)).await.unwrap();
+    let code = response.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap();
     (code, body)
 }

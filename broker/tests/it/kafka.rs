@@ -1,12 +1,12 @@
 //! The Kafka listener, tested with the independent codec of the `kafka-protocol` crate.
 
-mod answers;
 pub(crate) mod credentials;
 mod damaged;
 pub(crate) mod fetching;
 mod idempotence;
 pub(crate) mod offset_retention;
 mod polled;
+mod responses;
 pub(crate) mod sasl;
 pub(crate) mod versions;
 
@@ -53,12 +53,12 @@ async fn start() -> TestBroker {
 }
 
 /// A Kafka client connection.
-pub(crate) struct Wire {
+pub(crate) struct KafkaConnection {
     stream: TcpStream,
     sent: i32,
 }
 
-impl Wire {
+impl KafkaConnection {
     pub(crate) async fn connect(address: SocketAddr) -> Self {
         Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0 }
     }
@@ -85,7 +85,7 @@ impl Wire {
 
     /// Reads the next response and its correlation id. Asserts that the frame has no trailing
     /// bytes.
-    async fn answer(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
+    async fn read_response(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
         let length = soon("a response", self.stream.read_u32()).await.unwrap();
         let mut frame = vec![0; length as usize];
         self.stream.read_exact(&mut frame).await.unwrap();
@@ -104,7 +104,7 @@ impl Wire {
         request: RequestKind,
     ) -> ResponseKind {
         self.send(key, version, &request).await;
-        let (correlation_id, response) = self.answer(key, version).await;
+        let (correlation_id, response) = self.read_response(key, version).await;
         assert_eq!(correlation_id, self.sent);
         response
     }
@@ -116,27 +116,29 @@ impl Wire {
 
     /// Logs in with SASL PLAIN and returns the error code and message.
     pub(crate) async fn try_to_log_in(&mut self, user: &str, password: &str) -> (i16, String) {
-        let (code, why, _) = self.show("PLAIN", format!("\0{user}\0{password}")).await;
+        let (code, why, _) = self.sasl_exchange("PLAIN", format!("\0{user}\0{password}")).await;
         (code, why)
     }
 
     /// Logs in with OAUTHBEARER. Returns the error code, the message and the session lifetime in
     /// milliseconds.
-    pub(crate) async fn show_token(&mut self, token: &str) -> (i16, String, i64) {
-        self.show("OAUTHBEARER", format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}")).await
+    pub(crate) async fn log_in_with_token(&mut self, token: &str) -> (i16, String, i64) {
+        self.sasl_exchange("OAUTHBEARER", format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}")).await
     }
 
-    async fn show(&mut self, mechanism: &str, proof: String) -> (i16, String, i64) {
+    async fn sasl_exchange(&mut self, mechanism: &str, proof: String) -> (i16, String, i64) {
         let handshake = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
-        let answer =
+        let response =
             self.ask(ApiKey::SaslHandshake, 1, RequestKind::SaslHandshake(handshake)).await;
-        assert!(matches!(answer, ResponseKind::SaslHandshake(answer) if answer.error_code == 0));
+        assert!(
+            matches!(response, ResponseKind::SaslHandshake(response) if response.error_code == 0)
+        );
         let proof = SaslAuthenticateRequest::default().with_auth_bytes(proof.into_bytes().into());
         let proof = RequestKind::SaslAuthenticate(proof);
         match self.ask(ApiKey::SaslAuthenticate, 2, proof).await {
-            ResponseKind::SaslAuthenticate(answer) => {
-                let why = answer.error_message.map(|why| why.to_string()).unwrap_or_default();
-                (answer.error_code, why, answer.session_lifetime_ms)
+            ResponseKind::SaslAuthenticate(response) => {
+                let why = response.error_message.map(|why| why.to_string()).unwrap_or_default();
+                (response.error_code, why, response.session_lifetime_ms)
             }
             _ => unreachable!(),
         }
@@ -144,10 +146,10 @@ impl Wire {
 
     pub(crate) async fn produce(&mut self, topic: &str, acks: i16, batch: Bytes) -> (i16, i64) {
         let request = produce(topic, acks, batch);
-        let ResponseKind::Produce(answer) = self.ask(ApiKey::Produce, 9, request).await else {
+        let ResponseKind::Produce(response) = self.ask(ApiKey::Produce, 9, request).await else {
             unreachable!()
         };
-        let outcome = &answer.responses[0].partition_responses[0];
+        let outcome = &response.responses[0].partition_responses[0];
         (outcome.error_code, outcome.base_offset)
     }
 
@@ -173,8 +175,8 @@ impl Wire {
             .with_topics(vec![topic]);
         self.send(ApiKey::Fetch, 11, &RequestKind::Fetch(request)).await;
         soon("a response", self.stream.peek(&mut [0])).await.ok().filter(|bytes| *bytes > 0)?;
-        match self.answer(ApiKey::Fetch, 11).await {
-            (id, ResponseKind::Fetch(answer)) if id == self.sent => Some(answer),
+        match self.read_response(ApiKey::Fetch, 11).await {
+            (id, ResponseKind::Fetch(response)) if id == self.sent => Some(response),
             _ => unreachable!(),
         }
     }
@@ -191,7 +193,7 @@ impl Wire {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
         match self.ask(ApiKey::JoinGroup, 5, RequestKind::JoinGroup(request)).await {
-            ResponseKind::JoinGroup(answer) => answer,
+            ResponseKind::JoinGroup(response) => response,
             _ => unreachable!(),
         }
     }
@@ -213,15 +215,15 @@ async fn records_are_shared_between_kafka_and_grpc() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     let sent = batch(&["one", "two"]);
-    assert_eq!(wire.produce("orders", -1, sent.clone()).await, (0, 0));
+    assert_eq!(conn.produce("orders", -1, sent.clone()).await, (0, 0));
     clients.publish("orders", 0, &["three"]).await;
     let fetched = clients.fetch("orders", 0, crate::harness::start()).await.unwrap();
     let values: Vec<_> = fetched.records.iter().map(|it| it.value.clone().unwrap()).collect();
     assert_eq!(values, ["one", "two", "three"]);
-    let answer = wire.fetch("orders", 1, 0).await;
-    let found = &answer.responses[0].partitions[0];
+    let response = conn.fetch("orders", 1, 0).await;
+    let found = &response.responses[0].partitions[0];
     assert_eq!((found.error_code, found.high_watermark, found.last_stable_offset), (0, 3, 3));
     let records = found.records.clone().unwrap();
     let epoch = i32::try_from(fetched.leader_epoch).unwrap();
@@ -240,7 +242,8 @@ async fn records_are_shared_between_kafka_and_grpc() {
 async fn fetch_waits_for_records_and_reports_out_of_range() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let (mut reader, mut writer) = (Wire::to(&broker).await, Wire::to(&broker).await);
+    let (mut reader, mut writer) =
+        (KafkaConnection::to(&broker).await, KafkaConnection::to(&broker).await);
     let nothing = reader.fetch("orders", 0, 20).await;
     let found = &nothing.responses[0].partitions[0];
     // Clients treat null records as a malformed response.
@@ -252,8 +255,8 @@ async fn fetch_waits_for_records_and_reports_out_of_range() {
     assert_eq!(written, (0, 0));
     assert!(!waited.responses[0].partitions[0].records.as_ref().unwrap().is_empty());
     for offset in [-1, 7] {
-        let answer = reader.fetch("orders", offset, 1_000).await;
-        let found = &answer.responses[0].partitions[0];
+        let response = reader.fetch("orders", offset, 1_000).await;
+        let found = &response.responses[0].partitions[0];
         assert_eq!((found.error_code, found.log_start_offset), (1, -1), "{offset}");
     }
     assert_eq!(reader.fetch("payments", 0, 60_000).await.responses[0].partitions[0].error_code, 3);
@@ -264,34 +267,35 @@ async fn producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written
     use highwater_proto::batch::{BatchBuilder, Compression};
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     let numbered = |sequence| {
         let mut builder = BatchBuilder::new(Compression::Lz4);
         builder.set_producer(77, 0, sequence);
         builder.push(1_000, None, Some(b"v"), &[]).unwrap();
         builder.build().unwrap()
     };
-    assert_eq!(wire.produce("orders", -1, numbered(40)).await, (0, 0));
-    assert_eq!(wire.produce("orders", -1, numbered(41)).await, (0, 1));
-    assert_eq!(wire.produce("orders", -1, numbered(40)).await, (0, 0), "the first one's offset");
-    assert_eq!(wire.produce("orders", -1, numbered(43)).await.0, 45, "out of order");
+    assert_eq!(conn.produce("orders", -1, numbered(40)).await, (0, 0));
+    assert_eq!(conn.produce("orders", -1, numbered(41)).await, (0, 1));
+    assert_eq!(conn.produce("orders", -1, numbered(40)).await, (0, 0), "the first one's offset");
+    assert_eq!(conn.produce("orders", -1, numbered(43)).await.0, 45, "out of order");
     // Pipelined requests get their responses in order.
     for sequence in 42..45 {
-        wire.send(ApiKey::Produce, 9, &produce("orders", -1, numbered(sequence))).await;
+        conn.send(ApiKey::Produce, 9, &produce("orders", -1, numbered(sequence))).await;
     }
     for offset in 2..5 {
-        let (_, ResponseKind::Produce(answer)) = wire.answer(ApiKey::Produce, 9).await else {
+        let (_, ResponseKind::Produce(response)) = conn.read_response(ApiKey::Produce, 9).await
+        else {
             unreachable!()
         };
-        assert_eq!(answer.responses[0].partition_responses[0].base_offset, offset);
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
     }
     // `acks=0` gets no response, so the next response belongs to the next request.
-    wire.send(ApiKey::Produce, 9, &produce("orders", 0, numbered(45))).await;
-    assert_eq!(wire.produce("orders", 1, numbered(46)).await, (0, 6));
+    conn.send(ApiKey::Produce, 9, &produce("orders", 0, numbered(45))).await;
+    assert_eq!(conn.produce("orders", 1, numbered(46)).await, (0, 6));
     let mut damaged = numbered(47).to_vec();
     damaged[65] ^= 1;
     assert_eq!(
-        wire.produce("orders", -1, damaged.into()).await.0,
+        conn.produce("orders", -1, damaged.into()).await.0,
         2,
         "CORRUPT_MESSAGE, which clients retry"
     );
@@ -303,10 +307,10 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
     clients.publish("orders", 0, &["a", "b", "c"]).await;
-    let mut wire = Wire::to(&broker).await;
-    let refused = wire.join("billing", "").await;
+    let mut conn = KafkaConnection::to(&broker).await;
+    let refused = conn.join("billing", "").await;
     assert_eq!(refused.error_code, 79, "MEMBER_ID_REQUIRED");
-    let joined = wire.join("billing", &refused.member_id).await;
+    let joined = conn.join("billing", &refused.member_id).await;
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader, joined.member_id);
     let member = joined.member_id.clone();
@@ -319,9 +323,9 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
         .with_generation_id(1)
         .with_member_id(member.clone())
         .with_assignments(vec![given]);
-    let answer = wire.ask(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
-    let ResponseKind::SyncGroup(answer) = answer else { unreachable!() };
-    assert_eq!((answer.error_code, answer.assignment), (0, Bytes::from_static(b"all")));
+    let response = conn.ask(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
+    let ResponseKind::SyncGroup(response) = response else { unreachable!() };
+    assert_eq!((response.error_code, response.assignment), (0, Bytes::from_static(b"all")));
     let commit = |generation, offset| {
         let partition = OffsetCommitRequestPartition::default()
             .with_committed_offset(offset)
@@ -339,9 +343,9 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     };
     // A commit may also move the offset backwards, as after a seek.
     for (generation, offset, code) in [(1, 3, 0), (1, 2, 0), (0, 1, 22)] {
-        let answer = wire.ask(ApiKey::OffsetCommit, 7, commit(generation, offset)).await;
-        let ResponseKind::OffsetCommit(answer) = answer else { unreachable!() };
-        assert_eq!(answer.topics[0].partitions[0].error_code, code);
+        let response = conn.ask(ApiKey::OffsetCommit, 7, commit(generation, offset)).await;
+        let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
+        assert_eq!(response.topics[0].partitions[0].error_code, code);
     }
     let request = v1::FetchOffsetsRequest { group: "billing".into() };
     let known = clients.groups().fetch_offsets(request).await.unwrap().into_inner().offsets;
@@ -356,8 +360,8 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
         .with_group_id(GroupId(text("billing")))
         .with_generation_id(1)
         .with_member_id(member);
-    let answer = wire.ask(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(beat)).await;
-    assert!(matches!(answer, ResponseKind::Heartbeat(answer) if answer.error_code == 0));
+    let response = conn.ask(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(beat)).await;
+    assert!(matches!(response, ResponseKind::Heartbeat(response) if response.error_code == 0));
     let request = v1::GroupServiceDescribeRequest { group: "billing".into() };
     let described = clients.groups().describe(request).await.unwrap().into_inner();
     assert_eq!((described.members.len(), described.members[0].client_id.as_str()), (1, "test"));
@@ -367,8 +371,8 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
 async fn malformed_request_closes_only_its_connection() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut well = Wire::to(&broker).await;
-    assert_eq!(well.produce("orders", 1, batch(&["a"])).await, (0, 0));
+    let mut healthy = KafkaConnection::to(&broker).await;
+    assert_eq!(healthy.produce("orders", 1, batch(&["a"])).await, (0, 0));
     let request = |key: i16, version: i16, rest: &[u8]| {
         let body =
             [&key.to_be_bytes()[..], &version.to_be_bytes(), &7_i32.to_be_bytes(), rest].concat();
@@ -381,12 +385,12 @@ async fn malformed_request_closes_only_its_connection() {
         ("a version that was not offered", request(1, 99, &[0xff, 0xff])),
         ("a list that is not there", request(3, 1, &[0xff, 0xff, 0x7f, 0xff, 0xff, 0xff])),
     ] {
-        let mut wire = Wire::to(&broker).await;
-        wire.stream.write_all(&bytes).await.unwrap();
-        let mut answer = Vec::new();
+        let mut conn = KafkaConnection::to(&broker).await;
+        conn.stream.write_all(&bytes).await.unwrap();
+        let mut response = Vec::new();
         // The connection is closed, or reset if the broker left bytes unread.
-        let _ = soon(what, wire.stream.read_to_end(&mut answer)).await;
-        assert!(answer.is_empty(), "{what}");
+        let _ = soon(what, conn.stream.read_to_end(&mut response)).await;
+        assert!(response.is_empty(), "{what}");
     }
-    assert_eq!(well.produce("orders", 1, batch(&["b"])).await, (0, 1));
+    assert_eq!(healthy.produce("orders", 1, batch(&["b"])).await, (0, 1));
 }

@@ -13,16 +13,16 @@ use tokio::net::TcpStream;
 use tonic::{Code, Request};
 use uuid::Uuid;
 
-use crate::access::{Guarded, PASSWORD, call, methods};
+use crate::access::{PASSWORD, SecuredBroker, call, methods};
 use crate::harness::*;
-use crate::kafka::Wire;
+use crate::kafka::KafkaConnection;
 use crate::kafka::versions::{offered, request};
 
-const NO_RIGHT: [&str; 3] = ["error_code: 29,", "error_code: 30,", "error_code: 31,"];
+const AUTHORIZATION_ERRORS: [&str; 3] = ["error_code: 29,", "error_code: 30,", "error_code: 31,"];
 
 /// The restricted methods that each permission allows on its own. The requests are empty, and `*`
 /// matches their empty names.
-const OPENS: [(&str, &[&str]); 9] = [
+const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
     ("see topic *", &["EpochService/FindEpoch", "TopicService/Get"]),
     ("publish topic *", &["EpochService/FindEpoch", "ProducerService/Produce", "TopicService/Get"]),
     ("consume topic *", &["ConsumerService/Fetch", "EpochService/FindEpoch", "TopicService/Get"]),
@@ -76,28 +76,28 @@ const OPENS: [(&str, &[&str]); 9] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_allows_exactly_its_methods() {
-    let guarded = Guarded::start().await;
-    let channel = guarded.broker.clients().channel();
+    let secured = SecuredBroker::start().await;
+    let channel = secured.broker.clients().channel();
     let mut codes: BTreeMap<String, Vec<Code>> = BTreeMap::new();
-    guarded.user("guest", &[]).await;
-    for (number, (right, _)) in OPENS.iter().enumerate() {
-        guarded.user(&format!("user{number}"), &[right]).await;
+    secured.user("guest", &[]).await;
+    for (number, (right, _)) in ALLOWED_METHODS.iter().enumerate() {
+        secured.user(&format!("user{number}"), &[right]).await;
     }
     let mut names = vec!["guest".to_owned()];
-    names.extend((0..OPENS.len()).map(|number| format!("user{number}")));
+    names.extend((0..ALLOWED_METHODS.len()).map(|number| format!("user{number}")));
     for name in names {
-        let key = guarded.local.admin().create_key(&name, None).await.unwrap().key;
+        let key = secured.local.admin().create_key(&name, None).await.unwrap().key;
         for path in methods() {
-            let answer = call(channel.clone(), &path, Some(&key)).await;
-            let code = answer.as_ref().map_or_else(tonic::Status::code, |()| Code::Ok);
+            let response = call(channel.clone(), &path, Some(&key)).await;
+            let code = response.as_ref().map_or_else(tonic::Status::code, |()| Code::Ok);
             let name = path.trim_start_matches("/highwater.v1.").to_owned();
             codes.entry(name).or_default().push(code);
         }
     }
     let denied = Code::PermissionDenied;
     let mut others = Vec::new();
-    for (place, (right, expected)) in OPENS.iter().enumerate() {
-        let opens = codes.iter().filter(|(_, it)| it[0] == denied && it[place + 1] != denied);
+    for (index, (right, expected)) in ALLOWED_METHODS.iter().enumerate() {
+        let opens = codes.iter().filter(|(_, it)| it[0] == denied && it[index + 1] != denied);
         let opens: Vec<&str> = opens.map(|(name, _)| name.as_str()).collect();
         match *right {
             "admin cluster" => {
@@ -112,7 +112,7 @@ async fn permission_allows_exactly_its_methods() {
 }
 
 /// Kafka APIs open to every authenticated user. They return only what the user may see.
-const KAFKA_FOR_ALL: [ApiKey; 7] = [
+const KAFKA_OPEN_TO_ALL: [ApiKey; 7] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeCluster,
     ApiKey::FindCoordinator,
@@ -124,23 +124,23 @@ const KAFKA_FOR_ALL: [ApiKey; 7] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kafka_api_is_authorized() {
-    let guarded = Guarded::start().await;
-    guarded.user("guest", &[]).await;
-    let topic = guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let secured = SecuredBroker::start().await;
+    secured.user("guest", &[]).await;
+    let topic = secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let id = Uuid::parse_str(&topic.id).unwrap();
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("guest", PASSWORD).await, 0);
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("guest", PASSWORD).await, 0);
     let newest: BTreeMap<i16, (ApiKey, i16)> =
-        offered(&mut wire).await.into_iter().map(|(key, it)| (key as i16, (key, it))).collect();
+        offered(&mut conn).await.into_iter().map(|(key, it)| (key as i16, (key, it))).collect();
     assert!(newest.len() > 30, "{newest:?}");
     let mut open = Vec::new();
     for (key, version) in newest.into_values() {
-        if KAFKA_FOR_ALL.contains(&key) {
+        if KAFKA_OPEN_TO_ALL.contains(&key) {
             continue;
         }
-        let answer = format!("{:?}", wire.ask(key, version, request(key, version, id)).await);
-        if !NO_RIGHT.iter().any(|code| answer.contains(code)) {
-            open.push(answer);
+        let response = format!("{:?}", conn.ask(key, version, request(key, version, id)).await);
+        if !AUTHORIZATION_ERRORS.iter().any(|code| response.contains(code)) {
+            open.push(response);
         }
     }
     assert_eq!(open, Vec::<String>::new());
@@ -150,13 +150,13 @@ async fn every_kafka_api_is_authorized() {
 /// authorization.
 #[tokio::test(flavor = "multi_thread")]
 async fn request_is_authorized_before_validation_and_per_topic() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders"]).await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders"]).await;
     for topic in ["orders", "salaries"] {
-        guarded.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
+        secured.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
     }
-    let key = guarded.local.admin().create_key("shop", None).await.unwrap().key;
-    let shown = format!("Bearer {key}");
+    let key = secured.local.admin().create_key("shop", None).await.unwrap().key;
+    let authorization = format!("Bearer {key}");
     for odd in [&b""[..], b"nonsense", &[0xff; 200]] {
         let request = v1::ProduceRequest {
             topic: "salaries".into(),
@@ -164,12 +164,12 @@ async fn request_is_authorized_before_validation_and_per_topic() {
             ..Default::default()
         };
         let mut request = Request::new(request);
-        request.metadata_mut().insert("authorization", shown.parse().unwrap());
-        let refused = guarded.broker.clients().producer().produce(request).await.unwrap_err();
+        request.metadata_mut().insert("authorization", authorization.parse().unwrap());
+        let refused = secured.broker.clients().producer().produce(request).await.unwrap_err();
         assert_eq!(reason(&refused), "NOT_ALLOWED");
     }
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("shop", PASSWORD).await, 0);
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
     let mut both = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000);
     for topic in ["orders", "salaries"] {
         let RequestKind::Produce(one) = crate::kafka::produce(topic, -1, batch(&["x"])) else {
@@ -177,9 +177,9 @@ async fn request_is_authorized_before_validation_and_per_topic() {
         };
         both.topic_data.extend(one.topic_data);
     }
-    let answer = wire.ask(ApiKey::Produce, 9, RequestKind::Produce(both)).await;
-    let ResponseKind::Produce(answer) = answer else { unreachable!() };
-    let codes = answer.responses.iter().map(|it| it.partition_responses[0].error_code);
+    let response = conn.ask(ApiKey::Produce, 9, RequestKind::Produce(both)).await;
+    let ResponseKind::Produce(response) = response else { unreachable!() };
+    let codes = response.responses.iter().map(|it| it.partition_responses[0].error_code);
     assert_eq!(codes.collect::<Vec<_>>(), [0, 29]);
 }
 
@@ -187,11 +187,11 @@ async fn request_is_authorized_before_validation_and_per_topic() {
 /// users.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_can_neither_call_internal_methods_nor_spoof_their_identity() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders"]).await;
-    let key = async |user: &str| guarded.local.admin().create_key(user, None).await.unwrap().key;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders"]).await;
+    let key = async |user: &str| secured.local.admin().create_key(user, None).await.unwrap().key;
     let (shop, ada) = (key("shop").await, key("ada").await);
-    let channel = guarded.broker.clients().channel();
+    let channel = secured.broker.clients().channel();
     for method in ["NodeService/ProposeMetadata", "RaftTransportService/Exchange"] {
         let path = format!("/highwater.internal.v1.{method}");
         let refused = call(channel.clone(), &path, Some(&ada)).await.unwrap_err();
@@ -202,17 +202,17 @@ async fn clients_can_neither_call_internal_methods_nor_spoof_their_identity() {
         let mut request = Request::new(v1::GetAuthRequest {});
         request.metadata_mut().insert("authorization", format!("Bearer {shop}").parse().unwrap());
         request.metadata_mut().insert(odd, "ada".parse().unwrap());
-        let answer = access.get_auth(request).await.unwrap().into_inner();
-        assert_eq!(answer.principal, "User:shop", "{odd}");
+        let response = access.get_auth(request).await.unwrap().into_inner();
+        assert_eq!(response.principal, "User:shop", "{odd}");
     }
 }
 
 /// Kafka CVE-2022-34917: unauthenticated clients cannot cause large allocations.
 #[tokio::test(flavor = "multi_thread")]
 async fn unauthenticated_client_cannot_send_a_large_request() {
-    let guarded = Guarded::start().await;
+    let secured = SecuredBroker::start().await;
     let mut stranger =
-        TcpStream::connect(guarded.broker.broker.kafka_addr().unwrap()).await.unwrap();
+        TcpStream::connect(secured.broker.broker.kafka_addr().unwrap()).await.unwrap();
     let head = [&(60_u32 << 20).to_be_bytes()[..], &[0, 0, 0, 9, 0, 0, 0, 1]].concat();
     stranger.write_all(&head).await.unwrap();
     assert_eq!(soon("the end", stranger.read(&mut [0; 8])).await.unwrap_or_default(), 0);
@@ -246,9 +246,9 @@ async fn cluster_bootstrapped_with_auth_on_rejects_anonymous_clients() {
 /// RabbitMQ CVE-2024-51988: all protocols enforce the same permissions.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_protocol_requires_the_same_permissions() {
-    let guarded = Guarded::start().await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let address = guarded.broker.broker.web_addr().unwrap();
+    let secured = SecuredBroker::start().await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let address = secured.broker.broker.web_addr().unwrap();
     for (user, right, may) in [
         ("nobody", None, [false, false]),
         ("shop", Some("publish topic orders"), [true, false]),
@@ -256,17 +256,17 @@ async fn every_protocol_requires_the_same_permissions() {
         ("watcher", Some("see topic orders"), [false, false]),
         ("owner", Some("admin topic orders"), [false, false]),
     ] {
-        guarded.user(user, right.as_slice()).await;
-        let (client, _) = guarded.with_key(user).await;
+        secured.user(user, right.as_slice()).await;
+        let (client, _) = secured.with_key(user).await;
         let published = async { client.producer("orders").build().send("x").await?.await };
         let admin = client.admin();
         let read = admin.fetch("orders", 0, highwater_client::FetchOptions::default());
         let by_grpc = [published.await.is_ok(), read.await.is_ok()];
-        let mut wire = Wire::to(&guarded.broker).await;
-        assert_eq!(wire.log_in(user, PASSWORD).await, 0);
-        let published = wire.produce("orders", -1, batch(&["x"])).await.0 == 0;
-        let read = wire.fetch("orders", 0, 0).await.responses[0].partitions[0].error_code == 0;
-        let key = guarded.local.admin().create_key(user, None).await.unwrap().key;
+        let mut conn = KafkaConnection::to(&secured.broker).await;
+        assert_eq!(conn.log_in(user, PASSWORD).await, 0);
+        let published = conn.produce("orders", -1, batch(&["x"])).await.0 == 0;
+        let read = conn.fetch("orders", 0, 0).await.responses[0].partitions[0].error_code == 0;
+        let key = secured.local.admin().create_key(user, None).await.unwrap().key;
         let ask = async |method: &str, more: &str| {
             let head = format!("host: localhost\r\nauthorization: Bearer {key}\r\n{more}");
             let path = "/v1/topics/orders/events";
@@ -282,24 +282,24 @@ async fn every_protocol_requires_the_same_permissions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_over_the_quota_is_rejected_until_another_closes() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &[]).await;
-    let key = guarded.local.admin().create_key("shop", None).await.unwrap().key;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &[]).await;
+    let key = secured.local.admin().create_key("shop", None).await.unwrap().key;
     let mut quota = Quota::new("shop");
     quota.connections = Some(1);
-    guarded.local.admin().set_quota(&quota).await.unwrap();
+    secured.local.admin().set_quota(&quota).await.unwrap();
     let ask = async |channel| call(channel, "/highwater.v1.TopicService/List", Some(&key)).await;
-    let first = guarded.broker.clients().channel();
+    let first = secured.broker.clients().channel();
     ask(first.clone()).await.unwrap();
     ask(first.clone()).await.unwrap();
-    let refused = ask(guarded.broker.clients().channel()).await.unwrap_err();
+    let refused = ask(secured.broker.clients().channel()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("broker-cli quota"), "{refused}");
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("shop", PASSWORD).await, 0);
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
     drop(first);
     until("a free connection slot", || async {
-        ask(guarded.broker.clients().channel()).await.is_ok()
+        ask(secured.broker.clients().channel()).await.is_ok()
     })
     .await;
 }
@@ -335,21 +335,21 @@ fn insecure_identity_provider_is_rejected_at_startup() {
 /// A rejected secret appears in no response and no metric.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_secret_is_never_echoed() {
-    let guarded = Guarded::start().await;
+    let secured = SecuredBroker::start().await;
     let marker = "Zm9yZ290dGVu-marker";
     let key = format!("hwk_000000000000_{marker}");
     let refused =
-        call(guarded.broker.clients().channel(), "/highwater.v1.TopicService/List", Some(&key));
-    let mut said = format!("{:?}", refused.await.unwrap_err());
-    said += &format!("{:?}", guarded.with_password("ada", marker).await.unwrap_err());
-    let address = guarded.broker.broker.web_addr().unwrap();
-    for shown in [format!("Bearer {marker}"), format!("Nonsense {marker}")] {
-        let head = format!("host: localhost\r\nauthorization: {shown}\r\n");
-        said += &format!("{:?}", crate::web::ask(address, "GET", "/topics", &head, "").await);
+        call(secured.broker.clients().channel(), "/highwater.v1.TopicService/List", Some(&key));
+    let mut output = format!("{:?}", refused.await.unwrap_err());
+    output += &format!("{:?}", secured.with_password("ada", marker).await.unwrap_err());
+    let address = secured.broker.broker.web_addr().unwrap();
+    for authorization in [format!("Bearer {marker}"), format!("Nonsense {marker}")] {
+        let head = format!("host: localhost\r\nauthorization: {authorization}\r\n");
+        output += &format!("{:?}", crate::web::ask(address, "GET", "/topics", &head, "").await);
     }
-    let mut wire = Wire::to(&guarded.broker).await;
-    said += &wire.try_to_log_in("ada", marker).await.1;
-    said += &http_get(guarded.broker.broker.http_addr(), "/metrics").await.1;
-    assert!(said.contains(reason::NOT_AUTHENTICATED), "{said}");
-    assert!(!said.contains(marker), "{said}");
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    output += &conn.try_to_log_in("ada", marker).await.1;
+    output += &http_get(secured.broker.broker.http_addr(), "/metrics").await.1;
+    assert!(output.contains(reason::NOT_AUTHENTICATED), "{output}");
+    assert!(!output.contains(marker), "{output}");
 }

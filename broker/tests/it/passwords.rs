@@ -9,14 +9,14 @@ use highwater_broker::env::{Clock, SystemClock};
 use highwater_proto::v1;
 use tonic::Code;
 
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 use crate::kafka::sasl::{Failure, Sasl};
 
 const PROTOCOLS: [&str; 5] = ["gRPC", "HTTP", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
 /// Whether a password is accepted on a new connection. A retriable error fails the test.
 async fn is_accepted(
-    guarded: &Guarded,
+    secured: &SecuredBroker,
     protocol: &'static str,
     user: &str,
     password: &str,
@@ -26,18 +26,18 @@ async fn is_accepted(
         "gRPC" => {
             let mut request = tonic::Request::new(v1::GetClusterRequest::default());
             request.metadata_mut().insert("authorization", basic.parse().unwrap());
-            let response = guarded.broker.clients().cluster().get_cluster(request).await;
+            let response = secured.broker.clients().cluster().get_cluster(request).await;
             response.inspect_err(|status| assert_eq!(status.code(), Code::Unauthenticated)).is_ok()
         }
         "HTTP" => {
-            let address = guarded.broker.broker.web_addr().unwrap();
+            let address = secured.broker.broker.web_addr().unwrap();
             let head = format!("host: localhost\r\nauthorization: {basic}\r\n");
             let status = crate::web::ask(address, "GET", "/topics", &head, "").await.code;
             assert!([200, 401].contains(&status), "{status}");
             status == 200
         }
         mechanism => {
-            let mut sasl = Sasl::start(&guarded.broker, mechanism, 1).await;
+            let mut sasl = Sasl::start(&secured.broker, mechanism, 1).await;
             let login = sasl.log_in(user, password).await;
             assert_ne!(login, Err(Failure::Closed));
             login.is_ok()
@@ -47,27 +47,27 @@ async fn is_accepted(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parallel_guesses_are_slowed_down_on_every_protocol() {
-    let guarded = &Guarded::start().await;
+    let secured = &SecuredBroker::start().await;
     let guess_at = async |protocol: &'static str| {
-        guarded.user(protocol, &[]).await;
+        secured.user(protocol, &[]).await;
         let guesses: Vec<String> = (0..12).map(|n| format!("guess number {n}")).collect();
         let clock = SystemClock::new();
-        let guesses = guesses.iter().map(|guess| is_accepted(guarded, protocol, protocol, guess));
+        let guesses = guesses.iter().map(|guess| is_accepted(secured, protocol, protocol, guess));
         assert_eq!(join_all(guesses).await, [false; 12]);
         // Five at once, then two a second. A slow machine only adds to this.
         assert!(clock.monotonic() >= Duration::from_millis(3_500), "{protocol}");
-        assert!(is_accepted(guarded, protocol, protocol, PASSWORD).await, "{protocol}");
+        assert!(is_accepted(secured, protocol, protocol, PASSWORD).await, "{protocol}");
     };
     join_all(PROTOCOLS.map(&guess_at)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_wrong_password_counts_once_however_often_it_is_repeated() {
-    let guarded = Guarded::start().await;
+    let secured = SecuredBroker::start().await;
     for protocol in ["gRPC", "HTTP", "PLAIN"] {
         // As guesses, most of these would time out in the queue.
-        let repeats = (0..60).map(|_| is_accepted(&guarded, protocol, "ada", protocol));
+        let repeats = (0..60).map(|_| is_accepted(&secured, protocol, "ada", protocol));
         assert_eq!(join_all(repeats).await, [false; 60]);
-        assert!(is_accepted(&guarded, protocol, "ada", PASSWORD).await, "{protocol}");
+        assert!(is_accepted(&secured, protocol, "ada", PASSWORD).await, "{protocol}");
     }
 }

@@ -91,8 +91,8 @@ async fn stream_acknowledges_in_order_per_partition() {
     }
     stream.close();
     let mut acks: BTreeMap<u32, Vec<v1::ProduceAck>> = BTreeMap::new();
-    while let Some(answer) = stream.next().await {
-        let Message::Ack(ack) = answer.unwrap() else { panic!("only acks") };
+    while let Some(response) = stream.next().await {
+        let Message::Ack(ack) = response.unwrap() else { panic!("only acks") };
         acks.entry(ack.partition).or_default().push(ack);
     }
     assert_eq!(acks.values().map(Vec::len).sum::<usize>() as u64, BATCHES);
@@ -158,12 +158,12 @@ async fn retried_idempotent_batch_gets_its_original_offset() {
     for (request_id, batch) in [(1, &first), (2, &second), (3, &first), (4, &second)] {
         stream.send_batch(to("orders", 0, request_id, batch.clone())).await;
     }
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..4 {
         let ack = stream.ack().await;
-        answers.push((ack.request_id, ack.base_offset, ack.duplicate));
+        responses.push((ack.request_id, ack.base_offset, ack.duplicate));
     }
-    assert_eq!(answers, [(1, 0, false), (2, 2, false), (3, 0, true), (4, 2, true)]);
+    assert_eq!(responses, [(1, 0, false), (2, 2, false), (3, 0, true), (4, 2, true)]);
     let gap = batch_of(&["e"], Some((producer_id, 9)));
     stream.send_batch(to("orders", 0, 5, gap)).await;
     let error = stream.failure(5).await;
@@ -192,8 +192,8 @@ async fn ack_reports_the_level_reached() {
             records: vec![record("x")],
             ..Default::default()
         };
-        let answer = clients.producer().produce(request).await.unwrap().into_inner();
-        assert_eq!(answer.acks[0].reached(), acks);
+        let response = clients.producer().produce(request).await.unwrap().into_inner();
+        assert_eq!(response.acks[0].reached(), acks);
     }
 }
 
@@ -215,8 +215,8 @@ async fn in_flight_limit_applies_backpressure_without_loss() {
     }
     stream.close();
     let mut answered = 0;
-    while let Some(answer) = stream.next().await {
-        let Message::Ack(ack) = answer.unwrap() else { panic!("only acks") };
+    while let Some(response) = stream.next().await {
+        let Message::Ack(ack) = response.unwrap() else { panic!("only acks") };
         assert_eq!((ack.request_id, ack.base_offset as u64), (answered, answered));
         answered += 1;
     }

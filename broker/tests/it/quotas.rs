@@ -16,11 +16,11 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
-use crate::access::Guarded;
+use crate::access::SecuredBroker;
 use crate::data_access::{http, kafka_as, new_key, with_key};
 use crate::harness::*;
 use crate::kafka::versions::{offered, request};
-use crate::kafka::{Wire, produce};
+use crate::kafka::{KafkaConnection, produce};
 use crate::web;
 
 const EVENTS: &str = "/v1/topics/orders/events";
@@ -30,19 +30,19 @@ const EVENT_BYTES: usize = 10_000;
 const GRACE: Duration = Duration::from_millis(500);
 
 /// A broker with the topic `orders`, and a key of the user `shop`.
-async fn setup() -> (Guarded, String) {
-    let guarded = Guarded::start().await;
+async fn setup() -> (SecuredBroker, String) {
+    let secured = SecuredBroker::start().await;
     let rights = ["publish topic orders", "consume topic orders", "consume group pricing"];
-    guarded.user("shop", &rights).await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let key = new_key(&guarded, "shop").await;
-    (guarded, key)
+    secured.user("shop", &rights).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let key = new_key(&secured, "shop").await;
+    (secured, key)
 }
 
-async fn set_quota(guarded: &Guarded, user: &str, limit: impl FnOnce(&mut Quota)) {
+async fn set_quota(secured: &SecuredBroker, user: &str, limit: impl FnOnce(&mut Quota)) {
     let mut quota = Quota::new(user);
     limit(&mut quota);
-    guarded.local.admin().set_quota(&quota).await.unwrap();
+    secured.local.admin().set_quota(&quota).await.unwrap();
 }
 
 fn value() -> String {
@@ -50,11 +50,11 @@ fn value() -> String {
 }
 
 /// Publishes events, each in a batch of its own.
-async fn fill(guarded: &Guarded, events: usize) {
-    let mut wire = kafka_as(guarded, "ada").await;
-    guarded.local.producer("orders").build().send(value()).await.unwrap().await.unwrap();
+async fn fill(secured: &SecuredBroker, events: usize) {
+    let mut conn = kafka_as(secured, "ada").await;
+    secured.local.producer("orders").build().send(value()).await.unwrap().await.unwrap();
     for _ in 1..events {
-        assert_eq!(wire.produce("orders", 1, batch(&[&value()])).await.0, 0);
+        assert_eq!(conn.produce("orders", 1, batch(&[&value()])).await.0, 0);
     }
 }
 
@@ -62,8 +62,8 @@ fn fetch_request(format: v1::FetchFormat) -> v1::FetchRequest {
     v1::FetchRequest { topic: "orders".into(), format: format.into(), ..Default::default() }
 }
 
-async fn high_watermark(guarded: &Guarded) -> i64 {
-    let response = kafka_as(guarded, "ada").await.fetch("orders", 0, 0).await;
+async fn high_watermark(secured: &SecuredBroker) -> i64 {
+    let response = kafka_as(secured, "ada").await.fetch("orders", 0, 0).await;
     response.responses[0].partitions[0].high_watermark
 }
 
@@ -86,23 +86,23 @@ async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce
 
 #[tokio::test(flavor = "multi_thread")]
 async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
-    let (guarded, key) = setup().await;
-    let echo = |asked: Payload| async move { Ok::<_, ServiceError>(asked) };
-    let _pricing = guarded.local.service("pricing").answer_raw(echo).await.unwrap();
-    let (client, _) = guarded.with_key("shop").await;
-    let (mut wire, clients) = (kafka_as(&guarded, "shop").await, guarded.broker.clients());
-    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
-    let response = wire.ask(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
+    let (secured, key) = setup().await;
+    let echo = |pending: Payload| async move { Ok::<_, ServiceError>(pending) };
+    let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
+    let (client, _) = secured.with_key("shop").await;
+    let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
+    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    let response = conn.ask(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
     assert!(matches!(response, ResponseKind::Produce(it) if it.throttle_time_ms == 1_000));
 
     let requests = vec![
-        named("Kafka", async { assert_eq!(wire.produce("orders", 1, batch(&["a"])).await.0, 0) }),
+        named("Kafka", async { assert_eq!(conn.produce("orders", 1, batch(&["a"])).await.0, 0) }),
         named("HTTP", async {
-            assert_eq!(http(&guarded, &key, "POST", EVENTS, "a").await.code, 201);
+            assert_eq!(http(&secured, &key, "POST", EVENTS, "a").await.code, 201);
         }),
         named("the console", async {
             let path = "/topics/orders/publish";
-            assert_eq!(http(&guarded, &key, "POST", path, "value=a").await.code, 303);
+            assert_eq!(http(&secured, &key, "POST", path, "value=a").await.code, 303);
         }),
         named("Produce", async {
             let (topic, records) = ("orders".to_owned(), vec![record("a")]);
@@ -117,36 +117,36 @@ async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
             clients.questions().ask(with_key(&key, request)).await.unwrap();
         }),
         named("a question over HTTP", async {
-            assert_eq!(http(&guarded, &key, "POST", ASK, "a").await.code, 200);
+            assert_eq!(http(&secured, &key, "POST", ASK, "a").await.code, 200);
         }),
     ];
     assert_held_until(requests, async || {
-        assert_eq!(high_watermark(&guarded).await, 1);
-        set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1 << 30)).await;
+        assert_eq!(high_watermark(&secured).await, 1);
+        set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1 << 30)).await;
     })
     .await;
-    assert_eq!(high_watermark(&guarded).await, 6);
+    assert_eq!(high_watermark(&secured).await, 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reading_waits_until_the_quota_is_removed() {
-    let (guarded, key) = setup().await;
-    fill(&guarded, 2).await;
-    let echo = |asked: Payload| async move { Ok::<_, ServiceError>(asked) };
-    let _pricing = guarded.local.service("pricing").answer_raw(echo).await.unwrap();
-    let (client, _) = guarded.with_key("shop").await;
-    let (mut wire, clients) = (kafka_as(&guarded, "shop").await, guarded.broker.clients());
-    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(1)).await;
+    let (secured, key) = setup().await;
+    fill(&secured, 2).await;
+    let echo = |pending: Payload| async move { Ok::<_, ServiceError>(pending) };
+    let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
+    let (client, _) = secured.with_key("shop").await;
+    let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
+    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(1)).await;
     // A search is charged for what it reads, even if it finds nothing.
-    assert_eq!(http(&guarded, &key, "GET", "/topics/orders?search=none", "").await.code, 200);
+    assert_eq!(http(&secured, &key, "GET", "/topics/orders?search=none", "").await.code, 200);
 
     // Kafka's clients get an empty response in time.
-    let response = wire.fetch("orders", 0, 60_000).await;
+    let response = conn.fetch("orders", 0, 60_000).await;
     let partition = &response.responses[0].partitions[0];
     assert_eq!((response.throttle_time_ms, partition.error_code), (1_000, 0));
     assert_eq!((partition.records.as_deref(), partition.high_watermark), (Some(&[][..]), 2));
 
-    let get = async |path| assert_eq!(http(&guarded, &key, "GET", path, "").await.code, 200);
+    let get = async |path| assert_eq!(http(&secured, &key, "GET", path, "").await.code, 200);
     let requests = vec![
         named("a page", get(EVENTS)),
         named("the console's topic page", get("/topics/orders")),
@@ -160,53 +160,53 @@ async fn reading_waits_until_the_quota_is_removed() {
             events.unwrap().next().await.unwrap().unwrap();
         }),
         named("a response", async {
-            assert_eq!(http(&guarded, &key, "POST", ASK, "a").await.code, 200);
+            assert_eq!(http(&secured, &key, "POST", ASK, "a").await.code, 200);
         }),
         named("the answers of all instances", async {
             let path = format!("{ASK}?all=true");
-            assert_eq!(http(&guarded, &key, "POST", &path, "a").await.code, 200);
+            assert_eq!(http(&secured, &key, "POST", &path, "a").await.code, 200);
         }),
     ];
-    assert_held_until(requests, async || set_quota(&guarded, "shop", |_| {}).await).await;
-    let response = wire.fetch("orders", 0, 0).await;
+    assert_held_until(requests, async || set_quota(&secured, "shop", |_| {}).await).await;
+    let response = conn.fetch("orders", 0, 0).await;
     assert_eq!(response.throttle_time_ms, 0);
     assert!(response.responses[0].partitions[0].records.as_ref().unwrap().len() > 2 * EVENT_BYTES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_stream_stops_at_the_quota() {
-    let (guarded, _) = setup().await;
-    fill(&guarded, 2).await;
-    guarded.local.admin().set_auth(Auth::Open).await.unwrap();
-    set_quota(&guarded, "*", |it| it.consume_bytes_per_s = Some(1)).await;
-    let address = guarded.broker.broker.web_addr().unwrap();
+    let (secured, _) = setup().await;
+    fill(&secured, 2).await;
+    secured.local.admin().set_auth(Auth::Open).await.unwrap();
+    set_quota(&secured, "*", |it| it.consume_bytes_per_s = Some(1)).await;
+    let address = secured.broker.broker.web_addr().unwrap();
     let mut stream = web::follow(address, &format!("{EVENTS}?from=start"), "").await;
     stream.event().await;
     let second = named("the second event", async { drop(stream.event().await) });
-    assert_held_until(vec![second], async || set_quota(&guarded, "*", |_| {}).await).await;
+    assert_held_until(vec![second], async || set_quota(&secured, "*", |_| {}).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_are_cut_to_the_quota() {
     const RATE: usize = 10 * EVENT_BYTES;
-    let (guarded, key) = setup().await;
-    fill(&guarded, 50).await;
-    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+    let (secured, key) = setup().await;
+    fill(&secured, 50).await;
+    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
     let assert_cut = |name: &str, events: usize| {
         assert!((1..=3 * RATE / 2 / EVENT_BYTES).contains(&events), "{name}: {events} events");
     };
-    let response = kafka_as(&guarded, "shop").await.fetch("orders", 0, 0).await;
+    let response = kafka_as(&secured, "shop").await.fetch("orders", 0, 0).await;
     let records = response.responses[0].partitions[0].records.as_ref().unwrap();
     assert_cut("Kafka", records.len() / EVENT_BYTES);
     for format in [v1::FetchFormat::Records, v1::FetchFormat::Batches] {
         let request = with_key(&key, fetch_request(format));
-        let response = guarded.broker.clients().consumer().fetch(request).await.unwrap();
+        let response = secured.broker.clients().consumer().fetch(request).await.unwrap();
         assert_cut("Fetch", response.get_ref().records.len() + response.get_ref().batches.len());
     }
     // Short pages skip nothing.
     let (mut from, mut offsets) = ("start".to_owned(), Vec::new());
     while offsets.len() < 20 {
-        let page = http(&guarded, &key, "GET", &format!("{EVENTS}?from={from}"), "").await.json();
+        let page = http(&secured, &key, "GET", &format!("{EVENTS}?from={from}"), "").await.json();
         let events = page["events"].as_array().unwrap();
         assert_cut("a page", events.len());
         offsets.extend(events.iter().map(|event| event["offset"].as_u64().unwrap()));
@@ -218,17 +218,17 @@ async fn responses_are_cut_to_the_quota() {
 #[tokio::test(flavor = "multi_thread")]
 async fn batch_larger_than_the_quota_is_delivered_in_parts() {
     const RATE: usize = 200_000;
-    let (guarded, _) = setup().await;
-    fill(&guarded, 1).await;
+    let (secured, _) = setup().await;
+    fill(&secured, 1).await;
     let sent: Vec<String> = (0..500).map(|number| format!("{number:01000}")).collect();
     let whole = batch(&sent.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(kafka_as(&guarded, "ada").await.produce("orders", 1, whole).await, (0, 1));
-    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+    assert_eq!(kafka_as(&secured, "ada").await.produce("orders", 1, whole).await, (0, 1));
+    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
 
-    let (mut wire, mut received) = (kafka_as(&guarded, "shop").await, Vec::new());
+    let (mut conn, mut received) = (kafka_as(&secured, "shop").await, Vec::new());
     while received.len() < sent.len() {
         let offset = i64::try_from(1 + received.len()).unwrap();
-        let mut response = wire.fetch("orders", offset, 0).await;
+        let mut response = conn.fetch("orders", offset, 0).await;
         let mut bytes = response.responses.remove(0).partitions.remove(0).records.unwrap();
         assert!(bytes.len() <= 3 * RATE / 2, "{}", bytes.len());
         let batches = RecordBatchDecoder::decode_all(&mut bytes).unwrap();
@@ -239,7 +239,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
     }
     assert_eq!(received, sent);
 
-    let (client, _) = guarded.with_key("shop").await;
+    let (client, _) = secured.with_key("shop").await;
     let events = client.consumer("orders").start(Start::Offset(1)).subscribe().await.unwrap();
     let values = events.map(|event| event.unwrap().value_str().unwrap().to_owned());
     assert_eq!(soon("all events", values.take(sent.len()).collect::<Vec<_>>()).await, sent);
@@ -247,11 +247,11 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_long_polls_leave_the_quota_to_other_readers() {
-    let (guarded, key) = setup().await;
-    fill(&guarded, 1).await;
-    set_quota(&guarded, "shop", |it| it.consume_bytes_per_s = Some(1 << 20)).await;
-    let mut wire = kafka_as(&guarded, "shop").await;
-    let mut consumer = guarded.broker.clients().consumer();
+    let (secured, key) = setup().await;
+    fill(&secured, 1).await;
+    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(1 << 20)).await;
+    let mut conn = kafka_as(&secured, "shop").await;
+    let mut consumer = secured.broker.clients().consumer();
     let request = v1::FetchRequest {
         position: position(v1::position::At::Offset(1)),
         wait_ms_max: 60_000,
@@ -261,7 +261,7 @@ async fn idle_long_polls_leave_the_quota_to_other_readers() {
     let (kafka, grpc, page, ()) = tokio::join!(
         async {
             loop {
-                let mut response = wire.fetch("orders", 1, 60_000).await;
+                let mut response = conn.fetch("orders", 1, 60_000).await;
                 let records = response.responses.remove(0).partitions.remove(0).records.unwrap();
                 if !records.is_empty() {
                     break records;
@@ -269,14 +269,14 @@ async fn idle_long_polls_leave_the_quota_to_other_readers() {
             }
         },
         consumer.fetch(with_key(&key, request)),
-        http(&guarded, &key, "GET", &path, ""),
+        http(&secured, &key, "GET", &path, ""),
         async {
-            http(&guarded, &key, "GET", &format!("{EVENTS}?from=1&wait=200ms"), "").await;
+            http(&secured, &key, "GET", &format!("{EVENTS}?from=1&wait=200ms"), "").await;
             assert_eq!(
-                http(&guarded, &key, "GET", EVENTS, "").await.json()["events"][0]["offset"],
+                http(&secured, &key, "GET", EVENTS, "").await.json()["events"][0]["offset"],
                 0
             );
-            assert_eq!(http(&guarded, &key, "POST", EVENTS, "news").await.code, 201);
+            assert_eq!(http(&secured, &key, "POST", EVENTS, "news").await.code, 201);
         }
     );
     assert!(kafka.windows(4).any(|bytes| bytes == b"news"));
@@ -286,10 +286,10 @@ async fn idle_long_polls_leave_the_quota_to_other_readers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_uploads_hold_no_memory_that_other_users_need() {
-    let (guarded, key) = setup().await;
-    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    let (secured, key) = setup().await;
+    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
     let body = "x".repeat(100_000);
-    assert_eq!(http(&guarded, &key, "POST", EVENTS, &body).await.code, 201);
+    assert_eq!(http(&secured, &key, "POST", EVENTS, &body).await.code, 201);
     let head = format!("POST {EVENTS} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key}");
     let declared = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     let chunked = format!(
@@ -299,63 +299,63 @@ async fn throttled_uploads_hold_no_memory_that_other_users_need() {
     let mut uploads = Vec::new();
     for request in [declared, chunked].iter().cycle().take(20).cloned() {
         let mut socket =
-            TcpStream::connect(guarded.broker.broker.web_addr().unwrap()).await.unwrap();
+            TcpStream::connect(secured.broker.broker.web_addr().unwrap()).await.unwrap();
         // The write may block, because the broker does not read the body.
         _ = tokio::time::timeout(GRACE, socket.write_all(request.as_bytes())).await;
         uploads.push(socket);
     }
-    let other = new_key(&guarded, "ada").await;
-    assert_eq!(http(&guarded, &other, "POST", EVENTS, &body).await.code, 201);
-    assert_eq!(high_watermark(&guarded).await, 2);
+    let other = new_key(&secured, "ada").await;
+    assert_eq!(http(&secured, &other, "POST", EVENTS, &body).await.code, 201);
+    assert_eq!(high_watermark(&secured).await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_request_has_no_effect_once_its_key_is_revoked() {
-    let (guarded, _) = setup().await;
-    let key = guarded.local.admin().create_key("shop", None).await.unwrap();
-    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
-    assert_eq!(http(&guarded, &key.key, "POST", EVENTS, &value()).await.code, 201);
+    let (secured, _) = setup().await;
+    let key = secured.local.admin().create_key("shop", None).await.unwrap();
+    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    assert_eq!(http(&secured, &key.key, "POST", EVENTS, &value()).await.code, 201);
     let request = named("HTTP", async {
-        let response = http(&guarded, &key.key, "POST", EVENTS, "a").await;
+        let response = http(&secured, &key.key, "POST", EVENTS, "a").await;
         assert!([401, 503].contains(&response.code), "{response:?}");
     });
     let revoke = async || {
-        guarded.local.admin().revoke_key("shop", &key.id).await.unwrap();
-        set_quota(&guarded, "shop", |_| {}).await;
+        secured.local.admin().revoke_key("shop", &key.id).await.unwrap();
+        set_quota(&secured, "shop", |_| {}).await;
     };
     assert_held_until(vec![request], revoke).await;
-    assert_eq!(high_watermark(&guarded).await, 1);
+    assert_eq!(high_watermark(&secured).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_producer_outlasts_its_timeouts() {
-    let (guarded, _) = setup().await;
-    let (client, _) = guarded.with_key("shop").await;
+    let (secured, _) = setup().await;
+    let (client, _) = secured.with_key("shop").await;
     let timeout = Duration::from_secs(6);
     let producer = client.producer("orders").delivery_timeout(timeout).build();
     producer.send("opens the stream").await.unwrap().await.unwrap();
-    set_quota(&guarded, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
     producer.send("is acknowledged with a pause").await.unwrap().await.unwrap();
     assert!(producer.is_throttled());
     let mut ticket = producer.send("waits").await.unwrap();
     assert!(tokio::time::timeout(timeout + GRACE, &mut ticket).await.is_err());
-    set_quota(&guarded, "shop", |_| {}).await;
+    set_quota(&secured, "shop", |_| {}).await;
     assert_eq!(soon("the acknowledgement", ticket).await.unwrap().offset, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
-    let (guarded, key) = setup().await;
-    let (mut heartbeats, mut wire) =
-        (kafka_as(&guarded, "shop").await, kafka_as(&guarded, "shop").await);
-    let clients = guarded.broker.clients();
-    set_quota(&guarded, "shop", |it| it.requests_per_s = Some(1)).await;
+    let (secured, key) = setup().await;
+    let (mut heartbeats, mut conn) =
+        (kafka_as(&secured, "shop").await, kafka_as(&secured, "shop").await);
+    let clients = secured.broker.clients();
+    set_quota(&secured, "shop", |it| it.requests_per_s = Some(1)).await;
     let list = async || {
         let request = with_key(&key, v1::TopicServiceListRequest::default());
         clients.topics().list(request).await.map(drop)
     };
     let mut backlog = Box::pin(join_all((0..90).map(|_| list())));
-    let (topic_id, port) = (Uuid::nil(), guarded.broker.broker.http_addr());
+    let (topic_id, port) = (Uuid::nil(), secured.broker.broker.http_addr());
     let scenario = async {
         until("a backlog", || async {
             let (_, metrics) = http_get(port, "/metrics").await;
@@ -368,12 +368,12 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
         assert!(matches!(response, ResponseKind::Heartbeat(it) if it.throttle_time_ms > 0));
         let requests = vec![
             named("gRPC", async { list().await.unwrap() }),
-            named("HTTP", async { drop(http(&guarded, &key, "GET", EVENTS, "").await) }),
+            named("HTTP", async { drop(http(&secured, &key, "GET", EVENTS, "").await) }),
             named("Kafka", async {
-                wire.ask(ApiKey::Metadata, 9, request(ApiKey::Metadata, 9, topic_id)).await;
+                conn.ask(ApiKey::Metadata, 9, request(ApiKey::Metadata, 9, topic_id)).await;
             }),
         ];
-        assert_held_until(requests, async || set_quota(&guarded, "shop", |_| {}).await).await;
+        assert_held_until(requests, async || set_quota(&secured, "shop", |_| {}).await).await;
     };
     let (listed, ()) = tokio::join!(&mut backlog, scenario);
     assert!(listed.iter().all(Result::is_ok), "{listed:?}");
@@ -382,37 +382,37 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
 /// Decodes with an independent implementation, so a value in the wrong place shows.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kafka_response_reports_the_request_quota() {
-    let guarded = Guarded::start().await;
-    let topic = guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let secured = SecuredBroker::start().await;
+    let topic = secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let id = Uuid::parse_str(&topic.id).unwrap();
-    guarded.local.admin().set_auth(Auth::Open).await.unwrap();
-    let mut wire = Wire::to(&guarded.broker).await;
+    secured.local.admin().set_auth(Auth::Open).await.unwrap();
+    let mut conn = KafkaConnection::to(&secured.broker).await;
     let is_login = |key| matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
-    let mut offered = offered(&mut wire).await;
+    let mut offered = offered(&mut conn).await;
     offered.retain(|(key, _)| !is_login(*key));
-    set_quota(&guarded, "*", |it| it.requests_per_s = Some(20)).await;
+    set_quota(&secured, "*", |it| it.requests_per_s = Some(20)).await;
     for (key, version) in offered {
         let reported = async {
             loop {
-                let response = wire.ask(key, version, request(key, version, id)).await;
+                let response = conn.ask(key, version, request(key, version, id)).await;
                 let is_zero = format!("{response:?}").contains("throttle_time_ms: 0");
                 if !is_zero || version < first_version_with_throttle_time(key) {
                     break;
                 }
-                drain_bucket(&mut wire).await;
+                drain_bucket(&mut conn).await;
             }
         };
         soon(&format!("a throttle time in {key:?} {version}"), reported).await;
     }
 }
 
-async fn drain_bucket(wire: &mut Wire) {
-    let ask = async |wire: &mut Wire| {
+async fn drain_bucket(conn: &mut KafkaConnection) {
+    let ask = async |conn: &mut KafkaConnection| {
         let request = RequestKind::ApiVersions(Default::default());
-        wire.ask(ApiKey::ApiVersions, 2, request).await
+        conn.ask(ApiKey::ApiVersions, 2, request).await
     };
     soon("an empty bucket", async {
-        while matches!(ask(wire).await, ResponseKind::ApiVersions(it) if it.throttle_time_ms == 0) {
+        while matches!(ask(conn).await, ResponseKind::ApiVersions(it) if it.throttle_time_ms == 0) {
         }
     })
     .await;

@@ -22,7 +22,7 @@ fn builder(broker: &TestBroker, scheme: &str) -> ClientBuilder {
 }
 
 /// Asserts that connecting fails, and returns the error message.
-async fn refused(builder: ClientBuilder) -> String {
+async fn connect_error(builder: ClientBuilder) -> String {
     match builder.connect_timeout(Duration::from_secs(1)).connect().await {
         Ok(_) => panic!("the client connected"),
         Err(error @ ConnectError::Unreachable { .. }) => error.to_string(),
@@ -49,11 +49,11 @@ async fn only_a_client_that_trusts_the_ca_connects() {
     let other = Authority::new(dir.path(), "other");
     let issued = authority.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
-    let why = refused(builder(&broker, "https://").tls_ca_file(&other.file)).await;
+    let why = connect_error(builder(&broker, "https://").tls_ca_file(&other.file)).await;
     assert!(why.contains("UnknownIssuer"), "{why}");
     // Without a CA file the client uses the system's roots, which did not sign this certificate.
-    refused(builder(&broker, "https://")).await;
-    refused(builder(&broker, "http://")).await;
+    connect_error(builder(&broker, "https://")).await;
+    connect_error(builder(&broker, "http://")).await;
     round_trip(builder(&broker, "").tls_ca_file(&authority.file)).await;
 }
 
@@ -74,8 +74,8 @@ async fn listener_may_stay_plain_beside_encrypted_ones() {
         let address = broker.broker.listener_addr(name).unwrap();
         Client::builder().servers(format!("{scheme}{address}"))
     };
-    refused(at("outside", "http://")).await;
-    refused(at("inside", "https://").tls_ca_file(&authority.file)).await;
+    connect_error(at("outside", "http://")).await;
+    connect_error(at("inside", "https://").tls_ca_file(&authority.file)).await;
     round_trip(at("inside", "")).await;
     let client = at("outside", "https://").tls_ca_file(&authority.file).connect().await.unwrap();
     assert_eq!(client.admin().get_topic("orders").await.unwrap().name, "orders");
@@ -88,7 +88,7 @@ async fn certificate_for_another_host_is_rejected() {
     let elsewhere = [rcgen::SanType::DnsName("elsewhere.example".try_into().unwrap())];
     let issued = authority.issue(dir.path(), "broker", &elsewhere);
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
-    let why = refused(builder(&broker, "https://").tls_ca_file(&authority.file)).await;
+    let why = connect_error(builder(&broker, "https://").tls_ca_file(&authority.file)).await;
     assert!(why.contains("NotValidForName") || why.contains("not valid for name"), "{why}");
 }
 
@@ -102,8 +102,8 @@ async fn mutual_tls_accepts_only_certificates_of_the_client_ca() {
     let foreign = authority.issue(dir.path(), "foreign", &[]);
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, Some(&clients))).await;
     let https = || builder(&broker, "https://").tls_ca_file(&authority.file);
-    refused(https()).await;
-    refused(https().tls_identity_files(&foreign.certificate, &foreign.key)).await;
+    connect_error(https()).await;
+    connect_error(https().tls_identity_files(&foreign.certificate, &foreign.key)).await;
     round_trip(https().tls_identity_files(&mine.certificate, &mine.key)).await;
 }
 
@@ -132,9 +132,9 @@ async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
         format!("{}\u{feff}{}", pem(&first).trim_end(), pem(&second).replace('\n', "\r\n"));
     std::fs::write(dir.path().join("both.pem"), joined).unwrap();
     let both = dir.path().join("both.pem");
-    for (shown, asked) in [(&first, &second), (&second, &first)] {
-        let issued = shown.issue(dir.path(), "broker", &local());
-        let mine = asked.issue(dir.path(), "mine", &[]);
+    for (server_ca, client_ca) in [(&first, &second), (&second, &first)] {
+        let issued = server_ca.issue(dir.path(), "broker", &local());
+        let mine = client_ca.issue(dir.path(), "mine", &[]);
         let broker = TestBroker::start_with(|config| {
             with_tls(config, &issued, None);
             config.tls.client_ca_file = Some(both.clone());
@@ -171,10 +171,10 @@ async fn private_key_is_never_part_of_a_message() {
         assert_eq!(checked.is_ok(), is_fine, "{checked:?}");
         let client = Client::builder().servers("https://127.0.0.1:1").tls_ca_file(&authority.file);
         let client = client.tls_identity_files(&file, &file).connect_timeout(Duration::ZERO);
-        let said = format!("{checked:?} {:?}", client.connect().await.map(|_| ()));
-        assert!(!said.contains(&secret), "{said}");
+        let output = format!("{checked:?} {:?}", client.connect().await.map(|_| ()));
+        assert!(!output.contains(&secret), "{output}");
         let numbers = format!("{:?}", secret.as_bytes());
-        assert!(!said.contains(numbers.trim_matches(['[', ']'])), "{said}");
+        assert!(!output.contains(numbers.trim_matches(['[', ']'])), "{output}");
     }
 }
 
@@ -229,7 +229,7 @@ async fn invalid_tls_files_are_reported_with_their_setting_at_startup() {
 }
 
 /// Waits until `highwater_tls_files_refused` has the expected value.
-async fn refused_files(broker: &TestBroker, expected: u32) {
+async fn until_rejected_files(broker: &TestBroker, expected: u32) {
     until("the TLS file reload", || async {
         let (_, text) = http_get(broker.broker.http_addr(), "/metrics").await;
         text.contains(&format!("\nhighwater_tls_files_refused {expected}\n"))
@@ -274,20 +274,20 @@ async fn reload_applies_valid_certificates_to_new_connections_only() {
         client.connect_timeout(Duration::from_millis(500)).connect().await.is_ok()
     })
     .await;
-    refused(builder(&broker, "https://").tls_ca_file(&first.file)).await;
+    connect_error(builder(&broker, "https://").tls_ca_file(&first.file)).await;
     // The existing connection still works, although its client could not reconnect.
     publish().await;
 
     std::fs::write(&issued.certificate, "no certificate at all").unwrap();
-    refused_files(&broker, 1).await;
+    until_rejected_files(&broker, 1).await;
     connect(&second).await.expect("the last valid certificate is still used");
     // A certificate that does not match the key is rejected too.
     let other = first.issue(dir.path(), "other", &local());
     std::fs::copy(&other.certificate, &issued.certificate).unwrap();
     connect(&second).await.expect("the last valid certificate is still used");
     std::fs::copy(&other.key, &issued.key).unwrap();
-    refused_files(&broker, 0).await;
+    until_rejected_files(&broker, 0).await;
     connect(&first).await.expect("the corrected files are loaded");
-    refused(builder(&broker, "https://").tls_ca_file(&second.file)).await;
+    connect_error(builder(&broker, "https://").tls_ca_file(&second.file)).await;
     publish().await;
 }

@@ -10,19 +10,19 @@ use kafka_protocol::messages::{CreateAclsRequest, TopicName};
 use tonic::Request;
 use uuid::Uuid;
 
-use crate::access::Guarded;
+use crate::access::SecuredBroker;
 use crate::harness::Clients;
-use crate::kafka::{Wire, text};
-use crate::web::{self, Answer};
+use crate::kafka::{KafkaConnection, text};
+use crate::web::{self, HttpResponse};
 
 const TOPIC_DENIED: i16 = 29;
 const CLUSTER_DENIED: i16 = 31;
 
 /// Sends a Kafka request, and returns the response of the same API.
 macro_rules! kafka {
-    ($wire:expr, $api:ident, $version:expr, $request:expr) => {{
+    ($conn:expr, $api:ident, $version:expr, $request:expr) => {{
         use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
-        match $wire.ask(ApiKey::$api, $version, RequestKind::$api($request)).await {
+        match $conn.ask(ApiKey::$api, $version, RequestKind::$api($request)).await {
             ResponseKind::$api(response) => response,
             other => panic!("{other:?}"),
         }
@@ -58,21 +58,21 @@ enum Rule {
 struct Session {
     key: String,
     grpc: Clients,
-    kafka: Wire,
+    kafka: KafkaConnection,
     web: std::net::SocketAddr,
 }
 
 impl Session {
-    async fn open(broker: &Guarded, user: &str) -> Self {
+    async fn open(broker: &SecuredBroker, user: &str) -> Self {
         let key = broker.local.admin().create_key(user, None).await.unwrap().key;
-        let mut kafka = Wire::to(&broker.broker).await;
+        let mut kafka = KafkaConnection::to(&broker.broker).await;
         assert_eq!(kafka.log_in(user, &key).await, 0);
         let web = broker.broker.broker.web_addr().unwrap();
         Self { key, grpc: broker.broker.clients(), kafka, web }
     }
 
     /// Adds a user with `rules`. This session must be an administrator's.
-    async fn add_user(&mut self, broker: &Guarded, user: &str, rules: &[Rule]) -> Self {
+    async fn add_user(&mut self, broker: &SecuredBroker, user: &str, rules: &[Rule]) -> Self {
         broker.local.admin().add_user(user, None, &[]).await.unwrap();
         for rule in rules {
             self.add_rule(user, *rule).await;
@@ -106,7 +106,7 @@ impl Session {
         request
     }
 
-    async fn http(&self, method: &str, path: &str, form: &str) -> Answer {
+    async fn http(&self, method: &str, path: &str, form: &str) -> HttpResponse {
         let head = format!("host: localhost\r\nauthorization: Bearer {}\r\n", self.key);
         web::ask(self.web, method, path, &head, form).await
     }

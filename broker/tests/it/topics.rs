@@ -163,8 +163,8 @@ async fn trim_moves_the_start_and_only_forward() {
 async fn options_list_every_key_with_default_and_bounds() {
     let broker = TestBroker::start().await;
     let request = v1::TopicServiceListOptionsRequest {};
-    let answer = broker.clients().topics().list_options(request).await.unwrap();
-    let options = answer.into_inner().options;
+    let response = broker.clients().topics().list_options(request).await.unwrap();
+    let options = response.into_inner().options;
     assert!(options.len() >= 9 && options.is_sorted_by_key(|option| option.key.clone()));
     for option in &options {
         assert!(!option.default_value.is_empty() && !option.bounds.is_empty());

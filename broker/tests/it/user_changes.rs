@@ -2,13 +2,13 @@
 
 use highwater_client::Quota;
 
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 
 #[tokio::test]
 async fn withdrawal_fails_unless_the_permission_is_gone() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["consume topic orders.*", "consume topic orders.eu"]).await;
-    let admin = guarded.local.admin();
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["consume topic orders.*", "consume topic orders.eu"]).await;
+    let admin = secured.local.admin();
     let withdraw = async |right: &str| {
         admin.withdraw("shop", &right.parse().unwrap()).await.map_err(|error| error.to_string())
     };
@@ -26,8 +26,8 @@ async fn withdrawal_fails_unless_the_permission_is_gone() {
 
 #[tokio::test]
 async fn setting_a_password_does_not_create_a_user() {
-    let guarded = Guarded::start().await;
-    let admin = guarded.local.admin();
+    let secured = SecuredBroker::start().await;
+    let admin = secured.local.admin();
     let error = admin.set_password("shop", PASSWORD).await.unwrap_err();
     assert!(error.to_string().contains("there is no user 'shop'"), "{error}");
     admin.grant("shop", &"see cluster".parse().unwrap()).await.unwrap();
@@ -36,8 +36,8 @@ async fn setting_a_password_does_not_create_a_user() {
 
 #[tokio::test]
 async fn setting_some_limits_of_a_quota_keeps_the_others() {
-    let guarded = Guarded::start().await;
-    let admin = guarded.local.admin();
+    let secured = SecuredBroker::start().await;
+    let admin = secured.local.admin();
     let (mut first, mut second) = (Quota::new("shop"), Quota::new("shop"));
     (first.connections, second.requests_per_s) = (Some(5), Some(7));
     admin.set_quota(&first).await.unwrap();

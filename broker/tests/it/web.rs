@@ -20,13 +20,13 @@ use crate::harness::*;
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) code: u16,
     head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     fn header(&self, name: &str) -> Option<&str> {
         let of = |line: &&str| line.to_lowercase().starts_with(&format!("{name}:"));
         self.head.lines().find(of)?.split_once(':').map(|(_, value)| value.trim())
@@ -60,14 +60,14 @@ impl Site {
     }
 
     /// Sends a request with the extra header lines in `head`.
-    async fn ask(&self, method: &str, path: &str, head: &str, body: &str) -> Answer {
+    async fn ask(&self, method: &str, path: &str, head: &str, body: &str) -> HttpResponse {
         ask(self.address, method, path, &format!("host: localhost\r\n{head}"), body).await
     }
 
     async fn page_of(&self, path: &str) -> Value {
-        let answer = self.ask("GET", path, "accept: application/json\r\n", "").await;
-        assert_eq!(answer.code, 200, "{answer:?}");
-        answer.json()
+        let response = self.ask("GET", path, "accept: application/json\r\n", "").await;
+        assert_eq!(response.code, 200, "{response:?}");
+        response.json()
     }
 
     async fn rust_client(&self) -> Client {
@@ -100,7 +100,7 @@ pub(crate) async fn ask(
     path: &str,
     head: &str,
     body: &str,
-) -> Answer {
+) -> HttpResponse {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let length = body.len();
     let request = format!(
@@ -108,12 +108,12 @@ pub(crate) async fn ask(
     );
     // The broker may reject the request and close the connection during the write.
     let _ = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _ = soon("an HTTP response", stream.read_to_end(&mut answer)).await;
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{answer}"));
+    let mut response = Vec::new();
+    let _ = soon("an HTTP response", stream.read_to_end(&mut response)).await;
+    let response = String::from_utf8_lossy(&response);
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{response}"));
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
-    Answer { code, head: head.to_owned(), body: body.to_owned() }
+    HttpResponse { code, head: head.to_owned(), body: body.to_owned() }
 }
 
 /// Server-sent events.
@@ -122,7 +122,7 @@ pub(crate) struct Stream {
 }
 
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Sent {
+pub(crate) struct SseEvent {
     pub(crate) id: String,
     pub(crate) event: String,
     pub(crate) data: String,
@@ -135,15 +135,15 @@ impl Stream {
         line.trim_end().to_owned()
     }
 
-    pub(crate) async fn next(&mut self) -> Sent {
-        let mut sent = Sent::default();
+    pub(crate) async fn next(&mut self) -> SseEvent {
+        let mut sent = SseEvent::default();
         loop {
             let line = self.line().await;
             match line.split_once(": ") {
                 Some(("id", id)) => sent.id = id.to_owned(),
                 Some(("event", event)) => sent.event = event.to_owned(),
                 Some(("data", data)) => sent.data = data.to_owned(),
-                _ if line.is_empty() && sent != Sent::default() => return sent,
+                _ if line.is_empty() && sent != SseEvent::default() => return sent,
                 _ => {}
             }
         }
@@ -190,9 +190,9 @@ async fn event_is_the_same_through_http_and_for_the_rust_client() {
     assert_eq!(site.ask("POST", EVENTS, one, &event.to_string()).await.json()["offset"], 1);
     let batch = json!([event, event]).to_string();
     let several = "content-type: application/cloudevents-batch+json\r\n";
-    let places = site.ask("POST", EVENTS, several, &batch).await;
+    let positions = site.ask("POST", EVENTS, several, &batch).await;
     assert_eq!(
-        places.json(),
+        positions.json(),
         json!([{"partition": 0, "offset": 2}, {"partition": 0, "offset": 3}])
     );
     let client = site.rust_client().await;
@@ -222,12 +222,12 @@ async fn stream_resumes_exactly_after_the_last_event_id() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 3).await;
     // Disconnect before the first event. Events published in the meantime must not be lost.
-    let place = site.follow(EVENTS, "").await.next().await.id;
+    let cursor = site.follow(EVENTS, "").await.next().await.id;
     for number in 0..30 {
         let path = format!("{EVENTS}?partition={}", number % 3);
         assert_eq!(site.ask("POST", &path, "", &number.to_string()).await.code, 201);
     }
-    let (mut last, mut seen) = (place, Vec::new());
+    let (mut last, mut seen) = (cursor, Vec::new());
     while seen.len() < 30 {
         let mut stream = site.follow(EVENTS, &last).await;
         for _ in 0..3 {
@@ -327,8 +327,8 @@ async fn errors_are_problem_documents_with_grpc_reason_codes() {
         ("DELETE", "/v1/topics/orders/events", "", "", 405, "METHOD_NOT_ALLOWED"),
         ("GET", "/v1/nothing", "", "", 404, "UNKNOWN_PATH"),
     ] {
-        let answer = site.ask(method, path, head, body).await;
-        assert_eq!(answer.reason(), (code, reason.to_owned()), "{method} {path} {head}");
+        let response = site.ask(method, path, head, body).await;
+        assert_eq!(response.reason(), (code, reason.to_owned()), "{method} {path} {head}");
     }
     let stranger = ask(site.address, "GET", EVENTS, "host: example.org\r\n", "").await;
     assert_eq!(stranger.reason(), (421, "UNKNOWN_HOST".into()));
@@ -392,20 +392,20 @@ async fn group_resumes_at_its_committed_cursor() {
 async fn service_reply_is_proxied_as_an_attachment() {
     let site = Site::start().await;
     let client = site.rust_client().await;
-    let answer = |asked: Payload| async move {
+    let response = |request: Payload| async move {
         let page = vec![Header::new("content-type", "text/html")];
-        match &asked.value[..] {
+        match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no <b>tea</b>")),
-            _ => Ok(Payload { value: asked.value, headers: page }),
+            _ => Ok(Payload { value: request.value, headers: page }),
         }
     };
-    let answering = client.service("pricing").answer_raw(answer).await.unwrap();
+    let answering = client.service("pricing").answer_raw(response).await.unwrap();
     let path = "/v1/services/pricing/ask";
-    let said = site.ask("POST", path, "content-type: text/plain\r\n", "<script>").await;
-    assert_eq!((said.code, said.body.as_str()), (200, "<script>"));
-    assert_eq!(said.header("content-type"), Some("text/html"));
-    assert_eq!(said.header("content-disposition"), Some("attachment"));
-    assert_eq!(said.header("highwater-instance"), Some(answering.id()));
+    let reply = site.ask("POST", path, "content-type: text/plain\r\n", "<script>").await;
+    assert_eq!((reply.code, reply.body.as_str()), (200, "<script>"));
+    assert_eq!(reply.header("content-type"), Some("text/html"));
+    assert_eq!(reply.header("content-disposition"), Some("attachment"));
+    assert_eq!(reply.header("highwater-instance"), Some(answering.id()));
     let failed = site.ask("POST", path, "", "fail").await;
     assert_eq!(failed.reason(), (502, "SERVICE_ERROR".to_owned()));
     assert_eq!(failed.json()["service_reason"], "OUT_OF_STOCK");

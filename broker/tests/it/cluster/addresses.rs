@@ -11,8 +11,8 @@ use crate::harness::*;
 /// Gives every node new addresses, as if its machine had been recreated.
 fn readdress(nodes: &mut Nodes, count: usize) -> Vec<String> {
     let addresses: Vec<String> = (0..count).map(|_| free_address()).collect();
-    for (place, address) in addresses.iter().enumerate() {
-        let listen = &mut nodes.config(place).listen;
+    for (index, address) in addresses.iter().enumerate() {
+        let listen = &mut nodes.config(index).listen;
         listen.internal.clone_from(address);
         listen.client = free_address();
     }
@@ -29,14 +29,14 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
     for seeds in [3, 1] {
         nodes.stop_all().await;
         let addresses = readdress(&mut nodes, 3);
-        for place in 0..3 {
-            nodes.config(place).node.seeds = addresses[..seeds].to_vec();
+        for index in 0..3 {
+            nodes.config(index).node.seeds = addresses[..seeds].to_vec();
         }
         nodes.run_all().await;
         assert_eq!(nodes.cluster_id(0), cluster);
         until("every node knowing the new addresses", || async {
-            (0..3).all(|place| {
-                let view = nodes.broker(place).node().view();
+            (0..3).all(|index| {
+                let view = nodes.broker(index).node().view();
                 view.nodes.values().map(|node| &node.internal_address).eq(&addresses)
             })
         })
@@ -52,12 +52,12 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
 async fn nodes_that_swap_addresses_keep_their_ids_with_and_without_tls() {
     for has_certificates in [false, true] {
         let mut nodes = Nodes::prepare(|_| {});
-        let office = tempfile::tempdir().unwrap();
-        let authority = Authority::new(office.path(), "authority");
-        for place in (0..3).filter(|_| has_certificates) {
-            let name = format!("node-{place}");
-            let issued = authority.issue(office.path(), &name, &certs::node(place as u64 + 1));
-            let tls = &mut nodes.config(place).internal_tls;
+        let pki = tempfile::tempdir().unwrap();
+        let authority = Authority::new(pki.path(), "authority");
+        for index in (0..3).filter(|_| has_certificates) {
+            let name = format!("node-{index}");
+            let issued = authority.issue(pki.path(), &name, &certs::node(index as u64 + 1));
+            let tls = &mut nodes.config(index).internal_tls;
             tls.cert_file = Some(issued.certificate);
             tls.key_file = Some(issued.key);
             tls.ca_file = Some(authority.file.clone());
@@ -66,13 +66,13 @@ async fn nodes_that_swap_addresses_keep_their_ids_with_and_without_tls() {
         let cluster = nodes.cluster_id(0);
         nodes.stop_all().await;
         let addresses = nodes.seeds();
-        for place in 0..3 {
-            nodes.config(place).listen.internal = addresses[(place + 1) % 3].clone();
+        for index in 0..3 {
+            nodes.config(index).listen.internal = addresses[(index + 1) % 3].clone();
         }
         nodes.run_all().await;
-        for place in 0..3 {
-            assert_eq!(nodes.broker(place).node().id(), place as u64 + 1);
-            assert_eq!(nodes.cluster_id(place), cluster);
+        for index in 0..3 {
+            assert_eq!(nodes.broker(index).node().id(), index as u64 + 1);
+            assert_eq!(nodes.cluster_id(index), cluster);
         }
         nodes.stop_all().await;
     }
@@ -90,9 +90,9 @@ async fn isolated_node_reports_the_unreachable_seeds() {
 }
 
 /// Returns the reason code with which getting a topic fails, or an empty string on success.
-async fn refused(nodes: &Nodes, place: usize, name: &str) -> String {
+async fn get_topic_error(nodes: &Nodes, index: usize, name: &str) -> String {
     let get = v1::TopicServiceGetRequest { name: name.into() };
-    let refused = nodes.clients(place).topics().get(get).await;
+    let refused = nodes.clients(index).topics().get(get).await;
     refused.map_or_else(|status| reason(&status), |_| String::new())
 }
 
@@ -116,7 +116,7 @@ async fn restarted_node_serves_no_stale_metadata() {
     // On its own, the node cannot know what it missed.
     nodes.run(2).await;
     for name in ["orders", "again", "never"] {
-        assert_eq!(refused(&nodes, 2, name).await, "NOT_READY", "{name}");
+        assert_eq!(get_topic_error(&nodes, 2, name).await, "NOT_READY", "{name}");
     }
     let clients = nodes.clients(2);
     let list = clients.topics().list(v1::TopicServiceListRequest::default()).await.unwrap_err();
@@ -137,15 +137,15 @@ async fn restarted_node_serves_no_stale_metadata() {
     let get = v1::TopicServiceGetRequest { name: "orders".into() };
     let topic = nodes.clients(2).topics().get(get).await.unwrap().into_inner().topic.unwrap();
     assert_eq!(topic.partitions.len(), 4);
-    assert_eq!(refused_id(&nodes, &id).await, "");
-    assert_eq!(refused_id(&nodes, "another").await, "TOPIC_ID_MISMATCH");
-    assert_eq!(refused(&nodes, 2, "never").await, "UNKNOWN_TOPIC");
+    assert_eq!(fetch_error_by_id(&nodes, &id).await, "");
+    assert_eq!(fetch_error_by_id(&nodes, "another").await, "TOPIC_ID_MISMATCH");
+    assert_eq!(get_topic_error(&nodes, 2, "never").await, "UNKNOWN_TOPIC");
     nodes.stop_all().await;
 }
 
 /// Returns the reason code with which a fetch of the recreated topic by `id` fails, or an empty
 /// string on success.
-async fn refused_id(nodes: &Nodes, id: &str) -> String {
+async fn fetch_error_by_id(nodes: &Nodes, id: &str) -> String {
     let fetch =
         v1::FetchRequest { topic: "again".into(), topic_id: id.into(), ..Default::default() };
     let fetched = nodes.clients(2).consumer().fetch(fetch).await;
@@ -157,23 +157,23 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     let mut nodes = Nodes::start(|_| {}).await;
     let cluster = nodes.cluster_id(0);
     let founders = nodes.seeds();
-    for place in 0..3 {
+    for index in 0..3 {
         let new = nodes.prepare_another();
         let members: Vec<String> =
-            (place..new).map(|at| nodes.config(at).listen.internal.clone()).collect();
+            (index..new).map(|at| nodes.config(at).listen.internal.clone()).collect();
         nodes.config(new).node.seeds = members;
         nodes.run(new).await;
         soon("joining", nodes.broker(new).wait_ready()).await;
-        let request = v1::RemoveNodeRequest { node_id: place as u64 + 1 };
+        let request = v1::RemoveNodeRequest { node_id: index as u64 + 1 };
         nodes.clients(new).cluster().remove_node(request).await.unwrap();
-        soon("the old node exiting", nodes.broker(place).wait_fatal()).await;
-        nodes.stop(place).await;
-        nodes.wipe(place);
+        soon("the old node exiting", nodes.broker(index).wait_fatal()).await;
+        nodes.stop(index).await;
+        nodes.wipe(index);
     }
     assert_eq!(nodes.broker(5).node().other_clusters(), Vec::<String>::new());
     // The old machines restart with empty disks and their old configuration.
-    for place in 0..3 {
-        nodes.run(place).await;
+    for index in 0..3 {
+        nodes.run(index).await;
     }
     until("the other cluster being founded", || async { !nodes.cluster_id(0).is_empty() }).await;
     let other = nodes.cluster_id(0);
@@ -185,8 +185,8 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
             .all(|at| found.iter().any(|line| line.contains(at) && line.contains(&other)))
     })
     .await;
-    for place in 0..3 {
-        nodes.stop(place).await;
+    for index in 0..3 {
+        nodes.stop(index).await;
     }
     until("the second cluster no longer being reported", || async {
         nodes.broker(5).node().other_clusters().is_empty()

@@ -10,13 +10,13 @@ use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
 
 use super::processes::*;
-use super::repair::{rot, segments, was_repaired};
+use super::repair::{corrupt, segments, was_repaired};
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
 
 /// Simulates an unreadable page by truncating a mapped file: both raise SIGBUS.
-fn take_away_the_end(path: &Path) {
+fn make_end_unreadable(path: &Path) {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.set_len(file.metadata().unwrap().len() / 4096 / 2 * 4096).unwrap();
 }
@@ -33,7 +33,7 @@ async fn unreadable_page_stops_the_node_and_names_the_file() {
     let leader = cluster.leader(&client, TOPIC, 0).await;
     let dir = partition_dir(&cluster.nodes[leader]);
     let damaged = segments(&dir)[1].clone();
-    take_away_the_end(&damaged);
+    make_end_unreadable(&damaged);
     // Either the reader or the scrubber hits the page first.
     assert_eq!(read_all(&client, TOPIC).await, before, "another node serves the read");
     assert_eq!(cluster.nodes[leader].ended().await.code(), Some(1));
@@ -72,15 +72,16 @@ async fn node_with_corrupt_hard_states_exits_while_the_others_serve() {
     let (journal, snapshot) = live_journal(&cluster.nodes[victim].data_dir);
     // Corrupt the file header, a record header and a term in turn.
     for at in [9, snapshot + 5, snapshot + 40 + 8] {
-        rot(&journal, at);
+        corrupt(&journal, at);
         cluster.nodes[victim].run();
         assert_eq!(cluster.nodes[victim].ended().await.code(), Some(1), "byte {at}");
-        rot(&journal, at);
+        corrupt(&journal, at);
     }
     let logged = cluster.nodes[victim].logged();
     let name = journal.file_name().unwrap().to_str().unwrap();
-    let told = logged.lines().filter(|line| line.starts_with("broker: ") && line.contains(name));
-    assert_eq!(told.count(), 3, "{logged}");
+    let reported =
+        logged.lines().filter(|line| line.starts_with("broker: ") && line.contains(name));
+    assert_eq!(reported.count(), 3, "{logged}");
     publish_large(&client, TOPIC, 2).await;
     // The node overwrote nothing, so it rejoins once the bytes are restored.
     cluster.run_all().await;
@@ -89,17 +90,17 @@ async fn node_with_corrupt_hard_states_exits_while_the_others_serve() {
 }
 
 /// Looks up the first record at each offset and each timestamp, which exercises the index files.
-async fn answers(clients: &Clients, records: i64) -> Vec<(i64, String)> {
-    let mut answers = Vec::new();
+async fn lookups(clients: &Clients, records: i64) -> Vec<(i64, String)> {
+    let mut lookups = Vec::new();
     for number in 0..records {
         for at in [v1::position::At::Offset(number), v1::position::At::TimestampMs(number * 10)] {
             let page = clients.fetch(TOPIC, 0, at).await.unwrap();
             let first = page.records.first().expect("a record");
             let value = String::from_utf8(first.value.clone().unwrap().to_vec()).unwrap();
-            answers.push((first.offset, value[..8].to_owned()));
+            lookups.push((first.offset, value[..8].to_owned()));
         }
     }
-    answers
+    lookups
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,7 +132,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
         stream.ack().await;
     }
     drop(stream);
-    let before = answers(&clients, RECORDS).await;
+    let before = lookups(&clients, RECORDS).await;
     let group = broker.node().view().topics[TOPIC].partitions[0].group;
     let dir = data_dir.path().join("groups").join(group.to_string());
     let indexes: Vec<PathBuf> =
@@ -139,10 +140,10 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
     let sealed = &indexes[..indexes.len() - 1];
     let whole: Vec<Vec<u8>> = sealed.iter().map(|path| std::fs::read(path).unwrap()).collect();
     assert!(sealed.len() >= 5, "{indexes:?}");
-    type Spoil<'a> = Box<dyn Fn(usize, &Path) + 'a>;
-    let spoils: [(&str, Spoil<'_>); 5] = [
+    type Corruption<'a> = Box<dyn Fn(usize, &Path) + 'a>;
+    let corruptions: [(&str, Corruption<'_>); 5] = [
         ("gone", Box::new(|_, path| std::fs::remove_file(path).unwrap())),
-        ("flipped", Box::new(|n, path| rot(path, (n * 37 % whole[n].len()) as u64))),
+        ("flipped", Box::new(|n, path| corrupt(path, (n * 37 % whole[n].len()) as u64))),
         ("cut", Box::new(|n, path| std::fs::write(path, &whole[n][..whole[n].len() / 2]).unwrap())),
         (
             "another's",
@@ -150,11 +151,11 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
         ),
         ("empty", Box::new(|_, path| std::fs::write(path, []).unwrap())),
     ];
-    for (how, spoil) in spoils {
+    for (how, damage) in corruptions {
         soon("stopping", broker.stop()).await;
         drop(broker);
         for (number, path) in sealed.iter().enumerate() {
-            spoil(number, path);
+            damage(number, path);
         }
         let mut config = quick_config(&data_dir);
         quiet(&mut config);
@@ -166,7 +167,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
         })
         .await;
         let clients = Clients::of(broker.client_addr());
-        assert_eq!(answers(&clients, RECORDS).await, before, "{how}");
+        assert_eq!(lookups(&clients, RECORDS).await, before, "{how}");
         let again: Vec<Vec<u8>> = sealed.iter().map(|path| std::fs::read(path).unwrap()).collect();
         assert!(again == whole, "{how}: the index files are rebuilt identically");
     }

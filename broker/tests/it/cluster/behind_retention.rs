@@ -44,8 +44,8 @@ fn batch_message(stamp: Stamp) -> v1::ProduceBatch {
 }
 
 /// Returns a replica's first log index, from the file name of its first segment.
-fn first_index_on_disk(nodes: &Nodes, place: usize, group: u64) -> u64 {
-    let names = std::fs::read_dir(nodes.group_dir(place, group)).unwrap();
+fn first_index_on_disk(nodes: &Nodes, index: usize, group: u64) -> u64 {
+    let names = std::fs::read_dir(nodes.group_dir(index, group)).unwrap();
     let first_index =
         |name: String| name.strip_suffix(".log")?.split_once('-')?.1.parse::<u64>().ok();
     let indexes =
@@ -86,9 +86,9 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     .await;
     let third = 3 - leader - behind;
     until("retention passing the follower's end", || async {
-        [leader, third].iter().all(|place| {
-            nodes.status(*place, group).log_start_offset > 3
-                && first_index_on_disk(&nodes, *place, group) > had + 4
+        [leader, third].iter().all(|index| {
+            nodes.status(*index, group).log_start_offset > 3
+                && first_index_on_disk(&nodes, *index, group) > had + 4
         })
     })
     .await;
@@ -107,9 +107,9 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
         "the follower's log starts after the deleted entries"
     );
     assert_eq!(nodes.status(behind, group).quarantined, None);
-    let fetch = async |place: usize| {
-        let page = nodes.clients(place).fetch("orders", 0, start()).await.unwrap();
-        (nodes.fetch_all(place, "orders").await, page.log_start_offset)
+    let fetch = async |index: usize| {
+        let page = nodes.clients(index).fetch("orders", 0, start()).await.unwrap();
+        (nodes.fetch_all(index, "orders").await, page.log_start_offset)
     };
     let before = fetch(leader).await;
     nodes.transfer("orders", 0, behind).await;

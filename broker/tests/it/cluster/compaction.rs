@@ -65,9 +65,9 @@ async fn publish_keys(
 
 /// Asserts that the node has each key's last value at its offset, in order, and fewer than
 /// `published` records.
-async fn has_all(nodes: &Nodes, place: usize, live: &Live, published: usize) {
-    nodes.transfer(TOPIC, 0, place).await;
-    let records = nodes.fetch_all(place, TOPIC).await;
+async fn assert_live_records(nodes: &Nodes, index: usize, live: &Live, published: usize) {
+    nodes.transfer(TOPIC, 0, index).await;
+    let records = nodes.fetch_all(index, TOPIC).await;
     assert!(records.is_sorted_by_key(|record| record.offset));
     assert!(records.len() < published, "{} of {published} records are left", records.len());
     let mut found = Live::new();
@@ -75,20 +75,20 @@ async fn has_all(nodes: &Nodes, place: usize, live: &Live, published: usize) {
         let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
         found.insert(key, (record.offset, record.value.unwrap().to_vec()));
     }
-    assert!(found == *live, "node {} has the last value of every key", place + 1);
+    assert!(found == *live, "node {} has the last value of every key", index + 1);
 }
 
 /// Returns a replica's first log index, from the file name of its first segment.
-fn first_index(nodes: &Nodes, place: usize, group: u64) -> u64 {
-    let names = std::fs::read_dir(nodes.group_dir(place, group)).unwrap();
+fn first_index(nodes: &Nodes, node_index: usize, group: u64) -> u64 {
+    let names = std::fs::read_dir(nodes.group_dir(node_index, group)).unwrap();
     let names = names.filter_map(|entry| entry.unwrap().file_name().into_string().ok());
     let index = |name: String| name.strip_suffix(".log")?.split_once('-')?.1.parse::<u64>().ok();
     names.filter_map(index).min().expect("a segment")
 }
 
-async fn is_level(nodes: &Nodes, place: usize, with: usize, group: u64) {
+async fn until_caught_up(nodes: &Nodes, index: usize, with: usize, group: u64) {
     until("catching up", || async {
-        let (ours, theirs) = (nodes.status(place, group), nodes.status(with, group));
+        let (ours, theirs) = (nodes.status(index, group), nodes.status(with, group));
         assert_eq!(ours.quarantined, None);
         ours.log_end_offset == theirs.log_end_offset
             && ours.high_watermark == theirs.high_watermark
@@ -106,26 +106,26 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     let third = 3 - leader - behind;
     let mut live = Live::new();
     publish(&nodes, leader, &mut live, 0..5).await;
-    is_level(&nodes, behind, leader, group).await;
+    until_caught_up(&nodes, behind, leader, group).await;
     nodes.stop(behind).await;
     // About nine segments, with each key written five times.
     publish(&nodes, leader, &mut live, 5..155).await;
     until("compaction passing the follower's end", || async {
-        [leader, third].iter().all(|place| first_index(&nodes, *place, group) > 100)
+        [leader, third].iter().all(|index| first_index(&nodes, *index, group) > 100)
     })
     .await;
     nodes.run(behind).await;
-    is_level(&nodes, behind, leader, group).await;
+    until_caught_up(&nodes, behind, leader, group).await;
     assert!(first_index(&nodes, behind, group) > 100, "the replica caught up from a snapshot");
     assert!(nodes.group_dir(behind, group).join("compacted").join("manifest").exists());
     publish(&nodes, leader, &mut live, 155..160).await;
-    for place in [behind, third, leader] {
-        is_level(&nodes, place, leader, group).await;
-        has_all(&nodes, place, &live, 160).await;
+    for index in [behind, third, leader] {
+        until_caught_up(&nodes, index, leader, group).await;
+        assert_live_records(&nodes, index, &live, 160).await;
     }
     nodes.stop_all().await;
     nodes.run_all().await;
-    has_all(&nodes, behind, &live, 160).await;
+    assert_live_records(&nodes, behind, &live, 160).await;
     nodes.stop_all().await;
 }
 
@@ -141,7 +141,7 @@ async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     nodes.stop(behind).await;
     publish(&nodes, leader, &mut live, 5..155).await;
     until("the others compacting", || async {
-        [leader, third].iter().all(|place| first_index(&nodes, *place, group) > 100)
+        [leader, third].iter().all(|index| first_index(&nodes, *index, group) > 100)
     })
     .await;
     // Interrupt the catch-up at arbitrary points. Each restart must find a complete log, old or
@@ -157,8 +157,8 @@ async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     }
     nodes.run(behind).await;
     let leader = nodes.leader(group).await;
-    is_level(&nodes, behind, leader, group).await;
-    has_all(&nodes, behind, &live, 155).await;
+    until_caught_up(&nodes, behind, leader, group).await;
+    assert_live_records(&nodes, behind, &live, 155).await;
     nodes.stop_all().await;
 }
 
@@ -171,7 +171,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     let mut live = Live::new();
     publish(&nodes, leader, &mut live, 0..155).await;
     until("all replicas compacting", || async {
-        (0..3).all(|place| first_index(&nodes, place, group) > 100)
+        (0..3).all(|index| first_index(&nodes, index, group) > 100)
     })
     .await;
     nodes.stop(wiped).await;
@@ -193,12 +193,12 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     until("the new replica", || async { nodes.broker(wiped).node().replica(group).is_some() })
         .await;
     publish(&nodes, leader, &mut live, 155..160).await;
-    is_level(&nodes, wiped, leader, group).await;
+    until_caught_up(&nodes, wiped, leader, group).await;
     assert!(first_index(&nodes, wiped, group) > 100, "the replica caught up from a snapshot");
-    has_all(&nodes, wiped, &live, 160).await;
+    assert_live_records(&nodes, wiped, &live, 160).await;
     nodes.stop_all().await;
     nodes.run_all().await;
-    has_all(&nodes, wiped, &live, 160).await;
+    assert_live_records(&nodes, wiped, &live, 160).await;
     nodes.stop_all().await;
 }
 
@@ -216,8 +216,8 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
     let mut live = Live::new();
     publish_keys(&nodes, leader, &mut live, 80, 0..160).await;
     until("the deletion of old records and their segments", || async {
-        (0..3).all(|place| {
-            let status = nodes.status(place, group);
+        (0..3).all(|index| {
+            let status = nodes.status(index, group);
             status.log_start_offset > 80 && status.size_bytes < 5 << 20
         })
     })

@@ -6,24 +6,25 @@ use highwater_proto::v1;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::Three;
+use super::ThreeNodes;
 use crate::harness::*;
 
-async fn ask(three: &Three, place: usize, method: &str, path: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(three.brokers[place].web_addr().unwrap()).await.unwrap();
+async fn ask(three: &ThreeNodes, index: usize, method: &str, path: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(three.brokers[index].web_addr().unwrap()).await.unwrap();
     let length = body.len();
     let request = format!(
         "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
     );
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    soon("a response", stream.read_to_string(&mut answer)).await.unwrap();
-    answer
+    let mut response = String::new();
+    soon("a response", stream.read_to_string(&mut response)).await.unwrap();
+    response
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_of_any_node_lists_and_resets_every_group() {
-    let three = Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    let three =
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     three.clients(0).create_topic("orders", 1).await;
     three.clients(0).publish("orders", 0, &["a", "b"]).await;
     // Three groups are unlikely to share one coordinator.
@@ -38,28 +39,28 @@ async fn console_of_any_node_lists_and_resets_every_group() {
         })
         .await;
     }
-    for place in 0..3 {
+    for index in 0..3 {
         until("all groups", || async {
-            let page = ask(&three, place, "GET", "/groups", "").await;
+            let page = ask(&three, index, "GET", "/groups", "").await;
             ["billing", "shipping", "reports"].iter().all(|group| page.contains(group))
         })
         .await;
         for group in ["billing", "shipping", "reports"] {
-            let form = format!("topic=orders&to={}", place % 2);
+            let form = format!("topic=orders&to={}", index % 2);
             let path = format!("/groups/{group}/reset");
-            let moved = ask(&three, place, "POST", &path, &form).await;
+            let moved = ask(&three, index, "POST", &path, &form).await;
             assert!(moved.starts_with("HTTP/1.1 303"), "{moved}");
-            let page = ask(&three, (place + 1) % 3, "GET", &format!("/groups/{group}"), "").await;
-            assert!(page.contains(&format!("<strong>{} event", 2 - place % 2)), "{page}");
+            let page = ask(&three, (index + 1) % 3, "GET", &format!("/groups/{group}"), "").await;
+            assert!(page.contains(&format!("<strong>{} event", 2 - index % 2)), "{page}");
         }
     }
     three.stop().await;
 }
 
 /// Commits at whichever node coordinates the group.
-async fn stored(three: &Three, commit: &v1::CommitOffsetsRequest) -> bool {
-    for place in 0..3 {
-        if three.clients(place).groups().commit_offsets(commit.clone()).await.is_ok() {
+async fn stored(three: &ThreeNodes, commit: &v1::CommitOffsetsRequest) -> bool {
+    for index in 0..3 {
+        if three.clients(index).groups().commit_offsets(commit.clone()).await.is_ok() {
             return true;
         }
     }
@@ -69,7 +70,7 @@ async fn stored(three: &Three, commit: &v1::CommitOffsetsRequest) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty() {
     let mut three =
-        Three::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     three.clients(0).create_topic("orders", 1).await;
     three.clients(0).publish("orders", 0, &["a", "b"]).await;
     let offset = v1::CommittedOffset { topic: "orders".into(), offset: 1, ..Default::default() };
@@ -78,13 +79,13 @@ async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty(
     while three.brokers.len() > 1 {
         three.brokers.pop().unwrap().stop().await;
     }
-    for (path, shown, hidden) in [
+    for (path, present, hidden) in [
         ("/topics/orders", "<dt>Events</dt><dd>unknown</dd>", "No consumer group reads"),
         ("/groups", "no coordinator responded", "No groups found"),
     ] {
         until(path, || async {
             let page = ask(&three, 0, "GET", path, "").await;
-            page.contains(shown) && !page.contains(hidden)
+            page.contains(present) && !page.contains(hidden)
         })
         .await;
     }

@@ -55,8 +55,8 @@ async fn retry_is_deduplicated_by_a_new_leader_and_after_a_full_restart() {
     assert_known(&nodes, first, "a", 0).await;
 
     // Every replica recognises the retries, whether or not it has led before.
-    for place in 0..3 {
-        nodes.transfer("orders", 0, place).await;
+    for index in 0..3 {
+        nodes.transfer("orders", 0, index).await;
         assert_known(&nodes, first, "a", 0).await;
         assert_known(&nodes, second, "b", 1).await;
     }

@@ -21,14 +21,17 @@ async fn locked_or_foreign_directory_exits_with_2_and_names_the_setting() {
     let mut process = Process::prepare(data_dir.clone(), &free_address(), &["--node-id=3".into()]);
     process.run();
     process.ready().await;
-    let (code, said) = run_to_end(&data_dir, &["--node-id=3".into()]).await;
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("node.data_dir") && said.contains("a directory of its own"), "{said}");
+    let (code, output) = run_to_end(&data_dir, &["--node-id=3".into()]).await;
+    assert_eq!(code, Some(2), "{output}");
+    assert!(
+        output.contains("node.data_dir") && output.contains("a directory of its own"),
+        "{output}"
+    );
     process.terminate();
     assert_eq!(process.ended().await.code(), Some(0));
-    let (code, said) = run_to_end(&data_dir, &["--node-id=4".into()]).await;
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("node.id") && said.contains("data directory of node 3"), "{said}");
+    let (code, output) = run_to_end(&data_dir, &["--node-id=4".into()]).await;
+    assert_eq!(code, Some(2), "{output}");
+    assert!(output.contains("node.id") && output.contains("data directory of node 3"), "{output}");
     // The failed starts left the directory intact.
     process.run();
     process.ready().await;
@@ -44,7 +47,7 @@ async fn sigterm_interrupts_a_slow_startup() {
     assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
     let mut process = Process::prepare(data_dir, &free_address(), &[]);
     process.run();
-    until("the start", async || !process.says("/livez").await.is_empty()).await;
+    until("the start", async || !process.http_response("/livez").await.is_empty()).await;
     process.terminate();
     assert_eq!(process.ended().await.code(), Some(0));
     assert!(process.logged().contains("stopping before the start was over"));
@@ -56,10 +59,10 @@ async fn port_in_use_exits_with_2_before_touching_any_file() {
     let address = taken.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
-    let (code, said) =
+    let (code, output) =
         run_to_end(&data_dir, &[format!("--set=listeners.more.bind={address}")]).await;
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains(&address) && said.contains("in use"), "{said}");
+    assert_eq!(code, Some(2), "{output}");
+    assert!(output.contains(&address) && output.contains("in use"), "{output}");
     assert!(!data_dir.exists());
 }
 
@@ -78,9 +81,12 @@ fn config_check_reads_the_files_that_the_configuration_names() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     assert_eq!(check(&issued.certificate).0, Some(0));
-    let (code, said) = check(&issued.key);
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("tls.cert_file") && said.contains("contains no certificate"), "{said}");
+    let (code, logged) = check(&issued.key);
+    assert_eq!(code, Some(2), "{logged}");
+    assert!(
+        logged.contains("tls.cert_file") && logged.contains("contains no certificate"),
+        "{logged}"
+    );
     assert!(!dir.path().join("data").exists());
 }
 
@@ -89,9 +95,9 @@ async fn unwritable_directory_exits_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a-file");
     std::fs::write(&file, "not a directory").unwrap();
-    let (code, said) = run_to_end(&file.join("data"), &[]).await;
-    assert!(matches!(code, Some(1 | 2)), "{code:?} {said}");
-    assert!(said.contains("a-file/data"), "{said}");
+    let (code, output) = run_to_end(&file.join("data"), &[]).await;
+    assert!(matches!(code, Some(1 | 2)), "{code:?} {output}");
+    assert!(output.contains("a-file/data"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,7 +170,7 @@ fn used_bytes(segment: &Path) -> u64 {
 }
 
 /// Returns the last log index that the journals record as durable.
-fn noted(data_dir: &Path, group: u64) -> u64 {
+fn durable_index(data_dir: &Path, group: u64) -> u64 {
     let mut last = 0;
     for name in ["hard-state-a.journal", "hard-state-b.journal"] {
         let bytes = std::fs::read(data_dir.join(name)).unwrap();
@@ -198,7 +204,7 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     publish(&client, 30..100).await;
     // One entry per event, after the group's five initial entries and the leader's first.
     until("the durable index being recorded", || async {
-        noted(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
+        durable_index(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
     })
     .await;
     cluster.nodes[0].kill();

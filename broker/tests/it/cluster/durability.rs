@@ -32,8 +32,8 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let ack = nodes.produce(leader, "orders", Acks::QuorumFsync, "kept", 30_000).await.unwrap();
     assert_eq!(ack.base_offset, 0);
-    for place in others {
-        nodes.stop(place).await;
+    for index in others {
+        nodes.stop(index).await;
     }
     let mut refusals = Vec::new();
     for (acks, value) in [(Acks::Quorum, "quorum"), (Acks::QuorumFsync, "fsync")] {

@@ -39,11 +39,11 @@ async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
         clients.fetch(TOPIC, 0, start()).await.unwrap();
         cluster.nodes[old].pause();
         let end = publish(&client, 20).await;
-        let asked = (0..8).flat_map(|_| {
+        let fetches = (0..8).flat_map(|_| {
             let at_end = fetch(v1::position::At::End(v1::position::End {}));
             [at_end, fetch(v1::position::At::Offset(end))]
         });
-        let asked = asked.map(|request| {
+        let fetches = fetches.map(|request| {
             let mut consumer = clients.consumer();
             async move { consumer.fetch(request).await }
         });
@@ -54,9 +54,9 @@ async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
             tokio::time::sleep(Duration::from_millis(200)).await;
             cluster.nodes[old].resume();
         };
-        let all = async { futures::join!(futures::future::join_all(asked), described, resumed) };
-        let (answers, described, ()) = soon("the responses", all).await;
-        for fetched in answers {
+        let all = async { futures::join!(futures::future::join_all(fetches), described, resumed) };
+        let (responses, described, ()) = soon("the responses", all).await;
+        for fetched in responses {
             let fetched = fetched.unwrap().into_inner();
             assert!(fetched.next_offset >= end, "{} after {end}", fetched.next_offset);
         }

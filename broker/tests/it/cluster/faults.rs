@@ -183,18 +183,18 @@ async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed()
     for round in 0..4 {
         let info = client.admin().cluster_info().await;
         let coordinator = info.ok().and_then(|info| info.metadata_leader);
-        let place = match (round % 2, coordinator) {
+        let index = match (round % 2, coordinator) {
             (0, Some(coordinator)) => usize::try_from(coordinator - 1).unwrap(),
             _ => cluster.leader(&client, TOPIC, 1).await,
         };
         // The node being removed may already have exited.
-        if place == leaves {
+        if index == leaves {
             continue;
         }
-        cluster.nodes[place].kill();
+        cluster.nodes[index].kill();
         publisher.publish(200).await;
-        cluster.nodes[place].run();
-        cluster.nodes[place].ready().await;
+        cluster.nodes[index].run();
+        cluster.nodes[index].ready().await;
         publisher.publish(100).await;
     }
     until("the node having left", || async {
@@ -228,11 +228,11 @@ async fn rolling_restart_under_load_causes_no_loss_or_error() {
     let client = cluster.client().await;
     create_topic(&client).await;
     let mut publisher = Publisher::new(&client);
-    for place in [0, 1, 2, 0] {
+    for index in [0, 1, 2, 0] {
         publisher.publish(300).await;
-        cluster.nodes[place].terminate();
+        cluster.nodes[index].terminate();
         publisher.publish(300).await;
-        assert_eq!(cluster.nodes[place].ended().await.code(), Some(0));
+        assert_eq!(cluster.nodes[index].ended().await.code(), Some(0));
         publisher.publish(300).await;
         cluster.run_all().await;
     }
@@ -245,7 +245,7 @@ async fn health_explains_under_replicated_and_leaderless_partitions() {
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
     healthy(&client).await;
-    let says = async |problem: &str| {
+    let expect_problem = async |problem: &str| {
         until(problem, || async {
             let health = client.admin().health().await;
             health.is_ok_and(|health| health.problems.iter().any(|found| found == problem))
@@ -253,9 +253,10 @@ async fn health_explains_under_replicated_and_leaderless_partitions() {
         .await;
     };
     cluster.nodes[2].kill();
-    says("orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
+    expect_problem("orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
     cluster.nodes[1].kill();
-    says("orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2 is needed").await;
+    expect_problem("orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2 is needed")
+        .await;
     cluster.run_all().await;
     healthy(&client).await;
 }

@@ -125,17 +125,17 @@ async fn old_majority_that_restarts_acknowledges_nothing_that_is_lost() {
 
     nodes.run(0).await;
     nodes.run(1).await;
-    let publishers = [(0, v1::Acks::Leader), (1, v1::Acks::QuorumFsync)].map(|(place, acks)| {
-        let clients = nodes.clients(place);
-        async move { publish_one(&clients, "orders", &format!("through-{place}"), acks).await }
+    let publishers = [(0, v1::Acks::Leader), (1, v1::Acks::QuorumFsync)].map(|(index, acks)| {
+        let clients = nodes.clients(index);
+        async move { publish_one(&clients, "orders", &format!("through-{index}"), acks).await }
     });
     let acknowledged = futures::future::join_all(publishers).await;
     nodes.all_ready().await;
     settled(&nodes.clients(0)).await;
     assert_holds(&nodes.clients(2), "orders", &acknowledged).await;
     assert_holds(&nodes.clients(2), "untouched", &[kept]).await;
-    for place in [0, 1] {
-        assert_set_aside(&nodes.config(place).node.data_dir, orders, &given_up).await;
+    for index in [0, 1] {
+        assert_set_aside(&nodes.config(index).node.data_dir, orders, &given_up).await;
     }
     nodes.stop_all().await;
     nodes.run_all().await;
@@ -147,7 +147,7 @@ async fn old_majority_that_restarts_acknowledges_nothing_that_is_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_majority_that_was_cut_off_is_fenced_without_a_restart() {
     let cluster = Processes::start(&[]).await;
-    let clients = |place: usize| Clients::of(cluster.nodes[place].client_address.parse().unwrap());
+    let clients = |index: usize| Clients::of(cluster.nodes[index].client_address.parse().unwrap());
     clients(0).create_topic("orders", 1).await;
     let before = publish_one(&clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
     settled(&clients(0)).await;
@@ -172,7 +172,7 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     nodes.join_another().await;
     let orders = create_on(&nodes, "orders", &[3, 4, 5]).await;
     let before = publish_one(&nodes.clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
-    let has_it = |place| nodes.replica(place, orders).high_watermark() > 0;
+    let has_it = |index| nodes.replica(index, orders).high_watermark() > 0;
     until("all replicas having the event", || async { (2..5).all(has_it) }).await;
     settled(&nodes.clients(0)).await;
     nodes.stop(3).await;
@@ -187,8 +187,8 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     nodes.run(3).await;
     nodes.run(4).await;
     let after = publish_one(&nodes.clients(3), "orders", "after", v1::Acks::Leader).await;
-    for place in [3, 4] {
-        assert_set_aside(&nodes.config(place).node.data_dir, orders, &before).await;
+    for index in [3, 4] {
+        assert_set_aside(&nodes.config(index).node.data_dir, orders, &before).await;
     }
     assert_holds(&nodes.clients(2), "orders", &[before, after]).await;
     nodes.stop_all().await;
@@ -240,7 +240,7 @@ async fn recovery_from_older_metadata_issues_no_id_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_upgraded() {
     let mut nodes = Nodes::prepare(|_| {});
-    (0..3).for_each(|place| nodes.set_level(place, 5));
+    (0..3).for_each(|index| nodes.set_level(index, 5));
     nodes.run_all().await;
     nodes.stop_all().await;
     nodes.run(0).await;
@@ -250,7 +250,7 @@ async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_up
     })
     .await;
     nodes.stop(0).await;
-    (0..3).for_each(|place| nodes.set_level(place, FEATURE_LEVEL));
+    (0..3).for_each(|index| nodes.set_level(index, FEATURE_LEVEL));
     nodes.run(0).await;
     recover(&nodes.clients(0), METADATA, 1).await;
     assert!(nodes.broker(0).node().feature_level() >= 6);

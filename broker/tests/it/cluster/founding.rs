@@ -12,8 +12,8 @@ use tonic::transport::{Channel, Endpoint};
 use super::nodes::*;
 use crate::harness::*;
 
-fn internal_calls(nodes: &Nodes, place: usize) -> NodeServiceClient<Channel> {
-    let address = nodes.broker(place).internal_addr();
+fn internal_calls(nodes: &Nodes, index: usize) -> NodeServiceClient<Channel> {
+    let address = nodes.broker(index).internal_addr();
     NodeServiceClient::new(
         Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy(),
     )
@@ -21,12 +21,12 @@ fn internal_calls(nodes: &Nodes, place: usize) -> NodeServiceClient<Channel> {
 
 /// Asserts that the three nodes form one cluster with the ids 1 to 3.
 fn assert_one_cluster(nodes: &Nodes) {
-    let ids: BTreeSet<String> = (0..3).map(|place| nodes.cluster_id(place)).collect();
+    let ids: BTreeSet<String> = (0..3).map(|index| nodes.cluster_id(index)).collect();
     assert_eq!(ids.len(), 1, "one cluster: {ids:?}");
     assert!(!ids.contains(""));
-    for place in 0..3 {
-        let node = nodes.broker(place).node();
-        assert_eq!(node.id(), place as u64 + 1);
+    for index in 0..3 {
+        let node = nodes.broker(index).node();
+        assert_eq!(node.id(), index as u64 + 1);
         assert_eq!(node.view().nodes.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
     }
 }
@@ -38,19 +38,19 @@ async fn bootstrap_waits_for_all_seeds_in_any_start_order() {
         let missing = nodes.seeds()[order[2]].clone();
         nodes.run(order[0]).await;
         nodes.run(order[1]).await;
-        for place in [order[0], order[1]] {
-            nodes.waits_for(place, &["waiting for every seed", &missing]).await;
-            assert_eq!(nodes.cluster_id(place), "");
-            let http = nodes.broker(place).http_addr();
+        for index in [order[0], order[1]] {
+            nodes.waits_for(index, &["waiting for every seed", &missing]).await;
+            assert_eq!(nodes.cluster_id(index), "");
+            let http = nodes.broker(index).http_addr();
             let (code, body) = http_get(http, "/readyz?verbose").await;
             assert_eq!(code, 503);
             assert!(body.contains(&missing), "{body}");
             let create = v1::TopicServiceCreateRequest { name: "x".into(), ..Default::default() };
-            let refused = nodes.clients(place).topics().create(create).await.unwrap_err();
+            let refused = nodes.clients(index).topics().create(create).await.unwrap_err();
             assert_eq!(reason(&refused), "NOT_READY");
             assert!(refused.message().contains(&missing), "{refused}");
             let list = v1::TopicServiceListRequest::default();
-            let refused = nodes.clients(place).topics().list(list).await.unwrap_err();
+            let refused = nodes.clients(index).topics().list(list).await.unwrap_err();
             assert_eq!(reason(&refused), "NOT_READY");
         }
         nodes.run(order[2]).await;
@@ -71,15 +71,15 @@ async fn conflicting_seed_lists_block_bootstrap_and_are_reported() {
     let right = nodes.seeds();
     let turned: Vec<String> = right.iter().rev().cloned().collect();
     nodes.config(2).node.seeds = turned.clone();
-    for place in 0..3 {
-        nodes.run(place).await;
+    for index in 0..3 {
+        nodes.run(index).await;
     }
     let (right_text, turned_text) = (format!("{right:?}"), format!("{turned:?}"));
-    for place in 0..3 {
-        nodes.waits_for(place, &["another seed list", &right_text, &turned_text]).await;
+    for index in 0..3 {
+        nodes.waits_for(index, &["another seed list", &right_text, &turned_text]).await;
     }
-    for place in 0..3 {
-        assert_eq!(nodes.cluster_id(place), "");
+    for index in 0..3 {
+        assert_eq!(nodes.cluster_id(index), "");
     }
     // Once the list is corrected, the node's position in it determines its id as usual.
     nodes.stop(2).await;
@@ -119,17 +119,17 @@ async fn wiped_seed_neither_votes_nor_bootstraps() {
 }
 
 /// Returns the member entry that a node would have in a new cluster.
-async fn member(nodes: &Nodes, place: usize) -> internal::FoundingMember {
+async fn member(nodes: &Nodes, index: usize) -> internal::FoundingMember {
     let request = internal::GetFoundingStateRequest { seeds: nodes.seeds(), ..Default::default() };
-    let answer = internal_calls(nodes, place).get_founding_state(request).await.unwrap();
-    let mut member = answer.into_inner().member.unwrap();
-    member.node_id = place as u64 + 1;
+    let response = internal_calls(nodes, index).get_founding_state(request).await.unwrap();
+    let mut member = response.into_inner().member.unwrap();
+    member.node_id = index as u64 + 1;
     member
 }
 
-async fn promise(nodes: &Nodes, place: usize, founding: &internal::Founding) {
+async fn promise(nodes: &Nodes, index: usize, founding: &internal::Founding) {
     let request = internal::PromiseFoundingRequest { founding: Some(founding.clone()) };
-    internal_calls(nodes, place).promise_founding(request).await.unwrap();
+    internal_calls(nodes, index).promise_founding(request).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,10 +138,10 @@ async fn bootstrap_resumes_after_a_crash_between_promise_and_confirmation() {
         let mut nodes = Nodes::prepare(|_| {});
         // Run one node at a time, so that they cannot bootstrap on their own.
         let mut members = Vec::new();
-        for place in 0..3 {
-            nodes.run(place).await;
-            members.push(member(&nodes, place).await);
-            nodes.stop(place).await;
+        for index in 0..3 {
+            nodes.run(index).await;
+            members.push(member(&nodes, index).await);
+            nodes.stop(index).await;
         }
         let founding = internal::Founding {
             cluster_id: "promised".into(),
@@ -150,17 +150,17 @@ async fn bootstrap_resumes_after_a_crash_between_promise_and_confirmation() {
             feature_level: 1,
             auth_is_on: false,
         };
-        for place in [1, 2, 0] {
-            nodes.run(place).await;
-            promise(&nodes, place, &founding).await;
-            if place == 0 && is_confirmed {
+        for index in [1, 2, 0] {
+            nodes.run(index).await;
+            promise(&nodes, index, &founding).await;
+            if index == 0 && is_confirmed {
                 let request = internal::ConfirmFoundingRequest { cluster_id: "promised".into() };
                 internal_calls(&nodes, 0).confirm_founding(request).await.unwrap();
             }
-            nodes.stop(place).await;
+            nodes.stop(index).await;
         }
-        for place in [2, 1, 0] {
-            nodes.run(place).await;
+        for index in [2, 1, 0] {
+            nodes.run(index).await;
         }
         nodes.all_ready().await;
         assert_one_cluster(&nodes);
@@ -248,12 +248,12 @@ async fn wrong_advertised_address_blocks_bootstrap() {
     let (nowhere, elsewhere) = (free_address(), nodes.seeds()[0].clone());
     for advertised in [nowhere, elsewhere] {
         nodes.config(1).listen.internal_advertise = Some(advertised.clone());
-        for place in 0..3 {
-            nodes.run(place).await;
+        for index in 0..3 {
+            nodes.run(index).await;
         }
-        for place in [0, 2] {
-            nodes.waits_for(place, &["listen.internal_advertise", &advertised]).await;
-            assert_eq!(nodes.cluster_id(place), "");
+        for index in [0, 2] {
+            nodes.waits_for(index, &["listen.internal_advertise", &advertised]).await;
+            assert_eq!(nodes.cluster_id(index), "");
         }
         nodes.stop_all().await;
     }

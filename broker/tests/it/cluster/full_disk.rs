@@ -88,7 +88,7 @@ async fn publish(clients: &Clients, topic: &str, value: &str) -> Result<i64, Str
         ..Default::default()
     };
     match soon("a response", async { clients.producer().produce(request).await }).await {
-        Ok(answer) => Ok(answer.into_inner().acks[0].base_offset),
+        Ok(response) => Ok(response.into_inner().acks[0].base_offset),
         Err(status) => Err(reason(&status)),
     }
 }
@@ -207,12 +207,12 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     let value = |number: usize| format!("{number:08}").repeat(16 << 10);
     // Returns the leader's index, as reported by a node other than `dead`.
     let leader = async |dead: Option<usize>| {
-        let asked = &clients[dead.map_or(0, |dead| (dead + 1) % 3)];
+        let observer = &clients[dead.map_or(0, |dead| (dead + 1) % 3)];
         let led_by = async || {
             let get = v1::TopicServiceGetRequest { name: "kept".into() };
-            let topic = asked.topics().get(get).await.ok()?.into_inner().topic?;
-            let place = usize::try_from(topic.partitions.first()?.leader).ok()?.checked_sub(1)?;
-            (Some(place) != dead).then_some(place)
+            let topic = observer.topics().get(get).await.ok()?.into_inner().topic?;
+            let index = usize::try_from(topic.partitions.first()?.leader).ok()?.checked_sub(1)?;
+            (Some(index) != dead).then_some(index)
         };
         until("a leader", || async { led_by().await.is_some() }).await;
         led_by().await.expect("the leader is unchanged")

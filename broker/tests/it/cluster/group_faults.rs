@@ -168,8 +168,8 @@ async fn killing_members_and_coordinators_skips_and_reorders_nothing() {
             members.remove(0);
         }
         if round > 0 {
-            let place = coordinator(&client).await;
-            cluster.nodes[place].kill();
+            let index = coordinator(&client).await;
+            cluster.nodes[index].kill();
         }
         until_all_flow(&log).await;
         cluster.run_all().await;

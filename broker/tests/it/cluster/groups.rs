@@ -2,7 +2,7 @@
 
 use highwater_proto::v1;
 
-use super::Three;
+use super::ThreeNodes;
 use super::nodes::Nodes;
 use crate::harness::*;
 
@@ -19,14 +19,14 @@ fn init(member: &str) -> v1::JoinInit {
 /// Joins at the coordinator. Returns its node index and the member.
 async fn join(
     clients: impl Fn(usize) -> Clients,
-    places: &[usize],
+    indexes: &[usize],
     member: &str,
 ) -> (usize, Member) {
     soon("joining", async {
         loop {
-            for &place in places {
-                match clients(place).try_join(init(member)).await {
-                    Ok(joined) => return (place, joined),
+            for &index in indexes {
+                match clients(index).try_join(init(member)).await {
+                    Ok(joined) => return (index, joined),
                     Err(status) => assert!(
                         ["NOT_COORDINATOR", "NOT_READY", "UNKNOWN_TOPIC"]
                             .contains(&reason(&status).as_str())
@@ -43,24 +43,24 @@ async fn join(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_keeps_its_state_when_its_coordinator_stops() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 4).await;
-    let (place, mut a) = join(|place| three.clients(place), &[0, 1, 2], "a").await;
+    let (index, mut a) = join(|index| three.clients(index), &[0, 1, 2], "a").await;
     let before = a.assigned(4, 0).await;
     a.commit(&before[0], 3).await;
-    let other = (place + 1) % 3;
+    let other = (index + 1) % 3;
     until("the hint", || async {
         let status = three.clients(other).try_join(init("b")).await.map(drop).unwrap_err();
         reason(&status) == "NOT_COORDINATOR"
             && fact(&status, "leader_address")
-                == Some(three.brokers[place].client_addr().to_string())
+                == Some(three.brokers[index].client_addr().to_string())
     })
     .await;
-    soon("stopping", three.brokers[place].stop()).await;
+    soon("stopping", three.brokers[index].stop()).await;
     let status = a.ended().await.unwrap();
     assert_eq!(reason(&status), "NOT_COORDINATOR");
-    let places: Vec<usize> = (0..3).filter(|it| *it != place).collect();
-    let (_, mut a) = join(|place| three.clients(place), &places, "a").await;
+    let indexes: Vec<usize> = (0..3).filter(|it| *it != index).collect();
+    let (_, mut a) = join(|index| three.clients(index), &indexes, "a").await;
     let after = a.assignment().await;
     assert_eq!(after[0].committed_offset, Some(3));
     let epochs = |all: &[v1::AssignedPartition]| -> Vec<u64> {
@@ -73,7 +73,7 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_lists_the_groups_it_coordinates() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 1).await;
     let mut commits = Vec::new();
     for number in 0..12 {
@@ -85,8 +85,8 @@ async fn every_node_lists_the_groups_it_coordinates() {
     }
     for request in &commits {
         let stored = || async {
-            for place in 0..3 {
-                if three.clients(place).groups().commit_offsets(request.clone()).await.is_ok() {
+            for index in 0..3 {
+                if three.clients(index).groups().commit_offsets(request.clone()).await.is_ok() {
                     return true;
                 }
             }
@@ -95,9 +95,9 @@ async fn every_node_lists_the_groups_it_coordinates() {
         until("a commit", stored).await;
     }
     let mut all = Vec::new();
-    for place in 0..3 {
+    for index in 0..3 {
         let list = v1::GroupServiceListRequest {};
-        let listed = three.clients(place).groups().list(list).await.unwrap().into_inner();
+        let listed = three.clients(index).groups().list(list).await.unwrap().into_inner();
         assert!(!listed.groups.is_empty(), "coordinators are spread");
         all.extend(listed.groups);
     }
@@ -112,7 +112,7 @@ async fn coordinator_without_a_majority_rejects_heartbeats() {
     // The node stays leader for at least six seconds after it loses contact with the others.
     let mut nodes = Nodes::start(|config| config.raft.election_ticks = 200).await;
     nodes.clients(0).create_topic("orders", 1).await;
-    let (place, mut a) = join(|place| nodes.clients(place), &[0, 1, 2], "a").await;
+    let (index, mut a) = join(|index| nodes.clients(index), &[0, 1, 2], "a").await;
     a.assigned(1, 0).await;
     let beat = |sequence| {
         let beat = v1::MemberHeartbeat { sequence, ..Default::default() };
@@ -120,7 +120,7 @@ async fn coordinator_without_a_majority_rejects_heartbeats() {
     };
     a.send(beat(1)).await;
     assert!(matches!(a.next().await, Some(Ok(v1::join_response::Message::Heartbeat(_)))));
-    for other in (0..3).filter(|it| *it != place) {
+    for other in (0..3).filter(|it| *it != index) {
         nodes.stop(other).await;
     }
     // Wait until the last confirmation by a majority has expired.

@@ -89,7 +89,7 @@ async fn restarted_node_is_ready_only_once_it_has_caught_up() {
 }
 
 async fn until_committed(nodes: &Nodes, raft_group: u64, end_offset: u64) {
-    let is_committed = |place| nodes.status(place, raft_group).high_watermark == end_offset;
+    let is_committed = |index| nodes.status(index, raft_group).high_watermark == end_offset;
     until("the commit", || async { is_committed(0) && is_committed(1) }).await;
 }
 

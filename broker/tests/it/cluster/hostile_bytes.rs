@@ -89,7 +89,7 @@ fn call(path: &str, message: &[u8]) -> Vec<u8> {
 
 /// Returns malformed or abusive frame sequences, each to be sent after the preface on its own
 /// connection.
-fn strange_frames() -> Vec<Vec<u8>> {
+fn malformed_frames() -> Vec<Vec<u8>> {
     let headers = || frame(HEADERS, END_HEADERS, 1, &request(PATHS[0]));
     let setting = |id: u16, value: u32| {
         frame(SETTINGS, 0, 0, &[&id.to_be_bytes()[..], &value.to_be_bytes()[..]].concat())
@@ -132,7 +132,7 @@ fn strange_frames() -> Vec<Vec<u8>> {
 }
 
 /// Returns malformed gRPC and protobuf messages, most with wrong lengths.
-fn strange_messages() -> Vec<Vec<u8>> {
+fn malformed_messages() -> Vec<Vec<u8>> {
     let message = |bytes: &[u8]| {
         let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
         [&[0][..], &length, bytes].concat()
@@ -153,7 +153,7 @@ fn strange_messages() -> Vec<Vec<u8>> {
 }
 
 /// Sends `bytes` and reads until the broker closes the connection or falls silent.
-async fn say(address: SocketAddr, bytes: Vec<u8>) {
+async fn send_raw(address: SocketAddr, bytes: Vec<u8>) {
     let Ok(mut stream) = TcpStream::connect(address).await else { return };
     let (mut reading, mut writing) = stream.split();
     let write = async {
@@ -193,9 +193,9 @@ async fn malformed_bytes_affect_only_their_connection() {
     let (node, _dir, internal, client) = one_node().await;
     publish(&client, "before").await;
     let mut cases = vec![b"GET / HTTP/1.1\r\n\r\n".to_vec(), vec![0x16, 3, 1, 0, 0]];
-    cases.extend(strange_frames().into_iter().map(|frames| [PREFACE, &frames].concat()));
+    cases.extend(malformed_frames().into_iter().map(|frames| [PREFACE, &frames].concat()));
     for path in PATHS {
-        cases.extend(strange_messages().iter().map(|message| call(path, message)));
+        cases.extend(malformed_messages().iter().map(|message| call(path, message)));
     }
     for seed in 0..MUTATIONS {
         let mut random = SmallRng::seed_from_u64(seed);
@@ -210,16 +210,16 @@ async fn malformed_bytes_affect_only_their_connection() {
         cases.push([bytes, garbage].concat());
     }
     let clients: SocketAddr = node.client_address.parse().unwrap();
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for bytes in cases {
         for address in [clients, internal] {
-            under_way.spawn(say(address, bytes.clone()));
+            in_flight.spawn(send_raw(address, bytes.clone()));
         }
-        if under_way.len() > 40 {
-            under_way.join_next().await;
+        if in_flight.len() > 40 {
+            in_flight.join_next().await;
         }
     }
-    soon("the last connections", under_way.join_all()).await;
+    soon("the last connections", in_flight.join_all()).await;
     publish(&client, "after").await;
     let values = read_all(&client, TOPIC).await;
     let values: Vec<&str> = values[0].iter().map(|(_, _, value)| &**value).collect();
@@ -249,9 +249,9 @@ async fn ten_thousand_idle_connections_use_bounded_memory_and_block_no_client() 
     }
     // Every connection is served: it receives the broker's SETTINGS frame.
     for stream in &mut idle {
-        let mut answer = [0; 9];
-        soon("the broker's settings", stream.read_exact(&mut answer)).await.unwrap();
-        assert_eq!(answer[3], SETTINGS);
+        let mut response = [0; 9];
+        soon("the broker's settings", stream.read_exact(&mut response)).await.unwrap();
+        assert_eq!(response[3], SETTINGS);
     }
     for _ in 0..20 {
         publish(&client, "beside them").await;

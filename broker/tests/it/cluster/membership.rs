@@ -17,29 +17,29 @@ pub(super) async fn create(nodes: &Nodes, partitions: u32, replication_factor: u
     nodes.clients(0).topics().create(create).await.unwrap();
 }
 
-async fn remove(nodes: &Nodes, place: usize, node_id: u64) -> Result<(), tonic::Status> {
+async fn remove(nodes: &Nodes, index: usize, node_id: u64) -> Result<(), tonic::Status> {
     let request = v1::RemoveNodeRequest { node_id };
-    nodes.clients(place).cluster().remove_node(request).await.map(drop)
+    nodes.clients(index).cluster().remove_node(request).await.map(drop)
 }
 
-async fn add(nodes: &Nodes, place: usize, node_id: u64) -> Result<(), tonic::Status> {
+async fn add(nodes: &Nodes, index: usize, node_id: u64) -> Result<(), tonic::Status> {
     let request = v1::AddNodeRequest { node_id };
-    nodes.clients(place).cluster().add_node(request).await.map(drop)
+    nodes.clients(index).cluster().add_node(request).await.map(drop)
 }
 
 /// Waits until a node's metadata lists `node_id` as removed.
-async fn gone(nodes: &Nodes, place: usize, node_id: u64) {
+async fn gone(nodes: &Nodes, index: usize, node_id: u64) {
     until("the node having left", || async {
-        let view = nodes.broker(place).node().view();
+        let view = nodes.broker(index).node().view();
         view.removed_nodes.contains(&node_id) && !view.nodes.contains_key(&node_id)
     })
     .await;
 }
 
-async fn healthy(nodes: &Nodes, place: usize) {
+async fn healthy(nodes: &Nodes, index: usize) {
     until("a healthy, idle cluster", || async {
         let request = v1::GetHealthRequest {};
-        let health = nodes.clients(place).cluster().get_health(request).await;
+        let health = nodes.clients(index).cluster().get_health(request).await;
         health.is_ok_and(|health| {
             let health = health.into_inner();
             health.healthy && health.in_progress.is_empty()
@@ -48,8 +48,8 @@ async fn healthy(nodes: &Nodes, place: usize) {
     .await;
 }
 
-fn holders(nodes: &Nodes, place: usize) -> Vec<Vec<u64>> {
-    let view = nodes.broker(place).node().view();
+fn holders(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
+    let view = nodes.broker(index).node().view();
     let partitions = view.topics["orders"].partitions.iter();
     partitions.map(|p| p.replicas.iter().map(|(_, node)| *node).collect()).collect()
 }
@@ -58,7 +58,7 @@ fn holders(nodes: &Nodes, place: usize) -> Vec<Vec<u64>> {
 /// order.
 pub(super) async fn publish_until(
     nodes: &Nodes,
-    places: &[usize],
+    indexes: &[usize],
     done: &AtomicBool,
 ) -> Vec<String> {
     let mut acknowledged = Vec::new();
@@ -66,8 +66,8 @@ pub(super) async fn publish_until(
     while !done.load(Ordering::Acquire) {
         number += 1;
         let value = format!("value {number}");
-        for place in places {
-            let outcome = nodes.produce(*place, "orders", v1::Acks::QuorumFsync, &value, 5_000);
+        for index in indexes {
+            let outcome = nodes.produce(*index, "orders", v1::Acks::QuorumFsync, &value, 5_000);
             match outcome.await {
                 Ok(_) => {
                     acknowledged.push(value);
@@ -88,7 +88,7 @@ async fn new_node_joins_through_its_seeds_as_a_full_member() {
     create(&nodes, 2, 3).await;
     let fourth = nodes.join_another().await;
     assert_eq!(nodes.cluster_id(fourth), nodes.cluster_id(0));
-    let metadata = |place: usize| nodes.replica(place, 0).members();
+    let metadata = |index: usize| nodes.replica(index, 0).members();
     until("four voters of the metadata group", || async {
         let members = metadata(fourth);
         members.voters.len() == 4 && members.outgoing.is_empty() && members.learners.is_empty()
@@ -129,7 +129,7 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     nodes.join_another().await;
     let leaves = nodes.leader(nodes.groups("orders")[0]).await;
     let id = leaves as u64 + 1;
-    let stays: Vec<usize> = (0..4).filter(|place| *place != leaves).collect();
+    let stays: Vec<usize> = (0..4).filter(|index| *index != leaves).collect();
     let done = AtomicBool::new(false);
     let all: Vec<usize> = (0..4).collect();
     let leaving = async {

@@ -7,19 +7,19 @@ use highwater_proto::v1;
 use super::nodes::*;
 use crate::harness::*;
 
-async fn reassign(nodes: &Nodes, place: usize, node_ids: &[u64], replace_node_ids: &[u64]) {
+async fn reassign(nodes: &Nodes, index: usize, node_ids: &[u64], replace_node_ids: &[u64]) {
     let request = v1::ReassignPartitionRequest {
         topic: "orders".into(),
         partition: 0,
         node_ids: node_ids.to_vec(),
         replace_node_ids: replace_node_ids.to_vec(),
     };
-    nodes.clients(place).cluster().reassign_partition(request).await.unwrap();
+    nodes.clients(index).cluster().reassign_partition(request).await.unwrap();
 }
 
 /// Waits until the reassignment is complete. Returns the ids of the nodes with replicas.
-async fn moved(nodes: &Nodes, place: usize) -> Vec<u64> {
-    let partition = || nodes.broker(place).node().view().topics["orders"].partitions[0].clone();
+async fn moved(nodes: &Nodes, index: usize) -> Vec<u64> {
+    let partition = || nodes.broker(index).node().view().topics["orders"].partitions[0].clone();
     until("the move being finished", || async {
         partition().target.is_empty() && partition().joined_from != 0
     })
@@ -49,8 +49,8 @@ async fn partition_moves_away_from_its_leader_under_load() {
     let group = create_in_small_segments(&nodes, 2).await;
     let leader = nodes.leader(group).await;
     let before = moved_from(&nodes);
-    let free = (0..3).find(|place| !before.contains(&(*place as u64 + 1))).unwrap();
-    let other = (0..3).find(|place| *place != leader && *place != free).unwrap();
+    let free = (0..3).find(|index| !before.contains(&(*index as u64 + 1))).unwrap();
+    let other = (0..3).find(|index| *index != leader && *index != free).unwrap();
     let (from, to) = (leader as u64 + 1, [free as u64 + 1, other as u64 + 1]);
     let done = AtomicBool::new(false);
     let moving = async {
@@ -69,9 +69,9 @@ async fn partition_moves_away_from_its_leader_under_load() {
     .await;
     let leads = nodes.leader(group).await;
     assert_ne!(leads as u64 + 1, from);
-    for place in [free, other] {
-        nodes.transfer("orders", 0, place).await;
-        let found = values(&nodes.fetch_all(place, "orders").await);
+    for index in [free, other] {
+        nodes.transfer("orders", 0, index).await;
+        let found = values(&nodes.fetch_all(index, "orders").await);
         let found: Vec<&String> = found.iter().filter(|v| acknowledged.contains(v)).collect();
         assert_eq!(found, acknowledged.iter().collect::<Vec<_>>(), "once each, in order");
     }

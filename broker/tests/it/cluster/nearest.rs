@@ -18,7 +18,7 @@ const FROM_FOLLOWERS: &str = "highwater_fetch_follower_bytes_total";
 
 /// Three nodes, each in a rack of its own.
 async fn start() -> Processes {
-    let rack = |place| vec![format!("--rack=rack-{place}")];
+    let rack = |index| vec![format!("--rack=rack-{index}")];
     Processes::start_each(&["--set=raft.tick_ms=30"], rack).await
 }
 
@@ -36,14 +36,14 @@ async fn create(cluster: &Processes, client: &Client, replicas: u32) -> (usize, 
     client.admin().create_topic(topic).await.unwrap();
     let leader = cluster.leader(client, TOPIC, 0).await;
     let topic = client.admin().get_topic(TOPIC).await.unwrap();
-    let place = |id: &u64| usize::try_from(id - 1).unwrap();
-    let mut places = topic.partitions[0].replicas.iter().map(place);
-    (leader, places.find(|place| *place != leader).unwrap())
+    let index = |id: &u64| usize::try_from(id - 1).unwrap();
+    let mut indexes = topic.partitions[0].replicas.iter().map(index);
+    (leader, indexes.find(|index| *index != leader).unwrap())
 }
 
-async fn subscribe(client: &Client, place: usize) -> Events {
+async fn subscribe(client: &Client, index: usize) -> Events {
     // As short as the broker's heartbeat interval of a few seconds allows.
-    let consumer = client.consumer(TOPIC).rack(format!("rack-{place}"));
+    let consumer = client.consumer(TOPIC).rack(format!("rack-{index}"));
     soon("subscribing", consumer.heartbeat_timeout(Duration::from_secs(12)).subscribe())
         .await
         .unwrap()
@@ -91,9 +91,9 @@ impl Flow {
 
     /// Publishes and reads until `node` has served some events as a follower.
     async fn flow_from(&mut self, node: &Process) {
-        let before = node.figure(FROM_FOLLOWERS).await.unwrap_or(0.0);
+        let before = node.metric(FROM_FOLLOWERS).await.unwrap_or(0.0);
         let mut rounds = 0;
-        while node.figure(FROM_FOLLOWERS).await.is_none_or(|now| now <= before) {
+        while node.metric(FROM_FOLLOWERS).await.is_none_or(|now| now <= before) {
             assert!(rounds < 500, "the consumer does not read from the nearby replica");
             rounds += 1;
             self.publish(1).await;
@@ -111,9 +111,9 @@ async fn consumer_survives_failures_of_the_replica_in_its_rack() {
     let events = subscribe(&client, near).await;
     let mut flow = Flow { client: client.clone(), published: 0, read: 0, events };
     flow.flow_from(&cluster.nodes[near]).await;
-    let other = (0..3).find(|place| ![leader, near].contains(place)).unwrap();
-    for place in [leader, other] {
-        assert_eq!(cluster.nodes[place].figure(FROM_FOLLOWERS).await, Some(0.0));
+    let other = (0..3).find(|index| ![leader, near].contains(index)).unwrap();
+    for index in [leader, other] {
+        assert_eq!(cluster.nodes[index].metric(FROM_FOLLOWERS).await, Some(0.0));
     }
 
     // The follower hangs with its connections open.
@@ -151,7 +151,7 @@ async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_moved_
     let events = subscribe(&client, near).await;
     let mut flow = Flow { client: client.clone(), published: 0, read: 0, events };
     flow.flow_from(&cluster.nodes[near]).await;
-    let other = (0..3).find(|place| ![leader, near].contains(place)).unwrap();
+    let other = (0..3).find(|index| ![leader, near].contains(index)).unwrap();
     let nodes = [leader as u64 + 1, other as u64 + 1];
     client.admin().reassign_partition(TOPIC, 0, &nodes, &[]).await.unwrap();
     until("the move", || async {
@@ -163,10 +163,10 @@ async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_is_moved_
         })
     })
     .await;
-    let before = cluster.nodes[near].figure(FROM_FOLLOWERS).await;
+    let before = cluster.nodes[near].metric(FROM_FOLLOWERS).await;
     flow.publish(100).await;
     flow.read().await;
-    assert_eq!(cluster.nodes[near].figure(FROM_FOLLOWERS).await, before);
+    assert_eq!(cluster.nodes[near].metric(FROM_FOLLOWERS).await, before);
     // The consumer returns to its rack once that has a replica again.
     let nodes = [leader as u64 + 1, near as u64 + 1];
     client.admin().reassign_partition(TOPIC, 0, &nodes, &[]).await.unwrap();
@@ -228,10 +228,10 @@ async fn quiesced_follower_serves_committed_records_without_waking() {
     };
     flow.publish(200).await;
     flow.read().await;
-    assert_eq!(cluster.nodes[near].figure(FROM_FOLLOWERS).await, Some(0.0));
+    assert_eq!(cluster.nodes[near].metric(FROM_FOLLOWERS).await, Some(0.0));
     let asleep = || async {
         for node in &cluster.nodes {
-            if node.figure("highwater_replicas_asleep").await != Some(1.0) {
+            if node.metric("highwater_replicas_asleep").await != Some(1.0) {
                 return false;
             }
         }
@@ -241,13 +241,13 @@ async fn quiesced_follower_serves_committed_records_without_waking() {
     flow.events = subscribe(&client, near).await;
     flow.read = 0;
     flow.read().await;
-    let bytes = cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap();
+    let bytes = cluster.nodes[near].metric(FROM_FOLLOWERS).await.unwrap();
     assert!(bytes > 0.0);
-    assert_eq!(cluster.nodes[leader].figure(FROM_FOLLOWERS).await, Some(0.0));
+    assert_eq!(cluster.nodes[leader].metric(FROM_FOLLOWERS).await, Some(0.0));
     assert!(asleep().await, "reading committed records wakes no replica");
     flow.publish(20).await;
     flow.read().await;
-    assert!(cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap() > bytes);
+    assert!(cluster.nodes[near].metric(FROM_FOLLOWERS).await.unwrap() > bytes);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,8 +266,8 @@ async fn follower_serves_fetches_but_leaves_range_checks_to_the_leader() {
             wait_ms_max,
             ..Default::default()
         };
-        let answer = soon("a response", clients.consumer().fetch(request)).await;
-        answer.map(tonic::Response::into_inner)
+        let response = soon("a response", clients.consumer().fetch(request)).await;
+        response.map(tonic::Response::into_inner)
     };
     // The fetch waits until the follower learns of the commit.
     for from in [0, 2] {
@@ -278,7 +278,7 @@ async fn follower_serves_fetches_but_leaves_range_checks_to_the_leader() {
         fetch(At::Offset(0), true, 0).await.unwrap().records.len() == 3
     })
     .await;
-    let bytes = cluster.nodes[near].figure(FROM_FOLLOWERS).await.unwrap();
+    let bytes = cluster.nodes[near].metric(FROM_FOLLOWERS).await.unwrap();
     assert!(bytes > 0.0);
     // An offset beyond the end is an error only at the leader: a follower may just be behind.
     let beyond = fetch(At::Offset(1_000), true, 100).await.unwrap();
@@ -327,7 +327,7 @@ async fn member_of_a_group_reads_from_its_rack_too() {
         }
     };
     soon("reading from the rack", async {
-        while cluster.nodes[near].figure(FROM_FOLLOWERS).await.is_none_or(|bytes| bytes == 0.0) {
+        while cluster.nodes[near].metric(FROM_FOLLOWERS).await.is_none_or(|bytes| bytes == 0.0) {
             round(&mut next).await;
         }
     })

@@ -65,18 +65,18 @@ impl Nodes {
 
     /// Adds a node with the next id and waits until it is ready. Returns its index.
     pub(crate) async fn join_another(&mut self) -> usize {
-        let place = self.prepare_another();
-        self.run(place).await;
-        soon("joining", self.broker(place).wait_ready()).await;
-        assert_eq!(self.broker(place).node().id(), place as u64 + 1);
-        place
+        let index = self.prepare_another();
+        self.run(index).await;
+        soon("joining", self.broker(index).wait_ready()).await;
+        assert_eq!(self.broker(index).node().id(), index as u64 + 1);
+        index
     }
 
     /// Starts the stopped nodes and waits until all are ready.
     pub(crate) async fn run_all(&mut self) {
-        for place in 0..self.brokers.len() {
-            if self.brokers[place].is_none() {
-                self.run(place).await;
+        for index in 0..self.brokers.len() {
+            if self.brokers[index].is_none() {
+                self.run(index).await;
             }
         }
         self.all_ready().await;
@@ -89,28 +89,28 @@ impl Nodes {
     }
 
     /// Starts a node without waiting for it to be ready.
-    pub(crate) async fn run(&mut self, place: usize) {
-        self.try_run(place).await.unwrap();
+    pub(crate) async fn run(&mut self, index: usize) {
+        self.try_run(index).await.unwrap();
     }
 
-    pub(crate) async fn try_run(&mut self, place: usize) -> Result<(), StartError> {
-        assert!(self.brokers[place].is_none(), "the node is already running");
+    pub(crate) async fn try_run(&mut self, index: usize) -> Result<(), StartError> {
+        assert!(self.brokers[index].is_none(), "the node is already running");
         let options =
-            BrokerOptions { feature_level: self.levels[place], ..BrokerOptions::default() };
-        let broker = Broker::start_with(self.configs[place].clone(), options).await?;
-        self.brokers[place] = Some(broker);
+            BrokerOptions { feature_level: self.levels[index], ..BrokerOptions::default() };
+        let broker = Broker::start_with(self.configs[index].clone(), options).await?;
+        self.brokers[index] = Some(broker);
         Ok(())
     }
 
     /// Sets the feature level that a node advertises from its next start, to simulate another
     /// version.
-    pub(crate) fn set_level(&mut self, place: usize, level: u32) {
-        self.levels[place] = level;
+    pub(crate) fn set_level(&mut self, index: usize, level: u32) {
+        self.levels[index] = level;
     }
 
     /// Stops a node and keeps its data directory.
-    pub(crate) async fn stop(&mut self, place: usize) {
-        let broker = self.brokers[place].take().expect("the node is running");
+    pub(crate) async fn stop(&mut self, index: usize) {
+        let broker = self.brokers[index].take().expect("the node is running");
         soon("stopping", broker.stop()).await;
     }
 
@@ -121,34 +121,34 @@ impl Nodes {
     }
 
     /// Gives a stopped node an empty data directory.
-    pub(crate) fn wipe(&mut self, place: usize) {
-        assert!(self.brokers[place].is_none(), "the node must be stopped");
-        self.dirs[place] = tempfile::tempdir().unwrap();
-        self.configs[place].node.data_dir = self.dirs[place].path().to_owned();
+    pub(crate) fn wipe(&mut self, index: usize) {
+        assert!(self.brokers[index].is_none(), "the node must be stopped");
+        self.dirs[index] = tempfile::tempdir().unwrap();
+        self.configs[index].node.data_dir = self.dirs[index].path().to_owned();
     }
 
-    pub(crate) fn broker(&self, place: usize) -> &Broker {
-        self.brokers[place].as_ref().expect("the node is running")
+    pub(crate) fn broker(&self, index: usize) -> &Broker {
+        self.brokers[index].as_ref().expect("the node is running")
     }
 
-    pub(crate) fn config(&mut self, place: usize) -> &mut Config {
-        &mut self.configs[place]
+    pub(crate) fn config(&mut self, index: usize) -> &mut Config {
+        &mut self.configs[index]
     }
 
     pub(crate) fn seeds(&self) -> Vec<String> {
         self.configs[0].node.seeds.clone()
     }
 
-    pub(crate) fn clients(&self, place: usize) -> Clients {
-        Clients::of(self.broker(place).client_addr())
+    pub(crate) fn clients(&self, index: usize) -> Clients {
+        Clients::of(self.broker(index).client_addr())
     }
 
     /// Fetches all records of a topic's first partition through one node.
-    pub(crate) async fn fetch_all(&self, place: usize, topic: &str) -> Vec<v1::FetchedRecord> {
+    pub(crate) async fn fetch_all(&self, index: usize, topic: &str) -> Vec<v1::FetchedRecord> {
         let (mut records, mut at) = (Vec::new(), start());
         let reading = async {
             loop {
-                let page = self.clients(place).fetch(topic, 0, at).await.unwrap();
+                let page = self.clients(index).fetch(topic, 0, at).await.unwrap();
                 records.extend(page.records);
                 if page.next_offset == page.high_watermark {
                     return records;
@@ -160,29 +160,29 @@ impl Nodes {
     }
 
     /// Returns a node's cluster id, which is empty until it belongs to a cluster.
-    pub(crate) fn cluster_id(&self, place: usize) -> String {
-        self.broker(place).node().view().cluster_id.clone()
+    pub(crate) fn cluster_id(&self, index: usize) -> String {
+        self.broker(index).node().view().cluster_id.clone()
     }
 
     /// Returns a node's readiness checks, one per line.
-    pub(crate) fn checks(&self, place: usize) -> String {
-        self.broker(place).node().ready_state().checks.join("\n")
+    pub(crate) fn checks(&self, index: usize) -> String {
+        self.broker(index).node().ready_state().checks.join("\n")
     }
 
     /// Waits until a node's readiness checks contain all of `reasons`, and asserts that it is not
     /// ready.
-    pub(crate) async fn waits_for(&self, place: usize, reasons: &[&str]) {
-        until(&format!("node {} reporting {reasons:?}", place + 1), || async {
-            let checks = self.checks(place);
+    pub(crate) async fn waits_for(&self, index: usize, reasons: &[&str]) {
+        until(&format!("node {} reporting {reasons:?}", index + 1), || async {
+            let checks = self.checks(index);
             reasons.iter().all(|reason| checks.contains(reason))
         })
         .await;
-        assert!(!self.broker(place).node().ready_state().ready);
+        assert!(!self.broker(index).node().ready_state().ready);
     }
 
     /// Returns the directory of a Raft group's replica on a node.
-    pub(crate) fn group_dir(&self, place: usize, group: u64) -> PathBuf {
-        self.configs[place].node.data_dir.join("groups").join(group.to_string())
+    pub(crate) fn group_dir(&self, index: usize, group: u64) -> PathBuf {
+        self.configs[index].node.data_dir.join("groups").join(group.to_string())
     }
 
     /// Returns the Raft group ids of a topic's partitions, from the first running node.
@@ -193,26 +193,26 @@ impl Nodes {
         groups.collect()
     }
 
-    pub(crate) fn replica(&self, place: usize, group: u64) -> PartitionHandle {
-        let node = self.broker(place).node();
+    pub(crate) fn replica(&self, index: usize, group: u64) -> PartitionHandle {
+        let node = self.broker(index).node();
         node.replica(group).expect("the node has a replica of the group")
     }
 
-    pub(crate) fn status(&self, place: usize, group: u64) -> PartitionStatus {
-        self.replica(place, group).status()
+    pub(crate) fn status(&self, index: usize, group: u64) -> PartitionStatus {
+        self.replica(index, group).status()
     }
 
     /// Waits until a Raft group has one leader that all running nodes agree on. Returns its index.
     pub(crate) async fn leader(&self, group: u64) -> usize {
         let led = || {
-            let running = (0..self.brokers.len()).filter(|place| self.brokers[*place].is_some());
-            let mut leaders = running.clone().filter(|place| {
-                let replica = self.broker(*place).node().replica(group);
+            let running = (0..self.brokers.len()).filter(|index| self.brokers[*index].is_some());
+            let mut leaders = running.clone().filter(|index| {
+                let replica = self.broker(*index).node().replica(group);
                 replica.is_some_and(|replica| replica.is_leader())
             });
             let leader = leaders.next()?;
-            let agreed = running.clone().all(|place| {
-                let view = self.broker(place).node().view();
+            let agreed = running.clone().all(|index| {
+                let view = self.broker(index).node().view();
                 view.leaders.get(&group).is_some_and(|(node, _)| *node == leader as u64 + 1)
             });
             (agreed && leaders.next().is_none()).then_some(leader)
@@ -251,13 +251,13 @@ impl Nodes {
     /// Publishes one batch to partition 0 at the given node, which does not forward it.
     pub(crate) async fn produce(
         &self,
-        place: usize,
+        index: usize,
         topic: &str,
         acks: v1::Acks,
         value: &str,
         timeout_ms: u32,
     ) -> Result<v1::ProduceAck, v1::ErrorDetail> {
-        let mut stream = self.clients(place).produce_stream(v1::ProduceInit::default()).await;
+        let mut stream = self.clients(index).produce_stream(v1::ProduceInit::default()).await;
         stream.initialized().await;
         stream
             .send_batch(v1::ProduceBatch {

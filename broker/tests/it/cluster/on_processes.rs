@@ -11,7 +11,7 @@ use highwater_proto::v1;
 
 use super::nodes::{Stamp, stamped};
 use super::processes::*;
-use super::repair::{rot, segments, was_repaired};
+use super::repair::{corrupt, segments, was_repaired};
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
@@ -40,7 +40,7 @@ async fn corruption_found_at_startup_or_by_the_scrubber_is_repaired() {
     // Corrupt the running leader.
     let dir = partition_dir(&cluster.nodes[leader]);
     let (file, at) = sealed_segment(&cluster.nodes[leader]);
-    rot(&file, at);
+    corrupt(&file, at);
     until("the scrubber finding the corruption", || async { was_repaired(&dir) }).await;
     assert_eq!(read_all(&client, TOPIC).await, before, "nothing else was served");
 
@@ -50,13 +50,13 @@ async fn corruption_found_at_startup_or_by_the_scrubber_is_repaired() {
     let dir = partition_dir(&cluster.nodes[victim]);
     let (file, at) = sealed_segment(&cluster.nodes[victim]);
     std::fs::remove_file(file.with_extension("index")).unwrap();
-    rot(&file, at);
+    corrupt(&file, at);
     cluster.run_all().await;
     until("the repair after the start", || async { was_repaired(&dir) }).await;
     healthy(&client).await;
-    for place in [leader, victim] {
-        cluster.lead(&client, TOPIC, place).await;
-        assert_eq!(read_all(&client, TOPIC).await, before, "as node {} has it", place + 1);
+    for index in [leader, victim] {
+        cluster.lead(&client, TOPIC, index).await;
+        assert_eq!(read_all(&client, TOPIC).await, before, "as node {} has it", index + 1);
     }
 }
 
@@ -91,7 +91,10 @@ async fn wiped_node_waits_for_add_node_and_stale_copy_exits() {
     std::fs::remove_dir_all(&current).unwrap();
     cluster.nodes[2].run();
     until("the hint", || async {
-        cluster.nodes[2].says("/readyz?verbose").await.contains("broker-cli cluster add-node 3")
+        cluster.nodes[2]
+            .http_response("/readyz?verbose")
+            .await
+            .contains("broker-cli cluster add-node 3")
     })
     .await;
     assert_eq!(read_all(&client, TOPIC).await[0][..4], before[0], "the others serve");
@@ -114,9 +117,10 @@ async fn send(cluster: &Processes, client: &Client, stamp: Stamp) -> Result<i64,
         loop {
             let leader = cluster.leader(client, TOPIC, 0).await;
             let clients = Clients::of(cluster.nodes[leader].client_address.parse().unwrap());
-            if let ControlFlow::Break(answer) = try_send(&clients, message.clone(), stamp.id).await
+            if let ControlFlow::Break(response) =
+                try_send(&clients, message.clone(), stamp.id).await
             {
-                return answer;
+                return response;
             }
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
@@ -138,12 +142,12 @@ async fn try_send(
     let requests = messages.map(|message| v1::ProduceStreamRequest { message: Some(message) });
     // Keep the request stream open until the response arrives.
     let outbound = futures::stream::iter(requests).chain(futures::stream::pending());
-    let Ok(answers) = clients.producer().produce_stream(outbound).await else {
+    let Ok(responses) = clients.producer().produce_stream(outbound).await else {
         return ControlFlow::Continue(());
     };
-    let mut answers = answers.into_inner();
-    while let Some(Ok(answer)) = answers.next().await {
-        match answer.message {
+    let mut responses = responses.into_inner();
+    while let Some(Ok(response)) = responses.next().await {
+        match response.message {
             Some(v1::produce_stream_response::Message::Ack(ack)) => {
                 return ControlFlow::Break(Ok(ack.base_offset));
             }
@@ -197,7 +201,7 @@ async fn log_start(client: &Client) -> i64 {
 }
 
 /// Limits retention to about one segment.
-async fn keep_little(client: &Client) {
+async fn shorten_retention(client: &Client) {
     let set = [("retention.bytes".to_owned(), "1048576".to_owned())];
     client.admin().update_topic(TOPIC, set, []).await.unwrap();
 }
@@ -212,7 +216,7 @@ async fn paused_follower_behind_retention_catches_up() {
     let behind = (leader + 1) % 3;
     cluster.nodes[behind].pause();
     publish_large(&client, TOPIC, 24).await;
-    keep_little(&client).await;
+    shorten_retention(&client).await;
     until("retention passing what the follower has", || async { log_start(&client).await > 6 })
         .await;
     // The leader deletes the segments without waiting for the paused follower.
@@ -236,7 +240,7 @@ async fn reader_overtaken_by_retention_gets_intact_events_and_an_error() {
     let cluster = Processes::start(&["--set=topics.retention_check_ms=20"]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
-    keep_little(&client).await;
+    shorten_retention(&client).await;
     let consumer = client.consumer(TOPIC).start(Start::Earliest).credit_bytes(1 << 20);
     let mut events = soon("subscribing", consumer.subscribe()).await.unwrap();
     let writing = async {
@@ -285,9 +289,9 @@ async fn reader_overtaken_by_retention_gets_intact_events_and_an_error() {
 }
 
 /// Kills and restarts a node without waiting, so that it receives requests before it has caught up.
-fn restart(cluster: &mut Processes, place: usize) {
-    cluster.nodes[place].kill();
-    cluster.nodes[place].run();
+fn restart(cluster: &mut Processes, index: usize) {
+    cluster.nodes[index].kill();
+    cluster.nodes[index].run();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -297,7 +301,7 @@ async fn nodes_starting_with_stale_metadata_fail_no_producer_or_consumer() {
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
     // A node starts with the metadata of an earlier start. Make that contain the old topic.
     for _ in 0..2 {
-        (0..3).for_each(|place| restart(&mut cluster, place));
+        (0..3).for_each(|index| restart(&mut cluster, index));
         cluster.run_all().await;
     }
     healthy(&client).await;

@@ -4,13 +4,13 @@ use highwater_client::{Client, GroupOffset};
 use highwater_testing::free_address;
 use tokio::net::UnixDatagram;
 
-use super::Three;
+use super::ThreeNodes;
 use super::processes::Process;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_coordinator_exports_group_lag_across_all_leaders() {
-    let three = Three::start().await;
+    let three = ThreeNodes::start().await;
     three.clients(0).create_topic("orders", 3).await;
     let client = Client::connect(&three.brokers[0].client_addr().to_string()).await.unwrap();
     let producer = client.producer("orders").build();
@@ -50,7 +50,7 @@ async fn service_manager_is_notified_while_the_node_waits_for_peers() {
     let mut broker = Process::prepare(dir.path().join("data"), &own, &flags.map(str::to_owned));
     broker.variables.push(("NOTIFY_SOCKET", path));
     broker.run();
-    let told = async |expected: &str| {
+    let notification = async |expected: &str| {
         let mut buffer = [0; 4_096];
         soon(expected, async {
             loop {
@@ -63,10 +63,10 @@ async fn service_manager_is_notified_while_the_node_waits_for_peers() {
         })
         .await
     };
-    assert_eq!(told("READY=").await, "READY=1");
-    let status = told("STATUS=waiting").await;
+    assert_eq!(notification("READY=").await, "READY=1");
+    let status = notification("STATUS=waiting").await;
     assert!(!status.contains('\n'), "{status}");
     broker.terminate();
-    told("STOPPING=1").await;
+    notification("STOPPING=1").await;
     assert!(broker.ended().await.success());
 }

@@ -65,8 +65,8 @@ async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
     // nothing.
     let nodes_ref = &nodes;
     let all = (1..=3).map(|node| async move { reassign(nodes_ref, 0, &[], &[node]).await });
-    let answers = futures::future::join_all(all).await;
-    assert!(answers.iter().any(Result::is_ok), "{answers:?}");
+    let responses = futures::future::join_all(all).await;
+    assert!(responses.iter().any(Result::is_ok), "{responses:?}");
     safe(&nodes, 0).await;
     assert_eq!(read(&nodes, group).await, numbers(0..5));
     // One at a time, all succeed.
@@ -104,11 +104,11 @@ async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..20).await;
-    for place in 0..3 {
-        let (id, other) = (place as u64 + 1, (place + 1) % 3);
-        nodes.stop(place).await;
-        nodes.wipe(place);
-        nodes.run(place).await;
+    for index in 0..3 {
+        let (id, other) = (index as u64 + 1, (index + 1) % 3);
+        nodes.stop(index).await;
+        nodes.wipe(index);
+        nodes.run(index).await;
         let add = || async {
             let request = v1::AddNodeRequest { node_id: id };
             nodes.clients(other).cluster().add_node(request).await.is_ok()
@@ -116,7 +116,7 @@ async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
         until("the node being admitted again", add).await;
         // As soon as the check reports safe, the next node can be wiped.
         safe(&nodes, other).await;
-        let replica = nodes.replica(place, group);
+        let replica = nodes.replica(index, group);
         assert_eq!(
             replica.high_watermark(),
             20,
@@ -158,8 +158,8 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
-    let level = |nodes: &Nodes, place| nodes.replica(place, group).high_watermark() == 5;
-    until("all replicas catching up", || async { (0..3).all(|place| level(&nodes, place)) }).await;
+    let level = |nodes: &Nodes, index| nodes.replica(index, group).high_watermark() == 5;
+    until("all replicas catching up", || async { (0..3).all(|index| level(&nodes, index)) }).await;
     let recover = |nodes: &Nodes, from_node_id| {
         let request = v1::RecoverRequest { topic: "orders".into(), partition: 0, from_node_id };
         let mut client = nodes.clients(0).cluster();
@@ -168,12 +168,12 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     let refused = recover(&nodes, 1).await.unwrap_err();
     assert!(refused.message().contains("majority of its replicas"), "{refused}");
     // Two of three replicas lose their directories, but their nodes stay in the cluster.
-    for place in [1, 2] {
-        nodes.stop(place).await;
-        std::fs::remove_dir_all(nodes.group_dir(place, group)).unwrap();
+    for index in [1, 2] {
+        nodes.stop(index).await;
+        std::fs::remove_dir_all(nodes.group_dir(index, group)).unwrap();
     }
-    for place in [1, 2] {
-        nodes.run(place).await;
+    for index in [1, 2] {
+        nodes.run(index).await;
     }
     until("the remaining replica being found", || async {
         let found = recover(&nodes, 0).await;
@@ -195,9 +195,9 @@ async fn metadata_group_is_recovered_from_one_node() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
-    for place in [1, 2] {
-        nodes.stop(place).await;
-        nodes.wipe(place);
+    for index in [1, 2] {
+        nodes.stop(index).await;
+        nodes.wipe(index);
     }
     let recover = || async {
         let request = v1::RecoverRequest { from_node_id: 1, ..Default::default() };

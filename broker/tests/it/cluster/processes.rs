@@ -104,14 +104,14 @@ impl Process {
     }
 
     /// Returns the value of a metric.
-    pub(crate) async fn figure(&self, name: &str) -> Option<f64> {
+    pub(crate) async fn metric(&self, name: &str) -> Option<f64> {
         let page = http_try(&self.http_address, "/metrics").await?;
         let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line?.trim().parse().ok()
     }
 
     /// Returns the raw response to a GET on the HTTP port, or an empty string if there is none.
-    pub(crate) async fn says(&self, path: &str) -> String {
+    pub(crate) async fn http_response(&self, path: &str) -> String {
         http_try(&self.http_address, path).await.unwrap_or_default()
     }
 
@@ -139,8 +139,8 @@ impl Process {
 
     pub(crate) async fn ready(&self) {
         until("a process being ready", || async {
-            let answer = http_try(&self.http_address, "/readyz").await;
-            answer.is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
+            let response = http_try(&self.http_address, "/readyz").await;
+            response.is_some_and(|response| response.starts_with("HTTP/1.1 200"))
         })
         .await;
     }
@@ -170,9 +170,9 @@ async fn http_try(address: &str, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.ok()?;
+    Some(response)
 }
 
 /// Three nodes of one cluster. The node at index `n` has the id `n + 1`.
@@ -194,9 +194,9 @@ impl Processes {
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let mut flags = vec![format!("--seeds={}", seeds.join(","))];
         flags.extend(more.iter().map(|flag| (*flag).to_owned()));
-        let node = |(place, seed): (usize, &String)| {
-            let flags: Vec<String> = flags.iter().cloned().chain(own(place)).collect();
-            Process::prepare(dir.path().join(format!("node-{}", place + 1)), seed, &flags)
+        let node = |(index, seed): (usize, &String)| {
+            let flags: Vec<String> = flags.iter().cloned().chain(own(index)).collect();
+            Process::prepare(dir.path().join(format!("node-{}", index + 1)), seed, &flags)
         };
         let nodes = seeds.iter().enumerate().map(node).collect();
         let mut processes = Self { nodes, dir, flags };
@@ -247,12 +247,12 @@ impl Processes {
     }
 
     /// Makes a node lead the topic's first partition.
-    pub(crate) async fn lead(&self, client: &Client, topic: &str, place: usize) {
+    pub(crate) async fn lead(&self, client: &Client, topic: &str, index: usize) {
         until("the leadership moving", || async {
-            let to = place as u64 + 1;
+            let to = index as u64 + 1;
             // A transfer to a replica that has only just caught up may be rejected.
             let _ = client.admin().transfer_leadership(topic, 0, Some(to)).await;
-            self.leader(client, topic, 0).await == place
+            self.leader(client, topic, 0).await == index
         })
         .await;
     }

@@ -12,7 +12,7 @@ async fn all_asleep(nodes: &[Process]) {
     until("all replicas sleeping", || async {
         for node in nodes.iter().filter(|node| node.is_running()) {
             // The count excludes the metadata group, which never quiesces.
-            if node.figure("highwater_replicas_asleep").await != Some(f64::from(PARTITIONS)) {
+            if node.metric("highwater_replicas_asleep").await != Some(f64::from(PARTITIONS)) {
                 return false;
             }
         }
@@ -72,7 +72,7 @@ async fn describing_a_topic_wakes_its_partitions_but_a_health_check_does_not() {
     for _ in 0..20 {
         assert!(client.admin().health().await.unwrap().healthy);
         for node in &cluster.nodes {
-            let asleep = node.figure("highwater_replicas_asleep").await;
+            let asleep = node.metric("highwater_replicas_asleep").await;
             assert_eq!(asleep, Some(f64::from(PARTITIONS)));
         }
     }

@@ -25,7 +25,7 @@ pub(super) fn segments(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Flips one bit of the byte at `at`.
-pub(super) fn rot(path: &Path, at: u64) {
+pub(super) fn corrupt(path: &Path, at: u64) {
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
@@ -59,10 +59,10 @@ async fn corruption_found_at_startup_is_repaired_without_loss() {
     assert!(files.len() > 3);
     // Corrupt a payload in a sealed segment, the header of another segment, and the metadata log.
     // Without its index file, the sealed segment is scanned at startup.
-    rot(&files[1], 128 + 200_000);
+    corrupt(&files[1], 128 + 200_000);
     std::fs::remove_file(files[1].with_extension("index")).unwrap();
-    rot(&files[2], 20);
-    rot(segments(&nodes.group_dir(victim, 0)).last().unwrap(), 128 + 84);
+    corrupt(&files[2], 20);
+    corrupt(segments(&nodes.group_dir(victim, 0)).last().unwrap(), 128 + 84);
     nodes.run(victim).await;
     nodes.all_ready().await;
     until("the repair", || async {
@@ -93,7 +93,7 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let (victim, behind) = ((leader + 1) % 3, (leader + 2) % 3);
     publish(&nodes, leader, 6).await;
     until("all replicas catching up", || async {
-        [victim, behind].iter().all(|place| nodes.status(*place, group).high_watermark == 6)
+        [victim, behind].iter().all(|index| nodes.status(*index, group).high_watermark == 6)
     })
     .await;
     nodes.stop(behind).await;
@@ -106,9 +106,9 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     // Corrupt entries that the lagging replica lacks, so that no running node can repair them.
     let dir = nodes.group_dir(victim, group);
     let files = segments(&dir);
-    let rotten = &files[files.len() - 2];
-    rot(rotten, 128 + 200_000);
-    std::fs::remove_file(rotten.with_extension("index")).unwrap();
+    let corrupted = &files[files.len() - 2];
+    corrupt(corrupted, 128 + 200_000);
+    std::fs::remove_file(corrupted.with_extension("index")).unwrap();
     // On a busy machine a summary may already cover the segment. The log would then open without
     // scanning it, and only the scrubber would find the corruption.
     _ = std::fs::remove_file(dir.join("sealed"));
@@ -120,9 +120,9 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     .await;
     // Its longer log would win an election, so check for a while that no leader emerges.
     for _ in 0..30 {
-        for place in [victim, behind] {
-            let replica = nodes.broker(place).node().replica(group);
-            assert!(replica.is_none_or(|replica| !replica.is_leader()), "node {place} leads");
+        for index in [victim, behind] {
+            let replica = nodes.broker(index).node().replica(group);
+            assert!(replica.is_none_or(|replica| !replica.is_leader()), "node {index} leads");
         }
         tokio::time::sleep(LEADERLESS / 30).await;
     }
@@ -153,7 +153,7 @@ async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
     publish(&nodes, leader, 12).await;
     let before = nodes.fetch_all(leader, "orders").await;
     let dir = nodes.group_dir(leader, group);
-    rot(&segments(&dir)[1], 128 + 200_000);
+    corrupt(&segments(&dir)[1], 128 + 200_000);
     until("the repair", || async {
         was_repaired(&dir) && nodes.broker(leader).node().replica(group).is_some()
     })
@@ -183,7 +183,7 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     let old = nodes.replica(victim, group).replica_id();
     nodes.stop(victim).await;
     // The replica's identity file cannot be repaired from log entries.
-    rot(&nodes.group_dir(victim, group).join("replica"), 40);
+    corrupt(&nodes.group_dir(victim, group).join("replica"), 40);
     nodes.stop(other).await;
     nodes.run(victim).await;
     until("a report of the damage and of what blocks the replacement", || async {
@@ -218,35 +218,35 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
 async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     let mut nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 0).await;
     let group = create_in_small_segments(&nodes, 1).await;
-    let holds = |place: usize| nodes.broker(place).node().replica(group).is_some();
+    let holds = |index: usize| nodes.broker(index).node().replica(group).is_some();
     until("the replica", || async { (0..3).any(holds) }).await;
-    let place = (0..3).find(|place| holds(*place)).unwrap();
-    until("a leader", || async { nodes.status(place, group).is_leader }).await;
-    publish(&nodes, place, 12).await;
-    let dir = nodes.group_dir(place, group);
+    let index = (0..3).find(|index| holds(*index)).unwrap();
+    until("a leader", || async { nodes.status(index, group).is_leader }).await;
+    publish(&nodes, index, 12).await;
+    let dir = nodes.group_dir(index, group);
     let files = segments(&dir);
-    rot(&files[1], 128 + 200_000);
+    corrupt(&files[1], 128 + 200_000);
     // A read hits the corruption.
     let offset = v1::position::At::Offset(3);
     until("the corrupt read failing", || async {
-        let fetched = nodes.clients(place).fetch("orders", 0, offset).await;
+        let fetched = nodes.clients(index).fetch("orders", 0, offset).await;
         !fetched.is_ok_and(|page| !page.records.is_empty())
     })
     .await;
-    let asked = (place + 1) % 3;
+    let observer = (index + 1) % 3;
     until("the quarantine being shown", || async {
         let request = v1::TopicServiceGetRequest { name: "orders".into() };
-        let topic = nodes.clients(asked).topics().get(request).await.unwrap().into_inner();
+        let topic = nodes.clients(observer).topics().get(request).await.unwrap().into_inner();
         let partition = topic.topic.unwrap().partitions.remove(0);
         let mut shown = partition.quarantined.iter();
         shown.any(|replica| {
-            replica.node == place as u64 + 1
+            replica.node == index as u64 + 1
                 && replica.why.contains("corrupt at index")
                 && replica.repair.contains("no other node")
         })
     })
     .await;
-    let health = nodes.clients(asked).cluster().get_health(v1::GetHealthRequest {}).await;
+    let health = nodes.clients(observer).cluster().get_health(v1::GetHealthRequest {}).await;
     let problems = health.unwrap().into_inner().problems.join("\n");
     assert!(problems.contains("orders/0 is quarantined on node"), "{problems}");
     assert_eq!(segments(&dir), files, "nothing is cut or removed");
@@ -262,7 +262,7 @@ async fn replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_v
     cluster.nodes[victim].kill();
     // The replica's identity file cannot be repaired from log entries.
     let dir = cluster.nodes[victim].data_dir.clone();
-    rot(&dir.join("groups/0/replica"), 40);
+    corrupt(&dir.join("groups/0/replica"), 40);
     cluster.run_all().await;
     let aside = std::fs::read_dir(dir.join("set-aside")).unwrap();
     let aside: Vec<String> =
@@ -293,7 +293,7 @@ async fn replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_v
 async fn damaged_metadata_replica_waits_if_automatic_replacement_is_off() {
     let mut nodes = Nodes::start(|config| config.cluster.replace_damaged = false).await;
     nodes.stop(1).await;
-    rot(&nodes.group_dir(1, 0).join("replica"), 40);
+    corrupt(&nodes.group_dir(1, 0).join("replica"), 40);
     nodes.run(1).await;
     nodes.waits_for(1, &["not possible", "cluster.replace_damaged is off", "add-node"]).await;
     // With the setting on, the replica is replaced automatically.

@@ -144,15 +144,15 @@ async fn upgrade_under_load(release: &str) {
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
     let done = AtomicBool::new(false);
     let upgrading = async {
-        for place in 0..3 {
-            let process = &mut members.nodes[place].process;
+        for index in 0..3 {
+            let process = &mut members.nodes[index].process;
             process.terminate();
             assert_eq!(process.ended().await.code(), Some(0));
             process.binary = PathBuf::from(BROKER);
             process.run();
             process.ready().await;
             healthy(&client).await;
-            if place == 0 {
+            if index == 0 {
                 // A new node can join while most nodes run the old version.
                 members.join(4).await;
                 healthy(&client).await;

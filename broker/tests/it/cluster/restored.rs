@@ -73,9 +73,9 @@ async fn records_come_back_at_their_offsets_on_every_replica() {
     let mut expected = vec![501, 502, 510, FAR, FAR + 1];
     assert_eq!(offsets(&read_all(&client, TOPIC).await[0]), expected);
     // Every leader appends after the restored range.
-    for place in 0..3 {
-        cluster.lead(&client, TOPIC, place).await;
-        let next = FAR + 10 + i64::try_from(place).unwrap();
+    for index in 0..3 {
+        cluster.lead(&client, TOPIC, index).await;
+        let next = FAR + 10 + i64::try_from(index).unwrap();
         let producer = client.producer(TOPIC).build();
         let ack = producer.send((next.to_string(), "v")).await.unwrap().await.unwrap();
         assert_eq!(ack.offset, next);

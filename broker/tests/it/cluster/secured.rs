@@ -3,13 +3,13 @@
 use futures::StreamExt;
 use highwater_client::{Auth, Client, NewTopic, Right, Start, reason};
 
-use super::tls::Office;
+use super::tls::TestPki;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
-    let office = Office::new();
-    let mut nodes = office.three().await;
+    let pki = TestPki::new();
+    let mut nodes = pki.three().await;
     let socket = nodes.config(0).node.data_dir.join("admin.sock");
     let local = Client::connect(&format!("unix:{}", socket.display())).await.unwrap();
     let admin = local.admin();
@@ -20,17 +20,17 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
     admin.create_topic(NewTopic::new("orders").partitions(3).replication_factor(3)).await.unwrap();
     admin.set_auth(Auth::On).await.unwrap();
     let key = admin.create_key("shop", None).await.unwrap();
-    let at = |place: usize| {
-        let servers = nodes.broker(place).client_addr().to_string();
+    let at = |index: usize| {
+        let servers = nodes.broker(index).client_addr().to_string();
         Client::builder().servers(servers).api_key(&key.key)
     };
     let mut streams = Vec::new();
-    for place in 0..3 {
-        until("the key", || async { at(place).connect().await.is_ok() }).await;
-        let client = at(place).connect().await.unwrap();
+    for index in 0..3 {
+        until("the key", || async { at(index).connect().await.is_ok() }).await;
+        let client = at(index).connect().await.unwrap();
         for partition in 0..3 {
             // A follower authenticates the caller before it forwards a request.
-            let clients = nodes.clients(place);
+            let clients = nodes.clients(index);
             let refused = clients.fetch("orders", partition, start()).await.unwrap_err();
             assert_eq!(crate::harness::reason(&refused), "NOT_AUTHENTICATED");
             let events = client.consumer("orders").partitions([partition]).start(Start::Earliest);
@@ -47,8 +47,8 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
             .unwrap_err();
         assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
     }
-    for place in 0..3 {
-        let refused = at(place).connect().await.unwrap_err();
+    for index in 0..3 {
+        let refused = at(index).connect().await.unwrap_err();
         assert_eq!(refused.reason(), reason::NOT_AUTHENTICATED, "{refused}");
     }
     nodes.stop_all().await;
@@ -56,8 +56,8 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_counts_a_hidden_topic_without_naming_it() {
-    let office = Office::new();
-    let mut nodes = office.three().await;
+    let pki = TestPki::new();
+    let mut nodes = pki.three().await;
     let socket = nodes.config(0).node.data_dir.join("admin.sock");
     let admin = Client::connect(&format!("unix:{}", socket.display())).await.unwrap().admin();
     let right = |text: &str| text.parse::<Right>().unwrap();

@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use v1::answer::Outcome;
-use v1::serve_request::Message as Say;
-use v1::serve_response::Message as Told;
+use v1::serve_request::Message as ClientMessage;
+use v1::serve_response::Message as ServerMessage;
 
 use super::nodes::*;
 use crate::harness::*;
@@ -54,10 +54,10 @@ async fn listed(clients: &Clients, service: &str) -> Vec<String> {
     answer.unwrap().into_inner().instances.into_iter().map(|instance| instance.id).collect()
 }
 
-async fn everywhere(nodes: &Nodes, expected: &[&str]) {
-    for place in 0..3 {
-        let clients = nodes.clients(place);
-        until(&format!("node {} listing {expected:?}", place + 1), || async {
+async fn until_listed_everywhere(nodes: &Nodes, expected: &[&str]) {
+    for index in 0..3 {
+        let clients = nodes.clients(index);
+        until(&format!("node {} listing {expected:?}", index + 1), || async {
             listed(&clients, SERVICE).await == expected
         })
         .await;
@@ -88,15 +88,15 @@ async fn any_node_serves_the_registry_and_a_watch_reports_changes() {
     assert!(first.is_whole && first.instances.is_empty());
 
     register(&one, instance("a", LEASE)).await.unwrap();
-    let came = next().await;
-    assert!(!came.is_whole);
-    assert_eq!(came.instances, [instance("a", LEASE)]);
+    let added = next().await;
+    assert!(!added.is_whole);
+    assert_eq!(added.instances, [instance("a", LEASE)]);
     // A registration is immediately visible on the node that received it.
     assert_eq!(listed(&one, SERVICE).await, ["a"]);
     register(&one, v1::ServiceInstance { service: "other".into(), ..instance("z", LEASE) })
         .await
         .unwrap();
-    everywhere(&nodes, &["a"]).await;
+    until_listed_everywhere(&nodes, &["a"]).await;
     assert_eq!(listed(&one, "").await, ["z", "a"], "by service");
 
     // Renew "a" at each node in turn for longer than the lease, and let "b" expire.
@@ -149,24 +149,24 @@ async fn new_metadata_leader_restarts_every_lease() {
         tokio::time::sleep(LEASE / 10).await;
     }
     // The last leader stays long enough to expire the lease.
-    everywhere(&nodes, &[]).await;
+    until_listed_everywhere(&nodes, &[]).await;
     nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
     let mut nodes = Nodes::prepare(|_| {});
-    for place in 0..3 {
-        nodes.set_level(place, 1);
+    for index in 0..3 {
+        nodes.set_level(index, 1);
     }
     nodes.run_all().await;
     let refused = register(&nodes.clients(0), instance("a", LEASE)).await.unwrap_err();
     assert_eq!(reason(&refused), "NOT_READY");
     assert!(refused.message().contains("feature level 2"), "{refused}");
     assert!(listed(&nodes.clients(1), "").await.is_empty());
-    for place in 0..3 {
-        nodes.stop(place).await;
-        nodes.set_level(place, FEATURE_LEVEL);
+    for index in 0..3 {
+        nodes.stop(index).await;
+        nodes.set_level(index, FEATURE_LEVEL);
         nodes.run_all().await;
     }
     let hour = Duration::from_secs(3_600);
@@ -176,42 +176,42 @@ async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
     .await;
     nodes.stop_all().await;
     nodes.run_all().await;
-    everywhere(&nodes, &["a"]).await;
+    until_listed_everywhere(&nodes, &["a"]).await;
     renew(&nodes.clients(2), "a").await.unwrap();
     nodes.stop_all().await;
 }
 
 /// Starts an instance that replies to every request with its own name. Returns its stream's sender
 /// and its task.
-async fn answering(
+async fn start_instance(
     clients: &Clients,
     name: &'static str,
 ) -> (mpsc::Sender<v1::ServeRequest>, JoinHandle<()>) {
-    let (say, saying) = mpsc::channel(4);
-    let said = |message| v1::ServeRequest { message: Some(message) };
+    let (sender, receiver) = mpsc::channel(4);
+    let wrap = |message| v1::ServeRequest { message: Some(message) };
     let init = v1::ServeInit { instance: Some(instance(name, LEASE)), ..Default::default() };
-    say.send(said(Say::Init(init))).await.unwrap();
+    sender.send(wrap(ClientMessage::Init(init))).await.unwrap();
     let mut service = clients.questions();
-    let told = soon("a stream", service.serve(ReceiverStream::new(saying))).await;
-    let mut told = told.unwrap().into_inner();
-    let first = soon("the registration", told.message()).await.unwrap().unwrap();
-    assert!(matches!(first.message, Some(Told::Serving(_))), "{first:?}");
-    let answers = say.clone();
+    let inbound = soon("a stream", service.serve(ReceiverStream::new(receiver))).await;
+    let mut inbound = inbound.unwrap().into_inner();
+    let first = soon("the registration", inbound.message()).await.unwrap().unwrap();
+    assert!(matches!(first.message, Some(ServerMessage::Serving(_))), "{first:?}");
+    let responses = sender.clone();
     let task = Handle::current().spawn(async move {
-        while let Ok(Some(message)) = told.message().await {
-            let Some(Told::Question(question)) = message.message else { continue };
+        while let Ok(Some(message)) = inbound.message().await {
+            let Some(ServerMessage::Question(question)) = message.message else { continue };
             let reply = v1::Reply { value: name.into(), headers: question.headers };
             let answer = Some(v1::Answer { outcome: Some(Outcome::Reply(reply)) });
             let answer = v1::ServeAnswer { question_id: question.id, answer };
-            if answers.send(said(Say::Answer(answer))).await.is_err() {
+            if responses.send(wrap(ClientMessage::Answer(answer))).await.is_err() {
                 return;
             }
         }
     });
-    (say, task)
+    (sender, task)
 }
 
-async fn asked(clients: &Clients) -> Result<String, Status> {
+async fn call_service(clients: &Clients) -> Result<String, Status> {
     let service = SERVICE.to_owned();
     let request = v1::AskRequest { service, value: "tea".into(), ..Default::default() };
     let answer = soon("a response", async { clients.questions().ask(request).await }).await?;
@@ -224,27 +224,29 @@ async fn asked(clients: &Clients) -> Result<String, Status> {
 #[tokio::test(flavor = "multi_thread")]
 async fn request_prefers_a_local_instance_and_falls_back_to_a_remote_one() {
     let mut nodes = Nodes::start(|_| {}).await;
-    let clients: Vec<Clients> = (0..3).map(|place| nodes.clients(place)).collect();
-    assert_eq!(reason(&asked(&clients[0]).await.unwrap_err()), "NO_RESPONDERS");
-    let (_far, far_task) = answering(&clients[1], "far").await;
-    everywhere(&nodes, &["far"]).await;
+    let clients: Vec<Clients> = (0..3).map(|index| nodes.clients(index)).collect();
+    assert_eq!(reason(&call_service(&clients[0]).await.unwrap_err()), "NO_RESPONDERS");
+    let (_far, far_task) = start_instance(&clients[1], "far").await;
+    until_listed_everywhere(&nodes, &["far"]).await;
     for node in &clients {
-        assert_eq!(asked(node).await.unwrap(), "far");
+        assert_eq!(call_service(node).await.unwrap(), "far");
     }
-    let (near, near_task) = answering(&clients[0], "near").await;
+    let (near, near_task) = start_instance(&clients[0], "near").await;
     for _ in 0..5 {
-        assert_eq!(asked(&clients[0]).await.unwrap(), "near");
+        assert_eq!(call_service(&clients[0]).await.unwrap(), "near");
     }
     // An instance that leaves is removed on all nodes, and requests go to the remaining one.
-    near.send(v1::ServeRequest { message: Some(Say::Leave(v1::ServeLeave {})) }).await.unwrap();
+    near.send(v1::ServeRequest { message: Some(ClientMessage::Leave(v1::ServeLeave {})) })
+        .await
+        .unwrap();
     soon("the end of the stream", near_task).await.unwrap();
-    everywhere(&nodes, &["far"]).await;
-    assert_eq!(asked(&clients[0]).await.unwrap(), "far");
+    until_listed_everywhere(&nodes, &["far"]).await;
+    assert_eq!(call_service(&clients[0]).await.unwrap(), "far");
     // The instances connected to a stopped node receive no more requests.
     nodes.stop(1).await;
     soon("the end of the stream", far_task).await.unwrap();
     until("NO_RESPONDERS", || async {
-        asked(&clients[0]).await.is_err_and(|refused| reason(&refused) == "NO_RESPONDERS")
+        call_service(&clients[0]).await.is_err_and(|refused| reason(&refused) == "NO_RESPONDERS")
     })
     .await;
     nodes.stop_all().await;

@@ -19,12 +19,12 @@ use crate::certs::{self, Authority, Issued};
 use crate::harness::*;
 
 /// A CA and a directory for the certificates that it issues.
-pub(super) struct Office {
+pub(super) struct TestPki {
     authority: Authority,
     dir: TempDir,
 }
 
-impl Office {
+impl TestPki {
     pub(super) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         Self { authority: Authority::new(dir.path(), "authority"), dir }
@@ -44,9 +44,9 @@ impl Office {
     /// Starts three nodes with certificates from this CA.
     pub(super) async fn three(&self) -> Nodes {
         let mut nodes = Nodes::prepare(|_| {});
-        for place in 0..3 {
-            let issued = self.node(place as u64 + 1);
-            self.configure(nodes.config(place), &issued);
+        for index in 0..3 {
+            let issued = self.node(index as u64 + 1);
+            self.configure(nodes.config(index), &issued);
         }
         nodes.run_all().await;
         nodes
@@ -55,13 +55,13 @@ impl Office {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_forms_and_grows_with_mutual_tls() {
-    let office = Office::new();
-    let mut nodes = office.three().await;
+    let pki = TestPki::new();
+    let mut nodes = pki.three().await;
     nodes.clients(0).create_topic("orders", 3).await;
-    for place in 0..3 {
+    for index in 0..3 {
         // Every node forwards the request to the leader.
         for partition in 0..3 {
-            nodes.clients(place).publish("orders", partition, &["x"]).await;
+            nodes.clients(index).publish("orders", partition, &["x"]).await;
         }
     }
     nodes.stop(2).await;
@@ -70,8 +70,8 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
     }
     nodes.run_all().await;
     let fourth = nodes.prepare_another();
-    let issued = office.node(4);
-    office.configure(nodes.config(fourth), &issued);
+    let issued = pki.node(4);
+    pki.configure(nodes.config(fourth), &issued);
     nodes.run(fourth).await;
     soon("joining", nodes.broker(fourth).wait_ready()).await;
     assert_eq!(nodes.broker(fourth).node().id(), 4, "the id comes from the certificate");
@@ -81,8 +81,8 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_certificate_cannot_join() {
-    let office = Office::new();
-    let mut nodes = office.three().await;
+    let pki = TestPki::new();
+    let mut nodes = pki.three().await;
     let fourth = nodes.prepare_another();
     nodes.config(fourth).internal_tls = Default::default();
     nodes.run(fourth).await;
@@ -100,7 +100,7 @@ async fn node_without_a_certificate_cannot_join() {
 }
 
 /// Both halves of a stream, which must stay open until the sent messages arrive.
-type Standing = (mpsc::Sender<internal::ExchangeRequest>, Streaming<internal::ExchangeResponse>);
+type OpenStream = (mpsc::Sender<internal::ExchangeRequest>, Streaming<internal::ExchangeResponse>);
 
 /// A client that impersonates a node.
 struct Intruder {
@@ -131,22 +131,22 @@ impl Intruder {
     }
 
     /// Sends `hello` and then `batch`. Returns the stream if the node accepts the hello.
-    async fn say(
+    async fn exchange_as(
         &self,
         hello: internal::PeerHello,
         batch: internal::PeerBatch,
-    ) -> Result<Standing, String> {
+    ) -> Result<OpenStream, String> {
         let mut client = RaftTransportServiceClient::new(self.connect().await?);
         let (sender, receiver) = mpsc::channel(8);
         for message in [Message::Hello(hello), Message::Batch(batch)] {
             sender.send(internal::ExchangeRequest { message: Some(message) }).await.unwrap();
         }
         let answered = soon("a response", client.exchange(ReceiverStream::new(receiver))).await;
-        let mut answers = answered.map_err(|status| format!("{status:?}"))?.into_inner();
-        let answer =
-            soon("hello", answers.message()).await.map_err(|status| format!("{status:?}"))?;
-        answer.and_then(|answer| answer.hello).ok_or("no hello")?;
-        Ok((sender, answers))
+        let mut responses = answered.map_err(|status| format!("{status:?}"))?.into_inner();
+        let response =
+            soon("hello", responses.message()).await.map_err(|status| format!("{status:?}"))?;
+        response.and_then(|response| response.hello).ok_or("no hello")?;
+        Ok((sender, responses))
     }
 }
 
@@ -170,9 +170,9 @@ fn vote(nodes: &Nodes, from: u64, to: u64, term: u64) -> internal::PeerBatch {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
-    let office = Office::new();
-    let foreign = Office::new();
-    let mut nodes = office.three().await;
+    let pki = TestPki::new();
+    let foreign = TestPki::new();
+    let mut nodes = pki.three().await;
     let dir = nodes.config(2).node.data_dir.clone();
     let second_dir = nodes.config(1).node.data_dir.clone();
     let address = nodes.config(0).listen.internal.clone();
@@ -189,19 +189,19 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
         to_node_id: 1,
         fences: Vec::new(),
     };
-    let intruder = |issued: Option<&Issued>| Intruder::new(&address, &office.authority, issued);
+    let intruder = |issued: Option<&Issued>| Intruder::new(&address, &pki.authority, issued);
     let evil = || vote(&nodes, 3, 1, 2_000);
 
     let plain = Intruder { address: address.clone(), tls: None };
-    plain.say(hello(3), evil()).await.expect_err("plain text");
-    intruder(None).say(hello(3), evil()).await.expect_err("no certificate");
-    let refused = intruder(Some(&foreign.node(3))).say(hello(3), evil()).await;
+    plain.exchange_as(hello(3), evil()).await.expect_err("plain text");
+    intruder(None).exchange_as(hello(3), evil()).await.expect_err("no certificate");
+    let refused = intruder(Some(&foreign.node(3))).exchange_as(hello(3), evil()).await;
     refused.expect_err("a certificate of another authority");
-    let nameless = office.authority.issue(office.dir.path(), "nameless", &certs::local());
-    let refused = intruder(Some(&nameless)).say(hello(3), evil()).await;
+    let nameless = pki.authority.issue(pki.dir.path(), "nameless", &certs::local());
+    let refused = intruder(Some(&nameless)).exchange_as(hello(3), evil()).await;
     refused.expect_err("a certificate that names no node");
-    let second = office.node(2);
-    let why = intruder(Some(&second)).say(hello(3), evil()).await.unwrap_err();
+    let second = pki.node(2);
+    let why = intruder(Some(&second)).exchange_as(hello(3), evil()).await.unwrap_err();
     assert!(why.contains("its certificate is node 2's"), "{why}");
 
     // A real member must not send messages for another node's replica.
@@ -212,12 +212,12 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
         boot_counter: own.boot_counter,
         ..hello(2)
     };
-    let _stream = intruder(Some(&second)).say(own, evil()).await.expect("it is a member");
+    let _stream = intruder(Some(&second)).exchange_as(own, evil()).await.expect("it is a member");
 
     // Calls in the name of another node, and of another cluster.
     let channel = intruder(Some(&second)).connect().await.unwrap();
     let mut calls = NodeServiceClient::new(channel);
-    for (cluster, node, is_let_in) in [
+    for (cluster, node, is_accepted) in [
         (identity.cluster_id.as_str(), 2, true),
         (identity.cluster_id.as_str(), 3, false),
         ("another", 2, false),
@@ -226,7 +226,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
         request.metadata_mut().insert("highwater-cluster-id", cluster.parse().unwrap());
         request.metadata_mut().insert("highwater-node-id", node.into());
         let outcome = soon("the call", calls.get_partitions(request)).await;
-        assert_eq!(outcome.is_ok(), is_let_in, "{cluster} {node}: {outcome:?}");
+        assert_eq!(outcome.is_ok(), is_accepted, "{cluster} {node}: {outcome:?}");
     }
     let unknown = async {
         let mut calls = NodeServiceClient::new(intruder(None).connect().await?);
@@ -237,9 +237,10 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
 
     // Control: the node's own certificate works, so the failures above were due to the
     // certificates. Only this vote's term takes effect.
-    let third = office.node(3);
+    let third = pki.node(3);
     let batch = vote(&nodes, 3, 1, 1_000);
-    let _stream = intruder(Some(&third)).say(hello(3), batch).await.expect("it is the node");
+    let _stream =
+        intruder(Some(&third)).exchange_as(hello(3), batch).await.expect("it is the node");
     until("another term", || async { nodes.status(0, 0).leader_epoch > 1_000 }).await;
     assert!(nodes.status(0, 0).leader_epoch < 2_000);
     nodes.stop_all().await;
@@ -247,14 +248,14 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_node_certificate_is_reported_at_startup() {
-    let office = Office::new();
-    let foreign = Office::new();
-    let issued = office.node(1);
-    let nameless = office.authority.issue(office.dir.path(), "nameless", &certs::local());
+    let pki = TestPki::new();
+    let foreign = TestPki::new();
+    let issued = pki.node(1);
+    let nameless = pki.authority.issue(pki.dir.path(), "nameless", &certs::local());
     let start_error = async |issued: &Issued, change: &dyn Fn(&mut Config)| {
         let dir = tempfile::tempdir().unwrap();
         let mut config = quick_config(&dir);
-        office.configure(&mut config, issued);
+        pki.configure(&mut config, issued);
         change(&mut config);
         match TestBroker::start_error(config).await {
             error @ StartError::Config { .. } => error.to_string(),
@@ -278,52 +279,52 @@ async fn invalid_node_certificate_is_reported_at_startup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_ca_is_rotated_without_downtime() {
-    let (office, successor) = (Office::new(), Office::new());
+    let (pki, successor) = (TestPki::new(), TestPki::new());
     let mut nodes = Nodes::prepare(|_| {});
-    for place in 0..3 {
-        let issued = office.node(place as u64 + 1);
-        office.configure(nodes.config(place), &issued);
-        nodes.config(place).tls.reload_ms = 20;
+    for index in 0..3 {
+        let issued = pki.node(index as u64 + 1);
+        pki.configure(nodes.config(index), &issued);
+        nodes.config(index).tls.reload_ms = 20;
     }
     nodes.run_all().await;
     nodes.clients(0).create_topic("orders", 3).await;
-    let (old, new) = (&office.authority.file, &successor.authority.file);
+    let (old, new) = (&pki.authority.file, &successor.authority.file);
     let both = [std::fs::read(old).unwrap(), std::fs::read(new).unwrap()].concat();
     std::fs::write(old, &both).unwrap();
     let address = nodes.config(0).listen.internal.clone();
     let third = successor.node(3);
     // Once the node has reloaded the CA file, it accepts certificates from both CAs.
-    let is_let_in = async |authority: &Authority, issued: &Issued| {
+    let is_accepted = async |authority: &Authority, issued: &Issued| {
         let Ok(channel) = Intruder::new(&address, authority, Some(issued)).connect().await else {
             return false;
         };
         let request = internal::GetFoundingStateRequest::default();
         NodeServiceClient::new(channel).get_founding_state(request).await.is_ok()
     };
-    until("the second authority being known", || is_let_in(&office.authority, &third)).await;
+    until("the second authority being known", || is_accepted(&pki.authority, &third)).await;
     // A certificate for another node id is not loaded.
     let stranger = successor.node(7);
-    let own = office.dir.path().join("node-1-cert.pem");
+    let own = pki.dir.path().join("node-1-cert.pem");
     std::fs::copy(&stranger.certificate, &own).unwrap();
-    std::fs::copy(&stranger.key, office.dir.path().join("node-1-key.pem")).unwrap();
+    std::fs::copy(&stranger.key, pki.dir.path().join("node-1-key.pem")).unwrap();
     until("the refusal", || async {
         let (_, text) = http_get(nodes.broker(0).http_addr(), "/metrics").await;
         text.contains("\nhighwater_tls_files_refused 1\n")
     })
     .await;
     assert!(
-        !is_let_in(&successor.authority, &third).await,
+        !is_accepted(&successor.authority, &third).await,
         "the node still presents its old certificate"
     );
     for id in 1..=3 {
-        successor.authority.issue(office.dir.path(), &format!("node-{id}"), &certs::node(id));
+        successor.authority.issue(pki.dir.path(), &format!("node-{id}"), &certs::node(id));
     }
-    until("the new certificate", || is_let_in(&successor.authority, &third)).await;
+    until("the new certificate", || is_accepted(&successor.authority, &third)).await;
     std::fs::write(old, std::fs::read(new).unwrap()).unwrap();
-    let former = Office { authority: office.authority, dir: tempfile::tempdir().unwrap() };
+    let former = TestPki { authority: pki.authority, dir: tempfile::tempdir().unwrap() };
     let former = former.authority.issue(former.dir.path(), "node-3", &certs::node(3));
     until("the first authority being forgotten", || async {
-        !is_let_in(&successor.authority, &former).await
+        !is_accepted(&successor.authority, &former).await
     })
     .await;
     for partition in 0..3 {

@@ -23,8 +23,8 @@ async fn replicas_and_leaders_of_new_topics_are_spread_evenly() {
     {
         let get = || v1::TopicServiceGetRequest { name: name.to_owned() };
         until("every partition having its first leader and all replicas", || async {
-            let answer = clients.topics().get(get()).await.unwrap().into_inner();
-            let partitions = answer.topic.unwrap().partitions;
+            let response = clients.topics().get(get()).await.unwrap().into_inner();
+            let partitions = response.topic.unwrap().partitions;
             partitions
                 .iter()
                 .all(|p| p.leader == p.replicas[0] && p.in_sync.len() == p.replicas.len())
@@ -57,9 +57,9 @@ async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() 
     clients.publish("orders", 0, &["old"]).await;
     clients.publish("orders", 1, &["old"]).await;
     let groups = nodes.groups("orders");
-    for place in 0..3 {
+    for index in 0..3 {
         for group in &groups {
-            assert!(nodes.group_dir(place, *group).is_dir());
+            assert!(nodes.group_dir(index, *group).is_dir());
         }
     }
     // One node is down during the deletion.
@@ -73,11 +73,11 @@ async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() 
         }
     })
     .await;
-    let gone = |nodes: &Nodes, place: usize| {
-        groups.iter().all(|group| !nodes.group_dir(place, *group).exists())
+    let gone = |nodes: &Nodes, index: usize| {
+        groups.iter().all(|group| !nodes.group_dir(index, *group).exists())
     };
-    for place in 0..2 {
-        until("the data being deleted", || async { gone(&nodes, place) }).await;
+    for index in 0..2 {
+        until("the data being deleted", || async { gone(&nodes, index) }).await;
     }
     let refused = clients.fetch("orders", 0, start()).await.unwrap_err();
     assert_eq!(reason(&refused), "UNKNOWN_TOPIC");

@@ -19,7 +19,7 @@ use super::nodes::*;
 use crate::harness::*;
 use crate::kafka::fetching::at;
 use crate::kafka::offset_retention::commit_without_joining;
-use crate::kafka::{Wire, text};
+use crate::kafka::{KafkaConnection, text};
 
 /// Three nodes with ten events in "orders", of which the first node has only five.
 struct Scenario {
@@ -53,11 +53,11 @@ impl Scenario {
     async fn recover(&mut self) {
         let Self { nodes, raft_group } = self;
         nodes.stop_all().await;
-        for place in [1, 2] {
-            std::fs::remove_dir_all(nodes.group_dir(place, *raft_group)).unwrap();
+        for index in [1, 2] {
+            std::fs::remove_dir_all(nodes.group_dir(index, *raft_group)).unwrap();
         }
-        for place in 0..3 {
-            nodes.run(place).await;
+        for index in 0..3 {
+            nodes.run(index).await;
         }
         until("the partition being recovered", || async {
             let request =
@@ -78,14 +78,14 @@ impl Scenario {
     }
 
     fn servers(&mut self) -> String {
-        [1, 2, 0].map(|place| self.nodes.config(place).listen.client.clone()).join(",")
+        [1, 2, 0].map(|index| self.nodes.config(index).listen.client.clone()).join(",")
     }
 
-    async fn wire_to_leader(&self) -> (Wire, i32) {
+    async fn connect_to_leader(&self) -> (KafkaConnection, i32) {
         let leader = self.nodes.leader(self.raft_group).await;
         let epoch = self.nodes.replica(leader, self.raft_group).leader_epoch();
-        let wire = Wire::connect(self.nodes.broker(leader).kafka_addr().unwrap()).await;
-        (wire, epoch.try_into().unwrap())
+        let conn = KafkaConnection::connect(self.nodes.broker(leader).kafka_addr().unwrap()).await;
+        (conn, epoch.try_into().unwrap())
     }
 }
 
@@ -196,7 +196,7 @@ async fn running_group_member_gets_the_events_that_took_its_offsets() {
 }
 
 /// OffsetForLeaderEpoch: the error code, the epoch and its end offset.
-async fn epoch_end(wire: &mut Wire, current: i32, epoch: i32) -> (i16, i32, i64) {
+async fn epoch_end(conn: &mut KafkaConnection, current: i32, epoch: i32) -> (i16, i32, i64) {
     let partition = OffsetForLeaderPartition::default()
         .with_current_leader_epoch(current)
         .with_leader_epoch(epoch);
@@ -205,7 +205,7 @@ async fn epoch_end(wire: &mut Wire, current: i32, epoch: i32) -> (i16, i32, i64)
         .with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
     let request = RequestKind::OffsetForLeaderEpoch(request);
-    let response = wire.ask(ApiKey::OffsetForLeaderEpoch, 4, request).await;
+    let response = conn.ask(ApiKey::OffsetForLeaderEpoch, 4, request).await;
     let ResponseKind::OffsetForLeaderEpoch(response) = response else { unreachable!() };
     let found = &response.topics[0].partitions[0];
     (found.error_code, found.leader_epoch, found.end_offset)
@@ -214,14 +214,14 @@ async fn epoch_end(wire: &mut Wire, current: i32, epoch: i32) -> (i16, i32, i64)
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     let mut scenario = Scenario::start().await;
-    let (mut wire, old) = scenario.wire_to_leader().await;
-    let producer = wire.producer_id().await;
-    assert_eq!(wire.produce_as(producer, 0).await, (0, 10));
-    assert_eq!(epoch_end(&mut wire, old, old).await, (0, old, 11));
+    let (mut conn, old) = scenario.connect_to_leader().await;
+    let producer = conn.producer_id().await;
+    assert_eq!(conn.produce_as(producer, 0).await, (0, 10));
+    assert_eq!(epoch_end(&mut conn, old, old).await, (0, old, 11));
     scenario.recover().await;
     scenario.publish_new().await;
-    let (mut wire, new) = scenario.wire_to_leader().await;
-    let mut fetch = async |partition| wire.fetch_with(1, 1 << 20, vec![partition]).await.remove(0);
+    let (mut conn, new) = scenario.connect_to_leader().await;
+    let mut fetch = async |partition| conn.fetch_with(1, 1 << 20, vec![partition]).await.remove(0);
     assert_eq!(fetch(at(0, 10).with_current_leader_epoch(old)).await.error_code, 74);
     let diverged = fetch(at(0, 10).with_last_fetched_epoch(old)).await;
     assert_eq!((diverged.error_code, diverged.diverging_epoch.end_offset), (0, 5));
@@ -229,14 +229,14 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     let kept = diverged.diverging_epoch.epoch;
     let valid = fetch(at(0, 5).with_current_leader_epoch(new).with_last_fetched_epoch(kept)).await;
     assert!(valid.diverging_epoch.end_offset == -1 && !valid.records.unwrap().is_empty());
-    assert_eq!(epoch_end(&mut wire, new, old).await, (0, kept, 5));
-    assert_eq!(epoch_end(&mut wire, new, new).await, (0, new, 12));
-    assert_eq!(epoch_end(&mut wire, new, new + 1).await, (0, -1, -1));
-    assert_eq!(epoch_end(&mut wire, new + 1, old).await.0, 6, "this node may be deposed");
-    assert_eq!(wire.produce_as(producer, 1).await, (0, 12), "the recovery lost this producer");
+    assert_eq!(epoch_end(&mut conn, new, old).await, (0, kept, 5));
+    assert_eq!(epoch_end(&mut conn, new, new).await, (0, new, 12));
+    assert_eq!(epoch_end(&mut conn, new, new + 1).await, (0, -1, -1));
+    assert_eq!(epoch_end(&mut conn, new + 1, old).await.0, 6, "this node may be deposed");
+    assert_eq!(conn.produce_as(producer, 1).await, (0, 12), "the recovery lost this producer");
     // Any node forwards the native request.
-    for place in 0..3 {
-        let servers = scenario.nodes.config(place).listen.client.clone();
+    for index in 0..3 {
+        let servers = scenario.nodes.config(index).listen.client.clone();
         let admin = Client::builder().servers(servers).connect().await.unwrap().admin();
         let old = old.try_into().unwrap();
         assert_eq!(admin.truncated_to("orders", 0, 10, old).await.unwrap(), Some(5));
@@ -248,20 +248,21 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn late_commit_of_a_truncated_record_counts_only_up_to_the_truncation() {
     let mut scenario = Scenario::start().await;
-    let (_, old) = scenario.wire_to_leader().await;
+    let (_, old) = scenario.connect_to_leader().await;
     scenario.recover().await;
     scenario.publish_new().await;
-    let (_, new) = scenario.wire_to_leader().await;
+    let (_, new) = scenario.connect_to_leader().await;
     let admin = Client::builder().servers(scenario.servers()).connect().await.unwrap().admin();
     let nodes = &scenario.nodes;
     for (offset, epoch, stored) in [(10, old, 5), (3, old, 3), (10, new, 10), (11, -1, 11)] {
         until("the commit", || async {
             let coordinator = nodes.leader(nodes.groups("__consumer_offsets")[0]).await;
-            let mut wire = Wire::connect(nodes.broker(coordinator).kafka_addr().unwrap()).await;
+            let mut conn =
+                KafkaConnection::connect(nodes.broker(coordinator).kafka_addr().unwrap()).await;
             let partition = OffsetCommitRequestPartition::default()
                 .with_committed_offset(offset)
                 .with_committed_leader_epoch(epoch);
-            commit_without_joining(&mut wire, "billing", partition).await == 0
+            commit_without_joining(&mut conn, "billing", partition).await == 0
         })
         .await;
         assert_eq!(admin.group_offsets("billing").await.unwrap()[0].offset, stored, "{epoch}");

@@ -12,14 +12,14 @@ use crate::harness::*;
 /// The level of a version that does not exist yet.
 const NEXT: u32 = FEATURE_LEVEL + 1;
 
-fn levels(nodes: &Nodes, places: &[usize]) -> Vec<u32> {
-    places.iter().map(|place| nodes.broker(*place).node().feature_level()).collect()
+fn levels(nodes: &Nodes, indexes: &[usize]) -> Vec<u32> {
+    indexes.iter().map(|index| nodes.broker(*index).node().feature_level()).collect()
 }
 
 /// Restarts a node with another feature level.
-async fn restart(nodes: &mut Nodes, place: usize, level: u32) {
-    nodes.stop(place).await;
-    nodes.set_level(place, level);
+async fn restart(nodes: &mut Nodes, index: usize, level: u32) {
+    nodes.stop(index).await;
+    nodes.set_level(index, level);
     nodes.run_all().await;
 }
 
@@ -28,12 +28,12 @@ async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_las
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 1, 3).await;
     let mut acknowledged = Vec::new();
-    for place in 0..3 {
+    for index in 0..3 {
         assert_eq!(levels(&nodes, &[0, 1, 2]), [FEATURE_LEVEL; 3]);
-        restart(&mut nodes, place, NEXT).await;
+        restart(&mut nodes, index, NEXT).await;
         // Old and new nodes lead, follow and change metadata side by side.
-        let name = format!("made-with-{place}-upgraded");
-        nodes.clients((place + 1) % 3).create_topic(&name, 3).await;
+        let name = format!("made-with-{index}-upgraded");
+        nodes.clients((index + 1) % 3).create_topic(&name, 3).await;
         let done = AtomicBool::new(false);
         let publishing = publish_until(&nodes, &[0, 1, 2], &done);
         let moving = async {
@@ -63,8 +63,8 @@ async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_las
 #[tokio::test(flavor = "multi_thread")]
 async fn node_below_the_cluster_feature_level_is_rejected() {
     let mut nodes = Nodes::prepare(|_| {});
-    for place in 0..3 {
-        nodes.set_level(place, NEXT);
+    for index in 0..3 {
+        nodes.set_level(index, NEXT);
     }
     nodes.run_all().await;
     assert_eq!(

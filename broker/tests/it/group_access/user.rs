@@ -6,30 +6,30 @@ use highwater_client::Client;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
 
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 use crate::harness::*;
-use crate::kafka::Wire;
+use crate::kafka::KafkaConnection;
 
 pub(super) struct User {
     pub(super) client: Client,
-    pub(super) kafka: Wire,
+    pub(super) kafka: KafkaConnection,
     grpc: Clients,
     web: SocketAddr,
     authorization: String,
 }
 
 impl User {
-    pub(super) async fn add(guarded: &Guarded, name: &str, rules: &[&str]) -> Self {
-        guarded.user(name, rules).await;
-        let key = guarded.local.admin().create_key(name, None).await.unwrap().key;
-        let client = Client::builder().servers(guarded.servers()).api_key(&key).connect();
-        let mut kafka = Wire::to(&guarded.broker).await;
+    pub(super) async fn add(secured: &SecuredBroker, name: &str, rules: &[&str]) -> Self {
+        secured.user(name, rules).await;
+        let key = secured.local.admin().create_key(name, None).await.unwrap().key;
+        let client = Client::builder().servers(secured.servers()).api_key(&key).connect();
+        let mut kafka = KafkaConnection::to(&secured.broker).await;
         assert_eq!(kafka.log_in(name, PASSWORD).await, 0);
         Self {
             client: client.await.unwrap(),
             kafka,
-            grpc: guarded.broker.clients(),
-            web: guarded.broker.broker.web_addr().unwrap(),
+            grpc: secured.broker.clients(),
+            web: secured.broker.broker.web_addr().unwrap(),
             authorization: format!("Bearer {key}"),
         }
     }

@@ -14,7 +14,7 @@ use ring::pbkdf2;
 
 use super::sasl::{PASSWORD_MECHANISMS, Sasl};
 use super::*;
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 
 const SHA_256: i8 = 1;
 pub(crate) const SHA_512: i8 = 2;
@@ -48,14 +48,14 @@ pub(crate) fn alter_scram_request(
     (ApiKey::AlterUserScramCredentials, RequestKind::AlterUserScramCredentials(request))
 }
 
-async fn as_admin(guarded: &Guarded) -> Wire {
-    let mut wire = Wire::to(&guarded.broker).await;
-    assert_eq!(wire.log_in("ada", PASSWORD).await, 0);
-    wire
+async fn as_admin(secured: &SecuredBroker) -> KafkaConnection {
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    assert_eq!(conn.log_in("ada", PASSWORD).await, 0);
+    conn
 }
 
 /// Changes the credentials of "shop", and returns the error code.
-async fn alter_scram(admin: &mut Wire, set: &[(i8, &str)], deleted: &[i8]) -> i16 {
+async fn alter_scram(admin: &mut KafkaConnection, set: &[(i8, &str)], deleted: &[i8]) -> i16 {
     let (key, request) = alter_scram_request("shop", set, deleted);
     let ResponseKind::AlterUserScramCredentials(response) = admin.ask(key, 0, request).await else {
         unreachable!()
@@ -65,58 +65,58 @@ async fn alter_scram(admin: &mut Wire, set: &[(i8, &str)], deleted: &[i8]) -> i1
 }
 
 /// A session of "shop" for each of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 that takes `password`.
-async fn sessions(guarded: &Guarded, password: &str) -> [Option<Wire>; 3] {
+async fn sessions(secured: &SecuredBroker, password: &str) -> [Option<KafkaConnection>; 3] {
     let mut sessions = [None, None, None];
     for (session, mechanism) in sessions.iter_mut().zip(PASSWORD_MECHANISMS) {
-        let mut sasl = Sasl::start(&guarded.broker, mechanism, 1).await;
-        *session = sasl.log_in("shop", password).await.ok().map(|()| sasl.wire);
+        let mut sasl = Sasl::start(&secured.broker, mechanism, 1).await;
+        *session = sasl.log_in("shop", password).await.ok().map(|()| sasl.conn);
     }
     sessions
 }
 
-async fn works(guarded: &Guarded, password: &str) -> [bool; 3] {
-    sessions(guarded, password).await.map(|session| session.is_some())
+async fn works(secured: &SecuredBroker, password: &str) -> [bool; 3] {
+    sessions(secured, password).await.map(|session| session.is_some())
 }
 
-async fn assert_ends(session: Option<Wire>) {
+async fn assert_ends(session: Option<KafkaConnection>) {
     let read = soon("the session's end", session.unwrap().stream.read(&mut [0])).await;
     assert_eq!(read.unwrap_or(0), 0);
 }
 
 #[tokio::test]
 async fn password_change_for_one_mechanism_ends_the_old_password_everywhere() {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &[]).await;
-    let mut admin = as_admin(&guarded).await;
-    let old_sessions = sessions(&guarded, PASSWORD).await;
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &[]).await;
+    let mut admin = as_admin(&secured).await;
+    let old_sessions = sessions(&secured, PASSWORD).await;
 
     assert_eq!(alter_scram(&mut admin, &[(SHA_512, "second")], &[]).await, 0);
-    assert_eq!(works(&guarded, PASSWORD).await, [false; 3]);
-    assert_eq!(works(&guarded, "second").await, [true, false, true]);
+    assert_eq!(works(&secured, PASSWORD).await, [false; 3]);
+    assert_eq!(works(&secured, "second").await, [true, false, true]);
     futures::future::join_all(old_sessions.map(assert_ends)).await;
 
     assert_eq!(alter_scram(&mut admin, &[(SHA_256, "second")], &[]).await, 0);
-    assert_eq!(works(&guarded, "second").await, [true; 3]);
+    assert_eq!(works(&secured, "second").await, [true; 3]);
 }
 
 #[tokio::test]
 async fn both_mechanisms_are_set_together_and_deleted_separately() {
-    let guarded = Guarded::start().await;
-    let mut admin = as_admin(&guarded).await;
+    let secured = SecuredBroker::start().await;
+    let mut admin = as_admin(&secured).await;
     assert_eq!(alter_scram(&mut admin, &[(SHA_512, "both"), (SHA_256, "both")], &[]).await, 0);
-    let [_, by_256, by_512] = sessions(&guarded, "both").await;
+    let [_, by_256, by_512] = sessions(&secured, "both").await;
     assert_eq!(alter_scram(&mut admin, &[(SHA_256, "twice")], &[SHA_256]).await, 92);
     assert_eq!(alter_scram(&mut admin, &[], &[SHA_256]).await, 0);
     assert_eq!(alter_scram(&mut admin, &[], &[SHA_256]).await, 91);
     assert_ends(by_256).await;
     assert_eq!(by_512.unwrap().produce("orders", 1, batch(&["still here"])).await.0, 29);
-    assert_eq!(works(&guarded, "both").await, [true, false, true]);
+    assert_eq!(works(&secured, "both").await, [true, false, true]);
 }
 
 #[tokio::test]
 async fn invalid_acls_fail_one_by_one_and_a_filter_returns_what_it_removed() {
-    let guarded = Guarded::start().await;
-    let mut admin = as_admin(&guarded).await;
+    let secured = SecuredBroker::start().await;
+    let mut admin = as_admin(&secured).await;
     let valid = AclCreation::default()
         .with_resource_type(2)
         .with_resource_name(text("orders"))

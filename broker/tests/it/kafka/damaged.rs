@@ -13,12 +13,12 @@ use super::*;
 /// The number of mutated copies of each request.
 const COPIES: u64 = 24;
 /// How long to wait for a response, since some requests block by design.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A deterministic pseudorandom number generator.
-struct Numbers(u64);
+struct Lcg(u64);
 
-impl Numbers {
+impl Lcg {
     fn next(&mut self, below: usize) -> usize {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -61,15 +61,15 @@ fn frame(key: ApiKey, version: i16, id: Uuid) -> Vec<u8> {
 }
 
 /// Mutates the bytes after the API key and version, and sets the length prefix.
-fn damage(frame: &mut Vec<u8>, numbers: &mut Numbers) {
+fn damage(frame: &mut Vec<u8>, random: &mut Lcg) {
     const HEAD: usize = 8;
-    for _ in 0..=numbers.next(3) {
-        let at = HEAD + numbers.next(frame.len() - HEAD);
-        match numbers.next(5) {
-            0 => frame[at] ^= 1 << numbers.next(8),
-            1 => frame[at] = numbers.next(256).to_le_bytes()[0],
+    for _ in 0..=random.next(3) {
+        let at = HEAD + random.next(frame.len() - HEAD);
+        match random.next(5) {
+            0 => frame[at] ^= 1 << random.next(8),
+            1 => frame[at] = random.next(256).to_le_bytes()[0],
             2 => {
-                let large = [[0x7f, 0xff, 0xff, 0xff], [0xff; 4], [0; 4]][numbers.next(3)];
+                let large = [[0x7f, 0xff, 0xff, 0xff], [0xff; 4], [0; 4]][random.next(3)];
                 frame.splice(at..(at + 4).min(frame.len()), large);
             }
             3 => frame.truncate(at.max(HEAD + 6)),
@@ -84,10 +84,10 @@ fn damage(frame: &mut Vec<u8>, numbers: &mut Numbers) {
 }
 
 /// Sends a frame followed by a valid request. Waits for both responses, a close or the timeout.
-async fn throw(address: SocketAddr, frame: Vec<u8>) {
+async fn send_mutated(address: SocketAddr, frame: Vec<u8>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let ask = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
-    let thrown = async {
+    let exchange = async {
         stream.write_all(&frame).await?;
         stream.write_all(&ask).await?;
         for _ in 0..2 {
@@ -97,7 +97,7 @@ async fn throw(address: SocketAddr, frame: Vec<u8>) {
         std::io::Result::Ok(())
     };
     // Any outcome is acceptable.
-    let _ = tokio::time::timeout(PATIENCE, thrown).await;
+    let _ = tokio::time::timeout(TIMEOUT, exchange).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,23 +114,23 @@ async fn mutated_requests_cause_no_panic_and_affect_no_other_client() {
     let id = Uuid::parse_str(&clients.create_topic("orders", 1).await.id).unwrap();
     clients.create_topic("payments", 1).await;
     let address = broker.broker.kafka_addr().unwrap();
-    let mut well = Wire::to(&broker).await;
-    let mut numbers = Numbers(7);
+    let mut healthy = KafkaConnection::to(&broker).await;
+    let mut random = Lcg(7);
     let mut frames = Vec::new();
-    for (key, version) in offered(&mut well).await {
+    for (key, version) in offered(&mut healthy).await {
         let right = frame(key, version, id);
         for _ in 0..COPIES {
             let mut wrong = right.clone();
-            damage(&mut wrong, &mut numbers);
+            damage(&mut wrong, &mut random);
             frames.push(wrong);
         }
     }
     assert!(frames.len() > 3_000, "{}", frames.len());
     for (round, frames) in frames.chunks(200).enumerate() {
-        let thrown = frames.iter().map(|frame| throw(address, frame.clone()));
-        futures::stream::iter(thrown).buffer_unordered(32).collect::<Vec<()>>().await;
+        let exchange = frames.iter().map(|frame| send_mutated(address, frame.clone()));
+        futures::stream::iter(exchange).buffer_unordered(32).collect::<Vec<()>>().await;
         let offset = i64::try_from(round).unwrap();
-        assert_eq!(well.produce("payments", -1, batch(&["well"])).await, (0, offset));
+        assert_eq!(healthy.produce("payments", -1, batch(&["well"])).await, (0, offset));
     }
     assert_eq!(*panics.lock().unwrap(), Vec::<String>::new());
 }

@@ -12,7 +12,7 @@ pub(crate) fn at(partition: i32, offset: i64) -> FetchPartition {
         .with_partition_max_bytes(1 << 20)
 }
 
-impl Wire {
+impl KafkaConnection {
     /// Fetches partitions of "orders".
     pub(crate) async fn fetch_with(
         &mut self,
@@ -56,10 +56,10 @@ async fn offset_out_of_range_is_reported_while_another_partition_has_data() {
     let to = position(v1::position::At::Offset(1));
     let trim = v1::TopicServiceTrimRequest { name: "orders".into(), partition: 2, to };
     clients.topics().trim(trim).await.unwrap();
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     // The first partition alone fills a response of one byte.
     for max_bytes in [1, 1 << 20] {
-        let found = wire.fetch_with(1, max_bytes, vec![at(0, 0), at(1, 3), at(2, 0)]).await;
+        let found = conn.fetch_with(1, max_bytes, vec![at(0, 0), at(1, 3), at(2, 0)]).await;
         assert_eq!(base_offsets(&found[0]), [0]);
         assert_eq!((found[1].error_code, found[2].error_code), (1, 1), "{max_bytes}");
     }
@@ -74,11 +74,11 @@ async fn backlog_is_returned_at_once_although_whole_batches_miss_min_bytes() {
     for _ in 0..4 {
         clients.publish("orders", 0, &[&value]).await;
     }
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     let limited = at(0, 0).with_partition_max_bytes(2_500);
-    let found = wire.fetch_with(2_500, 1 << 20, vec![limited, at(1, 0)]).await;
+    let found = conn.fetch_with(2_500, 1 << 20, vec![limited, at(1, 0)]).await;
     assert_eq!(base_offsets(&found[0]), [0, 1], "the partition's limit");
-    let found = wire.fetch_with(3_500, 3_500, vec![at(1, 0), at(0, 0)]).await;
+    let found = conn.fetch_with(3_500, 3_500, vec![at(1, 0), at(0, 0)]).await;
     assert_eq!(base_offsets(&found[1]), [0, 1, 2], "the response's limit");
 }
 
@@ -89,13 +89,13 @@ async fn wait_gathers_batches_of_all_partitions_until_min_bytes() {
     clients.create_topic("orders", 2).await;
     let value = "v".repeat(1_000);
     clients.publish("orders", 0, &[&value]).await;
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     let publish = async {
         for partition in [1, 0, 1, 0] {
             clients.publish("orders", partition, &[&value]).await;
         }
     };
-    let fetch = wire.fetch_with(5_000, 1 << 20, vec![at(0, 0), at(1, 0)]);
+    let fetch = conn.fetch_with(5_000, 1 << 20, vec![at(0, 0), at(1, 0)]);
     let (found, ()) = tokio::join!(fetch, publish);
     assert_eq!((base_offsets(&found[0]), base_offsets(&found[1])), (vec![0, 1, 2], vec![0, 1]));
     assert_eq!((found[0].high_watermark, found[1].high_watermark), (3, 2));

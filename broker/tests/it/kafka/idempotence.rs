@@ -6,7 +6,7 @@ use super::*;
 
 const OUT_OF_ORDER: i16 = 45;
 
-impl Wire {
+impl KafkaConnection {
     pub(crate) async fn producer_id(&mut self) -> i64 {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let response = self.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request));
@@ -29,14 +29,14 @@ async fn delete_orders(broker: &TestBroker) {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_producer_must_start_at_sequence_zero() {
     let broker = start().await;
-    let mut wire = Wire::to(&broker).await;
-    let older_than_the_topic = wire.producer_id().await;
+    let mut conn = KafkaConnection::to(&broker).await;
+    let older_than_the_topic = conn.producer_id().await;
     broker.clients().create_topic("orders", 1).await;
-    let younger = wire.producer_id().await;
+    let younger = conn.producer_id().await;
     for (producer, offset) in [(older_than_the_topic, 0), (younger, 2)] {
-        assert_eq!(wire.produce_as(producer, 1).await.0, OUT_OF_ORDER);
-        assert_eq!(wire.produce_as(producer, 0).await, (0, offset));
-        assert_eq!(wire.produce_as(producer, 1).await, (0, offset + 1));
+        assert_eq!(conn.produce_as(producer, 1).await.0, OUT_OF_ORDER);
+        assert_eq!(conn.produce_as(producer, 0).await, (0, offset));
+        assert_eq!(conn.produce_as(producer, 1).await, (0, offset + 1));
     }
 }
 
@@ -44,27 +44,27 @@ async fn new_producer_must_start_at_sequence_zero() {
 async fn only_producers_from_before_a_deletion_continue_in_the_new_topic() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut wire = Wire::to(&broker).await;
-    let old = wire.producer_id().await;
-    assert_eq!(wire.produce_as(old, 0).await, (0, 0));
+    let mut conn = KafkaConnection::to(&broker).await;
+    let old = conn.producer_id().await;
+    assert_eq!(conn.produce_as(old, 0).await, (0, 0));
     delete_orders(&broker).await;
-    let new = wire.producer_id().await;
+    let new = conn.producer_id().await;
     broker.clients().create_topic("orders", 1).await;
-    assert_eq!(wire.produce_as(new, 1).await.0, OUT_OF_ORDER);
-    assert_eq!(wire.produce_as(old, 1).await, (0, 0));
+    assert_eq!(conn.produce_as(new, 1).await.0, OUT_OF_ORDER);
+    assert_eq!(conn.produce_as(old, 1).await, (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forgotten_producer_cannot_skip_a_batch_that_was_rejected() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut wire = Wire::to(&broker).await;
-    let producer = wire.producer_id().await;
-    assert_eq!(wire.produce_as(producer, 0).await, (0, 0));
+    let mut conn = KafkaConnection::to(&broker).await;
+    let producer = conn.producer_id().await;
+    assert_eq!(conn.produce_as(producer, 0).await, (0, 0));
     delete_orders(&broker).await;
-    assert_eq!(wire.produce_as(producer, 1).await.0, 3, "the topic does not exist");
+    assert_eq!(conn.produce_as(producer, 1).await.0, 3, "the topic does not exist");
     broker.clients().create_topic("orders", 1).await;
-    assert_eq!(wire.produce_as(producer, 2).await.0, OUT_OF_ORDER);
-    assert_eq!(wire.produce_as(producer, 1).await, (0, 0));
-    assert_eq!(wire.produce_as(producer, 2).await, (0, 1));
+    assert_eq!(conn.produce_as(producer, 2).await.0, OUT_OF_ORDER);
+    assert_eq!(conn.produce_as(producer, 1).await, (0, 0));
+    assert_eq!(conn.produce_as(producer, 2).await, (0, 1));
 }

@@ -8,14 +8,14 @@ use super::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-async fn commit(wire: &mut Wire, group: &str, partition: i32) {
+async fn commit(conn: &mut KafkaConnection, group: &str, partition: i32) {
     let partition = OffsetCommitRequestPartition::default().with_partition_index(partition);
-    assert_eq!(commit_without_joining(wire, group, partition).await, 0);
+    assert_eq!(commit_without_joining(conn, group, partition).await, 0);
 }
 
 /// Commits an offset in "orders"; returns the error code.
 pub(crate) async fn commit_without_joining(
-    wire: &mut Wire,
+    conn: &mut KafkaConnection,
     group: &str,
     partition: OffsetCommitRequestPartition,
 ) -> i16 {
@@ -26,7 +26,7 @@ pub(crate) async fn commit_without_joining(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let response = wire.ask(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
+    let response = conn.ask(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
     let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
     response.topics[0].partitions[0].error_code
 }
@@ -44,11 +44,11 @@ async fn offsets_expire_one_retention_period_after_the_last_commit() {
     let admin = broker.client().await.admin();
     let count = async |group: &str| admin.group_offsets(group).await.unwrap().len();
     assert_eq!(count("active").await, 0);
-    let mut wire = Wire::connect(address.parse().unwrap()).await;
-    commit(&mut wire, "active", 0).await;
-    commit(&mut wire, "idle", 0).await;
+    let mut conn = KafkaConnection::connect(address.parse().unwrap()).await;
+    commit(&mut conn, "active", 0).await;
+    commit(&mut conn, "idle", 0).await;
     broker.advance(DAY * 4);
-    commit(&mut wire, "active", 1).await;
+    commit(&mut conn, "active", 1).await;
     broker.advance(DAY * 4);
     until("the idle group expiring", || async { count("idle").await == 0 }).await;
     assert_eq!(count("active").await, 2);

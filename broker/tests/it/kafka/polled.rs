@@ -13,54 +13,56 @@ use super::*;
 
 /// A client's member state. It releases revoked partitions immediately.
 struct Member {
-    wire: Wire,
+    conn: KafkaConnection,
     id: &'static str,
     epoch: i32,
     topic: Uuid,
-    has: BTreeSet<i32>,
+    owned: BTreeSet<i32>,
     /// Whether the owned partitions have changed since the last heartbeat.
     has_changed: bool,
 }
 
 impl Member {
-    async fn come(broker: &TestBroker, id: &'static str, topic: Uuid) -> Self {
-        let wire = Wire::to(broker).await;
+    async fn join(broker: &TestBroker, id: &'static str, topic: Uuid) -> Self {
+        let conn = KafkaConnection::to(broker).await;
         let mut member =
-            Self { wire, id, epoch: 0, topic, has: BTreeSet::new(), has_changed: true };
+            Self { conn, id, epoch: 0, topic, owned: BTreeSet::new(), has_changed: true };
         assert_eq!(member.call(member.epoch).await, 0);
         member
     }
 
     fn request(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest {
-        let has = TopicPartitions::default()
+        let owned = TopicPartitions::default()
             .with_topic_id(self.topic)
-            .with_partitions(self.has.iter().copied().collect());
+            .with_partitions(self.owned.iter().copied().collect());
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text("billing")))
             .with_member_id(text(self.id))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names((epoch == 0).then(|| vec![topic_name("orders")]))
-            .with_topic_partitions(self.has_changed.then(|| vec![has]))
+            .with_topic_partitions(self.has_changed.then(|| vec![owned]))
     }
 
     /// Sends one heartbeat and returns its error code.
     async fn call(&mut self, epoch: i32) -> i16 {
         let request = RequestKind::ConsumerGroupHeartbeat(self.request(epoch));
-        let answer = self.wire.ask(ApiKey::ConsumerGroupHeartbeat, 1, request).await;
-        let ResponseKind::ConsumerGroupHeartbeat(answer) = answer else { panic!("{answer:?}") };
-        if answer.error_code == 0 {
-            self.epoch = answer.member_epoch;
+        let response = self.conn.ask(ApiKey::ConsumerGroupHeartbeat, 1, request).await;
+        let ResponseKind::ConsumerGroupHeartbeat(response) = response else {
+            panic!("{response:?}")
+        };
+        if response.error_code == 0 {
+            self.epoch = response.member_epoch;
             self.has_changed = false;
-            if let Some(assignment) = answer.assignment {
+            if let Some(assignment) = response.assignment {
                 let all = assignment.topic_partitions.iter().flat_map(|topic| {
                     assert_eq!(topic.topic_id, self.topic);
                     topic.partitions.iter().copied()
                 });
-                self.has = all.collect();
+                self.owned = all.collect();
                 self.has_changed = true;
             }
         }
-        answer.error_code
+        response.error_code
     }
 
     async fn commit(&mut self, partition: i32, offset: i64) -> i16 {
@@ -75,9 +77,9 @@ impl Member {
             .with_member_id(text(self.id))
             .with_generation_id_or_member_epoch(self.epoch)
             .with_topics(vec![topic]);
-        let answer = self.wire.ask(ApiKey::OffsetCommit, 9, RequestKind::OffsetCommit(request));
-        let ResponseKind::OffsetCommit(answer) = answer.await else { panic!("no commit") };
-        answer.topics[0].partitions[0].error_code
+        let response = self.conn.ask(ApiKey::OffsetCommit, 9, RequestKind::OffsetCommit(request));
+        let ResponseKind::OffsetCommit(response) = response.await else { panic!("no commit") };
+        response.topics[0].partitions[0].error_code
     }
 }
 
@@ -87,13 +89,13 @@ async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
         for member in [&mut *one, &mut *other] {
             assert_eq!(member.call(member.epoch).await, 0);
         }
-        if (one.has.len(), other.has.len()) == counts {
-            assert!(one.has.is_disjoint(&other.has), "{:?} and {:?}", one.has, other.has);
+        if (one.owned.len(), other.owned.len()) == counts {
+            assert!(one.owned.is_disjoint(&other.owned), "{:?} and {:?}", one.owned, other.owned);
             return;
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    panic!("{:?} and {:?} instead of {counts:?}", one.has, other.has);
+    panic!("{:?} and {:?} instead of {counts:?}", one.owned, other.owned);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,14 +106,14 @@ async fn members_share_partitions_and_their_offsets_are_visible_over_grpc() {
     let broker = start().await;
     let clients = broker.clients();
     let topic = Uuid::parse_str(&clients.create_topic("orders", 4).await.id).unwrap();
-    let mut first = Member::come(&broker, "first", topic).await;
-    assert_eq!(first.has.len(), 4);
-    let mut second = Member::come(&broker, "second", topic).await;
-    assert!(second.has.is_empty(), "the first member still owns the partitions");
+    let mut first = Member::join(&broker, "first", topic).await;
+    assert_eq!(first.owned.len(), 4);
+    let mut second = Member::join(&broker, "second", topic).await;
+    assert!(second.owned.is_empty(), "the first member still owns the partitions");
     share(&mut first, &mut second, (2, 2)).await;
 
     // Only a partition's owner can commit, and the offset is visible over gRPC.
-    let (own, others) = (*first.has.first().unwrap(), *second.has.first().unwrap());
+    let (own, others) = (*first.owned.first().unwrap(), *second.owned.first().unwrap());
     assert_eq!(first.commit(own, 7).await, 0);
     assert_eq!(first.commit(others, 7).await, NOT_OWNED);
     let request = v1::FetchOffsetsRequest { group: "billing".into() };
@@ -122,17 +124,17 @@ async fn members_share_partitions_and_their_offsets_are_visible_over_grpc() {
     // A wrong epoch fences the member, which must then rejoin.
     assert_eq!(second.call(second.epoch + 7).await, FENCED_EPOCH);
     assert_eq!(second.call(second.epoch).await, UNKNOWN_MEMBER);
-    (second.has, second.has_changed) = (BTreeSet::new(), true);
+    (second.owned, second.has_changed) = (BTreeSet::new(), true);
     assert_eq!(second.call(0).await, 0);
     share(&mut first, &mut second, (2, 2)).await;
     assert_eq!(second.call(-1).await, 0);
-    (second.has, second.epoch) = (BTreeSet::new(), 0);
+    (second.owned, second.epoch) = (BTreeSet::new(), 0);
     for _ in 0..500 {
         assert_eq!(first.call(first.epoch).await, 0);
-        if first.has.len() == 4 {
+        if first.owned.len() == 4 {
             return;
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    panic!("the last member owns only {:?}", first.has);
+    panic!("the last member owns only {:?}", first.owned);
 }

@@ -8,7 +8,7 @@ use highwater_client::NewTopic;
 use ring::{digest, hmac, pbkdf2};
 
 use super::*;
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 
 pub(crate) const PASSWORD_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
@@ -23,7 +23,7 @@ pub(crate) enum Failure {
 
 /// A connection that has chosen a mechanism.
 pub(crate) struct Sasl {
-    pub(crate) wire: Wire,
+    pub(crate) conn: KafkaConnection,
     mechanism: &'static str,
     handshake_version: i16,
 }
@@ -43,30 +43,30 @@ impl Sasl {
         mechanism: &'static str,
         handshake_version: i16,
     ) -> Self {
-        let mut wire = Wire::to(broker).await;
-        let response = wire.ask(ApiKey::SaslHandshake, handshake_version, handshake(mechanism));
+        let mut conn = KafkaConnection::to(broker).await;
+        let response = conn.ask(ApiKey::SaslHandshake, handshake_version, handshake(mechanism));
         assert!(matches!(response.await, ResponseKind::SaslHandshake(it) if it.error_code == 0));
-        Self { wire, mechanism, handshake_version }
+        Self { conn, mechanism, handshake_version }
     }
 
     /// Sends a token and returns the broker's.
     pub(crate) async fn exchange(&mut self, token: &str) -> Result<String, Failure> {
-        let wire = &mut self.wire;
+        let conn = &mut self.conn;
         if self.handshake_version == 0 {
-            wire.stream.write_u32(token.len().try_into().unwrap()).await.unwrap();
-            wire.stream.write_all(token.as_bytes()).await.unwrap();
+            conn.stream.write_u32(token.len().try_into().unwrap()).await.unwrap();
+            conn.stream.write_all(token.as_bytes()).await.unwrap();
         } else {
-            wire.send(ApiKey::SaslAuthenticate, 1, &authenticate(token)).await;
+            conn.send(ApiKey::SaslAuthenticate, 1, &authenticate(token)).await;
         }
-        if soon("a response", wire.stream.peek(&mut [0])).await.unwrap_or(0) == 0 {
+        if soon("a response", conn.stream.peek(&mut [0])).await.unwrap_or(0) == 0 {
             return Err(Failure::Closed);
         }
         if self.handshake_version == 0 {
-            let mut token = vec![0; wire.stream.read_u32().await.unwrap() as usize];
-            wire.stream.read_exact(&mut token).await.unwrap();
+            let mut token = vec![0; conn.stream.read_u32().await.unwrap() as usize];
+            conn.stream.read_exact(&mut token).await.unwrap();
             return Ok(String::from_utf8(token).unwrap());
         }
-        let (_, response) = wire.answer(ApiKey::SaslAuthenticate, 1).await;
+        let (_, response) = conn.read_response(ApiKey::SaslAuthenticate, 1).await;
         let ResponseKind::SaslAuthenticate(response) = response else { unreachable!() };
         match response.error_code {
             0 => Ok(String::from_utf8(response.auth_bytes.into()).unwrap()),
@@ -129,37 +129,37 @@ impl Sasl {
     }
 }
 
-async fn shop() -> Guarded {
-    let guarded = Guarded::start().await;
-    guarded.user("shop", &["publish topic orders", "consume topic orders"]).await;
-    guarded.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    guarded
+async fn shop() -> SecuredBroker {
+    let secured = SecuredBroker::start().await;
+    secured.user("shop", &["publish topic orders", "consume topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    secured
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_password_mechanism_works_after_both_handshake_versions() {
-    let guarded = shop().await;
+    let secured = shop().await;
     for mechanism in PASSWORD_MECHANISMS {
         for version in [0, 1] {
-            let mut sasl = Sasl::start(&guarded.broker, mechanism, version).await;
+            let mut sasl = Sasl::start(&secured.broker, mechanism, version).await;
             assert_eq!(sasl.log_in("shop", PASSWORD).await, Ok(()), "{mechanism} v{version}");
-            assert_eq!(sasl.wire.produce("orders", -1, batch(&["one"])).await.0, 0);
+            assert_eq!(sasl.conn.produce("orders", -1, batch(&["one"])).await.0, 0);
 
-            let mut sasl = Sasl::start(&guarded.broker, mechanism, version).await;
+            let mut sasl = Sasl::start(&secured.broker, mechanism, version).await;
             let failure = sasl.log_in("shop", "another password").await.unwrap_err();
             assert_eq!(failure == Failure::Closed, version == 0, "{mechanism}: {failure:?}");
-            assert_eq!(soon("the close", sasl.wire.stream.read(&mut [0])).await.unwrap(), 0);
+            assert_eq!(soon("the close", sasl.conn.stream.read(&mut [0])).await.unwrap(), 0);
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorization_id_must_name_the_user_itself() {
-    let guarded = shop().await;
+    let secured = shop().await;
     for mechanism in PASSWORD_MECHANISMS {
-        let mut sasl = Sasl::start(&guarded.broker, mechanism, 1).await;
+        let mut sasl = Sasl::start(&secured.broker, mechanism, 1).await;
         assert_eq!(sasl.log_in_as("shop", "shop", PASSWORD).await, Ok(()), "{mechanism}");
-        let mut sasl = Sasl::start(&guarded.broker, mechanism, 1).await;
+        let mut sasl = Sasl::start(&secured.broker, mechanism, 1).await;
         let failure = sasl.log_in_as("ada", "shop", PASSWORD).await;
         assert!(
             matches!(&failure, Err(Failure::Rejected(why)) if why.contains("authorization ID"))
@@ -169,36 +169,36 @@ async fn authorization_id_must_name_the_user_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_responses_follow_those_of_earlier_requests() {
-    let guarded = shop().await;
+    let secured = shop().await;
     for (password, error_code) in [(PASSWORD, 0), ("another password", 58)] {
-        let mut wire = Wire::to(&guarded.broker).await;
-        assert_eq!(wire.log_in("shop", PASSWORD).await, 0);
+        let mut conn = KafkaConnection::to(&secured.broker).await;
+        assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
         let topic = FetchTopic::default()
             .with_topic(topic_name("orders"))
             .with_partitions(vec![FetchPartition::default()]);
         let fetch = FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1);
-        let first = wire.sent + 1;
-        wire.send(ApiKey::Fetch, 11, &RequestKind::Fetch(fetch.with_topics(vec![topic]))).await;
-        wire.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
-        wire.send(ApiKey::SaslAuthenticate, 1, &authenticate(&format!("\0shop\0{password}"))).await;
+        let first = conn.sent + 1;
+        conn.send(ApiKey::Fetch, 11, &RequestKind::Fetch(fetch.with_topics(vec![topic]))).await;
+        conn.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
+        conn.send(ApiKey::SaslAuthenticate, 1, &authenticate(&format!("\0shop\0{password}"))).await;
 
-        assert_eq!(wire.answer(ApiKey::Fetch, 11).await.0, first);
-        assert_eq!(wire.answer(ApiKey::SaslHandshake, 1).await.0, first + 1);
-        let (_, last) = wire.answer(ApiKey::SaslAuthenticate, 1).await;
+        assert_eq!(conn.read_response(ApiKey::Fetch, 11).await.0, first);
+        assert_eq!(conn.read_response(ApiKey::SaslHandshake, 1).await.0, first + 1);
+        let (_, last) = conn.read_response(ApiKey::SaslAuthenticate, 1).await;
         assert!(matches!(last, ResponseKind::SaslAuthenticate(it) if it.error_code == error_code));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_that_is_pipelined_after_a_login_runs_as_its_user() {
-    let guarded = shop().await;
-    let mut wire = Wire::to(&guarded.broker).await;
-    wire.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
-    wire.send(ApiKey::SaslAuthenticate, 1, &authenticate(&format!("\0shop\0{PASSWORD}"))).await;
-    wire.send(ApiKey::Produce, 9, &produce("orders", -1, batch(&["one"]))).await;
-    wire.answer(ApiKey::SaslHandshake, 1).await;
-    wire.answer(ApiKey::SaslAuthenticate, 1).await;
-    let (_, ResponseKind::Produce(response)) = wire.answer(ApiKey::Produce, 9).await else {
+    let secured = shop().await;
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    conn.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
+    conn.send(ApiKey::SaslAuthenticate, 1, &authenticate(&format!("\0shop\0{PASSWORD}"))).await;
+    conn.send(ApiKey::Produce, 9, &produce("orders", -1, batch(&["one"]))).await;
+    conn.read_response(ApiKey::SaslHandshake, 1).await;
+    conn.read_response(ApiKey::SaslAuthenticate, 1).await;
+    let (_, ResponseKind::Produce(response)) = conn.read_response(ApiKey::Produce, 9).await else {
         unreachable!()
     };
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
@@ -206,29 +206,29 @@ async fn request_that_is_pipelined_after_a_login_runs_as_its_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scram_challenge_does_not_outlive_a_password_change() {
-    let guarded = shop().await;
-    let mut sasl = Sasl::start(&guarded.broker, "SCRAM-SHA-512", 1).await;
+    let secured = shop().await;
+    let mut sasl = Sasl::start(&secured.broker, "SCRAM-SHA-512", 1).await;
     let (proof, _) = sasl.scram_proof("", "shop", PASSWORD).await.unwrap();
-    guarded.local.admin().set_password("shop", "the new password").await.unwrap();
+    secured.local.admin().set_password("shop", "the new password").await.unwrap();
     assert!(matches!(sasl.exchange(&proof).await, Err(Failure::Rejected(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_raw_token_closes_the_connection() {
-    let guarded = shop().await;
+    let secured = shop().await;
     for bytes in [&[0, 0, 0, 0][..], &[0xff; 4], &[0, 8, 0, 1], &[0, 0, 0, 1, 0xff]] {
-        let Sasl { mut wire, .. } = Sasl::start(&guarded.broker, "PLAIN", 0).await;
-        wire.stream.write_all(bytes).await.unwrap();
-        assert_eq!(soon("the close", wire.stream.read(&mut [0])).await.unwrap(), 0, "{bytes:?}");
+        let Sasl { mut conn, .. } = Sasl::start(&secured.broker, "PLAIN", 0).await;
+        conn.stream.write_all(bytes).await.unwrap();
+        assert_eq!(soon("the close", conn.stream.read(&mut [0])).await.unwrap(), 0, "{bytes:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_retry_an_old_password_do_not_lock_out_the_new_one() {
-    let guarded = shop().await;
-    guarded.local.admin().set_password("shop", "the new password").await.unwrap();
+    let secured = shop().await;
+    secured.local.admin().set_password("shop", "the new password").await.unwrap();
     let log_in = async |mechanism, password| {
-        Sasl::start(&guarded.broker, mechanism, 1).await.log_in("shop", password).await
+        Sasl::start(&secured.broker, mechanism, 1).await.log_in("shop", password).await
     };
     // Each retries often enough to empty the bucket of this address, and then keeps retrying.
     let (failures, mut counted) = tokio::sync::watch::channel([0; 3]);
@@ -244,7 +244,7 @@ async fn clients_that_retry_an_old_password_do_not_lock_out_the_new_one() {
         for mechanism in PASSWORD_MECHANISMS {
             assert_eq!(log_in(mechanism, "the new password").await, Ok(()), "{mechanism}");
         }
-        guarded.with_password("shop", "the new password").await.unwrap();
+        secured.with_password("shop", "the new password").await.unwrap();
     };
     tokio::select! {
         () = soon("the logins with the new password", new_client) => {}

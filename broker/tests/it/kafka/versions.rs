@@ -393,10 +393,10 @@ fn check(version: i16, response: &ResponseKind) {
 
 /// Returns every advertised API version that the codec supports. Deletions come after the requests
 /// that need the deleted data.
-pub(crate) async fn offered(wire: &mut Wire) -> Vec<(ApiKey, i16)> {
-    let asked = request(ApiKey::ApiVersions, 0, Uuid::nil());
-    let answer = wire.ask(ApiKey::ApiVersions, 0, asked).await;
-    let ResponseKind::ApiVersions(offered) = answer else { unreachable!() };
+pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
+    let query = request(ApiKey::ApiVersions, 0, Uuid::nil());
+    let response = conn.ask(ApiKey::ApiVersions, 0, query).await;
+    let ResponseKind::ApiVersions(offered) = response else { unreachable!() };
     let (late, early): (Vec<_>, Vec<_>) =
         offered.api_keys.iter().partition(|it| [15, 16, 20, 21, 42, 47].contains(&it.api_key));
     let versions = early.into_iter().chain(late).flat_map(|api| {
@@ -424,12 +424,12 @@ async fn every_advertised_version_gets_a_valid_response() {
     let broker = start().await;
     let topic = broker.clients().create_topic("orders", 1).await;
     let id = Uuid::parse_str(&topic.id).unwrap();
-    let mut wire = Wire::to(&broker).await;
-    assert_eq!(wire.produce("orders", -1, batch(&["first"])).await, (0, 0));
-    let offered = offered(&mut wire).await;
+    let mut conn = KafkaConnection::to(&broker).await;
+    assert_eq!(conn.produce("orders", -1, batch(&["first"])).await, (0, 0));
+    let offered = offered(&mut conn).await;
     assert!(offered.len() > 130, "{}", offered.len());
     for (key, version) in offered {
-        let response = wire.ask(key, version, request(key, version, id)).await;
+        let response = conn.ask(key, version, request(key, version, id)).await;
         check(version, &response);
     }
 }
@@ -437,15 +437,15 @@ async fn every_advertised_version_gets_a_valid_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     let broker = start().await;
-    let mut wire = Wire::to(&broker).await;
+    let mut conn = KafkaConnection::to(&broker).await;
     for key in [ApiKey::AlterUserScramCredentials, ApiKey::AlterClientQuotas] {
-        let response = wire.ask(key, 0, request(key, 0, Uuid::nil())).await;
+        let response = conn.ask(key, 0, request(key, 0, Uuid::nil())).await;
         check(0, &response);
     }
-    let asked = request(ApiKey::DescribeClientQuotas, 1, Uuid::nil());
-    let answer = wire.ask(ApiKey::DescribeClientQuotas, 1, asked).await;
-    let ResponseKind::DescribeClientQuotas(answer) = answer else { unreachable!() };
-    let limit = &answer.entries.unwrap()[0].values[0];
+    let query = request(ApiKey::DescribeClientQuotas, 1, Uuid::nil());
+    let reply = conn.ask(ApiKey::DescribeClientQuotas, 1, query).await;
+    let ResponseKind::DescribeClientQuotas(reply) = reply else { unreachable!() };
+    let limit = &reply.entries.unwrap()[0].values[0];
     assert_eq!((&*limit.key, limit.value), ("producer_byte_rate", 5e6));
     let address = broker.broker.client_addr().to_string();
     let admin = highwater_client::Client::connect(&address).await.unwrap().admin();
@@ -454,6 +454,6 @@ async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     assert_eq!((users[0].name.as_str(), users[0].has_password), ("billing", true));
     admin.add_user("ada", None, &["admin cluster".parse().unwrap()]).await.unwrap();
     admin.set_auth(highwater_client::Auth::On).await.unwrap();
-    let mut wire = Wire::to(&broker).await;
-    assert_eq!(wire.log_in("billing", "pencil sharpener").await, 0);
+    let mut conn = KafkaConnection::to(&broker).await;
+    assert_eq!(conn.log_in("billing", "pencil sharpener").await, 0);
 }

@@ -22,11 +22,11 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tonic::Code;
 
-use crate::access::{Guarded, PASSWORD};
+use crate::access::{PASSWORD, SecuredBroker};
 use crate::certs::{Authority, local};
 use crate::cluster::processes::Process;
 use crate::harness::*;
-use crate::kafka::Wire;
+use crate::kafka::KafkaConnection;
 use crate::kafka::sasl::{Failure, Sasl};
 
 /// An expiry time in the year 2100.
@@ -42,7 +42,7 @@ struct Provider {
     pair: Ed25519KeyPair,
     pages: Arc<Mutex<Pages>>,
     /// The heads of the requests received.
-    asked: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
     dir: TempDir,
 }
 
@@ -74,20 +74,20 @@ impl Provider {
             ("/.well-known/openid-configuration".to_owned(), page(description)),
             ("/keys".to_owned(), page(json!({ "keys": [key] }))),
         ]);
-        let (pages, asked) = (Arc::new(Mutex::new(pages)), Arc::default());
+        let (pages, received) = (Arc::new(Mutex::new(pages)), Arc::default());
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        let serving = serve(listener, acceptor, Arc::clone(&pages), Arc::clone(&asked));
+        let serving = serve(listener, acceptor, Arc::clone(&pages), Arc::clone(&received));
         tokio::runtime::Handle::current().spawn(serving);
-        Self { issuer, authority, pair, pages, asked, dir }
+        Self { issuer, authority, pair, pages, received, dir }
     }
 
     /// Starts a broker that accepts this provider's tokens.
-    async fn guarded(&self) -> Guarded {
-        self.guarded_with(|_| {}).await
+    async fn secured(&self) -> SecuredBroker {
+        self.secured_with(|_| {}).await
     }
 
-    async fn guarded_with(&self, change: impl FnOnce(&mut Config)) -> Guarded {
-        Guarded::start_with(|config| {
+    async fn secured_with(&self, change: impl FnOnce(&mut Config)) -> SecuredBroker {
+        SecuredBroker::start_with(|config| {
             config.auth.oidc.issuer = Some(self.issuer.clone());
             config.auth.oidc.audience = Some("highwater".to_owned());
             config.auth.oidc.ca_file = Some(self.authority.file.clone());
@@ -125,7 +125,7 @@ impl Provider {
     }
 
     fn key_requests(&self) -> Vec<String> {
-        self.asked.lock().iter().filter(|head| head.starts_with("GET /keys ")).cloned().collect()
+        self.received.lock().iter().filter(|head| head.starts_with("GET /keys ")).cloned().collect()
     }
 
     fn sign(&self, kid: &str, claims: &serde_json::Value) -> String {
@@ -139,7 +139,7 @@ async fn serve(
     listener: TcpListener,
     acceptor: TlsAcceptor,
     pages: Arc<Mutex<Pages>>,
-    asked: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
 ) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
@@ -149,11 +149,11 @@ async fn serve(
         let head = String::from_utf8_lossy(&head[..length]).into_owned();
         let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
         let page = pages.lock().get(&path).cloned();
-        asked.lock().push(head);
+        received.lock().push(head);
         let (code, more, body) = page.unwrap_or((404, String::new(), String::new()));
         let length = body.len();
-        let answer = format!("HTTP/1.1 {code} -\r\n{more}content-length: {length}\r\n\r\n{body}");
-        let _ = stream.write_all(answer.as_bytes()).await;
+        let response = format!("HTTP/1.1 {code} -\r\n{more}content-length: {length}\r\n\r\n{body}");
+        let _ = stream.write_all(response.as_bytes()).await;
         let _ = stream.shutdown().await;
     }
 }
@@ -162,26 +162,26 @@ async fn serve(
 #[tokio::test(flavor = "multi_thread")]
 async fn token_authenticates_over_grpc_and_kafka_until_it_expires() {
     let provider = Provider::start().await;
-    let guarded = provider.guarded().await;
-    let admin = guarded.local.admin();
+    let secured = provider.secured().await;
+    let admin = secured.local.admin();
     admin.create_topic(NewTopic::new("orders")).await.unwrap();
     for right in ["publish topic orders", "consume topic orders"] {
         admin.grant("shop", &right.parse().unwrap()).await.unwrap();
     }
     let connect = async |token: &str| {
-        Client::builder().servers(guarded.servers()).api_key(token).connect().await
+        Client::builder().servers(secured.servers()).api_key(token).connect().await
     };
     let lasting = provider.token("shop", 3_600);
     until("the provider's keys", || async { connect(&lasting).await.is_ok() }).await;
     let shop = connect(&lasting).await.unwrap();
     assert_eq!(shop.admin().auth().await.unwrap().1, "User:shop");
     shop.producer("orders").build().send("one").await.unwrap().await.unwrap();
-    let mut wire = Wire::to(&guarded.broker).await;
-    let (code, _, lasts_ms) = wire.show_token(&lasting).await;
+    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let (code, _, lasts_ms) = conn.log_in_with_token(&lasting).await;
     assert_eq!(code, 0);
     assert!((3_000_000..=3_700_000).contains(&lasts_ms), "{lasts_ms}");
-    assert_eq!(wire.produce("orders", -1, batch(&["two"])).await, (0, 1));
-    let (code, why, _) = wire.show_token(&provider.token("ada", 3_600)).await;
+    assert_eq!(conn.produce("orders", -1, batch(&["two"])).await, (0, 1));
+    let (code, why, _) = conn.log_in_with_token(&provider.token("ada", 3_600)).await;
     assert!(
         code != 0 && why.contains("User:shop"),
         "a connection cannot change its user: {code} {why}"
@@ -211,11 +211,11 @@ async fn redirect_is_not_followed() {
     let elsewhere = format!("location: {}/keys\r\n", provider.issuer);
     let first = "/.well-known/openid-configuration";
     provider.pages.lock().insert(first.to_owned(), (302, elsewhere, String::new()));
-    let guarded = provider.guarded().await;
-    until("two requests", || async { provider.asked.lock().len() >= 2 }).await;
-    assert!(provider.asked.lock().iter().all(|head| head.starts_with(&format!("GET {first} "))));
+    let secured = provider.secured().await;
+    until("two requests", || async { provider.received.lock().len() >= 2 }).await;
+    assert!(provider.received.lock().iter().all(|head| head.starts_with(&format!("GET {first} "))));
     let token = provider.token("shop", 3_600);
-    let refused = Client::builder().servers(guarded.servers()).api_key(token).connect().await;
+    let refused = Client::builder().servers(secured.servers()).api_key(token).connect().await;
     assert!(refused.unwrap_err().to_string().contains("not known yet"));
 }
 
@@ -227,12 +227,12 @@ enum Outcome {
 }
 
 /// Presents a token over gRPC, HTTP and Kafka's protocol, which must agree.
-async fn present(guarded: &Guarded, token: &str) -> Outcome {
+async fn present(secured: &SecuredBroker, token: &str) -> Outcome {
     let grpc = async {
         let mut request = tonic::Request::new(highwater_proto::v1::GetClusterRequest::default());
         let authorization = format!("Bearer {token}").parse().unwrap();
         request.metadata_mut().insert("authorization", authorization);
-        match guarded.broker.clients().cluster().get_cluster(request).await {
+        match secured.broker.clients().cluster().get_cluster(request).await {
             Ok(_) => Outcome::Accepted,
             Err(status) if status.code() == Code::Unauthenticated => Outcome::Rejected,
             Err(status) if status.code() == Code::Unavailable => Outcome::Retriable,
@@ -240,7 +240,7 @@ async fn present(guarded: &Guarded, token: &str) -> Outcome {
         }
     };
     let http = async {
-        let address = guarded.broker.broker.web_addr().unwrap();
+        let address = secured.broker.broker.web_addr().unwrap();
         let head = format!("host: localhost\r\nauthorization: Bearer {token}\r\n");
         match crate::web::ask(address, "GET", "/topics", &head, "").await.code {
             200 => Outcome::Accepted,
@@ -250,7 +250,7 @@ async fn present(guarded: &Guarded, token: &str) -> Outcome {
         }
     };
     let kafka = async |handshake_version| {
-        let mut sasl = Sasl::start(&guarded.broker, "OAUTHBEARER", handshake_version).await;
+        let mut sasl = Sasl::start(&secured.broker, "OAUTHBEARER", handshake_version).await;
         match sasl.exchange(&format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}")).await.as_deref() {
             Ok("") => Outcome::Accepted,
             Ok(r#"{"status":"invalid_token"}"#) | Err(Failure::Rejected(_)) => Outcome::Rejected,
@@ -267,37 +267,37 @@ async fn present(guarded: &Guarded, token: &str) -> Outcome {
 async fn outage_is_retriable_and_known_keys_keep_working() {
     let provider = Provider::start().await;
     provider.fail();
-    let guarded = provider.guarded().await;
+    let secured = provider.secured().await;
     let token = provider.token_of_key("one");
-    assert_eq!(present(&guarded, &token).await, Outcome::Retriable);
-    assert_eq!(present(&guarded, "a.b.c").await, Outcome::Rejected);
+    assert_eq!(present(&secured, &token).await, Outcome::Retriable);
+    assert_eq!(present(&secured, "a.b.c").await, Outcome::Rejected);
     provider.publish(&["one"]);
-    assert_eq!(present(&guarded, &token).await, Outcome::Accepted);
+    assert_eq!(present(&secured, &token).await, Outcome::Accepted);
 
     provider.fail();
-    assert_eq!(present(&guarded, &provider.token_of_key("two")).await, Outcome::Retriable);
-    assert_eq!(present(&guarded, &provider.token("billing", 600)).await, Outcome::Accepted);
-    guarded.local.admin().set_auth(Auth::Observe).await.unwrap();
-    assert_eq!(present(&guarded, &provider.token_of_key("two")).await, Outcome::Accepted);
+    assert_eq!(present(&secured, &provider.token_of_key("two")).await, Outcome::Retriable);
+    assert_eq!(present(&secured, &provider.token("billing", 600)).await, Outcome::Accepted);
+    secured.local.admin().set_auth(Auth::Observe).await.unwrap();
+    assert_eq!(present(&secured, &provider.token_of_key("two")).await, Outcome::Accepted);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_key_works_at_the_first_login_and_a_withdrawn_one_stops_working() {
     let provider = Provider::start().await;
-    let guarded = provider.guarded().await;
+    let secured = provider.secured().await;
     let (old, new) = (provider.token_of_key("one"), provider.token_of_key("two"));
-    assert_eq!(present(&guarded, &old).await, Outcome::Accepted);
+    assert_eq!(present(&secured, &old).await, Outcome::Accepted);
     provider.publish(&["two"]);
-    assert_eq!(present(&guarded, &new).await, Outcome::Accepted);
-    assert_eq!(present(&guarded, &old).await, Outcome::Rejected);
+    assert_eq!(present(&secured, &new).await, Outcome::Accepted);
+    assert_eq!(present(&secured, &old).await, Outcome::Rejected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_with_unknown_keys_share_a_refresh() {
     let provider = Provider::start().await;
-    let guarded = provider.guarded().await;
+    let secured = provider.secured().await;
     let tokens: Vec<String> = (0..25).map(|kid| provider.token_of_key(&kid.to_string())).collect();
-    let outcomes = futures::future::join_all(tokens.iter().map(|it| present(&guarded, it))).await;
+    let outcomes = futures::future::join_all(tokens.iter().map(|it| present(&secured, it))).await;
     assert_eq!(outcomes, [Outcome::Rejected; 25]);
     let requests = provider.key_requests().len();
     assert!(requests < 10, "{requests} requests for 100 logins");
@@ -308,9 +308,9 @@ async fn keys_are_fetched_as_kubernetes_requires_with_the_current_token() {
     let provider = Provider::start().await;
     let token_file = provider.dir.path().join("token");
     std::fs::write(&token_file, "first\n").unwrap();
-    let guarded =
-        provider.guarded_with(|config| config.oidc.token_file = Some(token_file.clone())).await;
-    assert_eq!(present(&guarded, &provider.token_of_key("one")).await, Outcome::Accepted);
+    let secured =
+        provider.secured_with(|config| config.oidc.token_file = Some(token_file.clone())).await;
+    assert_eq!(present(&secured, &provider.token_of_key("one")).await, Outcome::Accepted);
     let first = provider.key_requests().remove(0);
     for text in ["Bearer first\r\n", "application/jwk-set+json", "user-agent: highwater/"] {
         assert!(first.contains(text), "{first}");
@@ -318,7 +318,7 @@ async fn keys_are_fetched_as_kubernetes_requires_with_the_current_token() {
     let rotated = provider.dir.path().join("rotated");
     std::fs::write(&rotated, "second").unwrap();
     std::fs::rename(rotated, token_file).unwrap();
-    assert_eq!(present(&guarded, &provider.token_of_key("two")).await, Outcome::Rejected);
+    assert_eq!(present(&secured, &provider.token_of_key("two")).await, Outcome::Rejected);
     assert!(provider.key_requests().pop().unwrap().contains("Bearer second\r\n"));
 }
 
@@ -359,7 +359,7 @@ async fn key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() {
     let provider = Provider::start().await;
     let jwks_file = provider.dir.path().join("keys.json");
     std::fs::write(&jwks_file, provider.key_set(&["one"])).unwrap();
-    let guarded = Guarded::start_with(|config| {
+    let secured = SecuredBroker::start_with(|config| {
         config.auth.oidc.issuer = Some("http://id.example".to_owned());
         config.auth.oidc.audience = Some("app".to_owned());
         config.auth.oidc.jwks_file = Some(jwks_file);
@@ -373,9 +373,10 @@ async fn key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() {
         });
         provider.sign("one", &claims)
     };
-    assert_eq!(present(&guarded, &token("app", 24_000)).await, Outcome::Accepted);
-    assert_eq!(present(&guarded, &token("app", 25_000)).await, Outcome::Rejected);
-    let (_, why, _) = Wire::to(&guarded.broker).await.show_token(&token("other", 0)).await;
+    assert_eq!(present(&secured, &token("app", 24_000)).await, Outcome::Accepted);
+    assert_eq!(present(&secured, &token("app", 25_000)).await, Outcome::Rejected);
+    let (_, why, _) =
+        KafkaConnection::to(&secured.broker).await.log_in_with_token(&token("other", 0)).await;
     assert!(why.contains(r#"'client_id' is "other"; expected "app""#), "{why}");
 }
 
@@ -383,8 +384,8 @@ async fn key_file_serves_any_issuer_and_large_tokens_work_on_every_protocol() {
 async fn service_account_is_a_user_like_any_other_but_has_no_password() {
     const NAME: &str = "system:serviceaccount:shop:billing";
     let provider = Provider::start().await;
-    let guarded = provider.guarded().await;
-    let admin = guarded.local.admin();
+    let secured = provider.secured().await;
+    let admin = secured.local.admin();
     admin.create_topic(NewTopic::new("orders")).await.unwrap();
     admin.add_user(NAME, None, &["publish topic orders".parse().unwrap()]).await.unwrap();
     let mut quota = Quota::new(NAME);
@@ -396,12 +397,12 @@ async fn service_account_is_a_user_like_any_other_but_has_no_password() {
     assert!(error.to_string().contains("Basic"), "{error}");
 
     let token = provider.token(NAME, 600);
-    let pod = Client::builder().servers(guarded.servers()).api_key(token).connect().await.unwrap();
+    let pod = Client::builder().servers(secured.servers()).api_key(token).connect().await.unwrap();
     assert_eq!(pod.admin().auth().await.unwrap().1, format!("User:{NAME}"));
     pod.producer("orders").build().send("one").await.unwrap().await.unwrap();
     let error = pod.admin().delete_topic("orders").await.unwrap_err();
     assert_eq!(error.reason(), reason::NOT_ALLOWED, "{error}");
     for reserved in ["local", "anonymous", "ANONYMOUS", "*", "User:ada"] {
-        assert_eq!(present(&guarded, &provider.token(reserved, 600)).await, Outcome::Rejected);
+        assert_eq!(present(&secured, &provider.token(reserved, 600)).await, Outcome::Rejected);
     }
 }

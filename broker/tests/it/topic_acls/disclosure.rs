@@ -19,8 +19,8 @@ const UNKNOWN_TOPIC: i16 = 3;
 const INVALID_TOPIC: i16 = 17;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
-async fn start() -> (Guarded, Session) {
-    let broker = Guarded::start().await;
+async fn start() -> (SecuredBroker, Session) {
+    let broker = SecuredBroker::start().await;
     let admin = Session::open(&broker, "ada").await;
     (broker, admin)
 }

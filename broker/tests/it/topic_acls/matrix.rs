@@ -170,7 +170,7 @@ async fn deny_rule_blocks_only_its_operation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deny_rule_stops_a_publisher_from_creating_a_topic() {
-    let broker = Guarded::start_with(|config| config.topics.auto_create = true).await;
+    let broker = SecuredBroker::start_with(|config| config.topics.auto_create = true).await;
     let mut admin = Session::open(&broker, "ada").await;
     let shop = admin.add_user(&broker, "shop", &[Topic(Write)]).await;
     let publish = async |topic: &str| {
@@ -187,7 +187,7 @@ async fn deny_rule_stops_a_publisher_from_creating_a_topic() {
 }
 
 async fn check(rule_sets: &[Vec<Rule>]) {
-    let broker = Guarded::start().await;
+    let broker = SecuredBroker::start().await;
     let mut admin = Session::open(&broker, "ada").await;
     let mut wrong = Vec::new();
     for (number, rules) in rule_sets.iter().enumerate() {
@@ -420,7 +420,13 @@ impl Call {
         }
     }
 
-    async fn by_kafka(self, wire: &mut Wire, topic: &str, id: Uuid, new: &str) -> Option<bool> {
+    async fn by_kafka(
+        self,
+        conn: &mut KafkaConnection,
+        topic: &str,
+        id: Uuid,
+        new: &str,
+    ) -> Option<bool> {
         let resource = |kind| text(if kind == TOPIC { topic } else { "1" });
         let altered = |kind, code| match kind {
             TOPIC => is(code, 0, TOPIC_DENIED),
@@ -428,27 +434,27 @@ impl Call {
         };
         let code = match self {
             Self::KafkaMetadataByName => {
-                kafka!(wire, Metadata, 12, metadata(by_name(topic), false)).topics[0].error_code
+                kafka!(conn, Metadata, 12, metadata(by_name(topic), false)).topics[0].error_code
             }
             Self::KafkaMetadataById => {
-                let found = &kafka!(wire, Metadata, 12, metadata(by_id(id), false)).topics[0];
+                let found = &kafka!(conn, Metadata, 12, metadata(by_id(id), false)).topics[0];
                 assert_eq!((found.name.is_some(), found.topic_id), (found.error_code == 0, id));
                 found.error_code
             }
             Self::KafkaMetadataOfAll => {
-                let all = kafka!(wire, Metadata, 12, MetadataRequest::default().with_topics(None));
+                let all = kafka!(conn, Metadata, 12, MetadataRequest::default().with_topics(None));
                 return Some(all.topics.iter().any(|it| it.topic_id == id));
             }
             Self::KafkaAutoCreate => {
-                kafka!(wire, Metadata, 12, metadata(by_name(new), true)).topics[0].error_code
+                kafka!(conn, Metadata, 12, metadata(by_name(new), true)).topics[0].error_code
             }
-            Self::KafkaCreate => kafka!(wire, CreateTopics, 7, create(new)).topics[0].error_code,
+            Self::KafkaCreate => kafka!(conn, CreateTopics, 7, create(new)).topics[0].error_code,
             Self::KafkaDescribeConfigs(kind) => {
                 let resource = DescribeConfigsResource::default()
                     .with_resource_type(kind)
                     .with_resource_name(resource(kind));
                 let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-                let code = kafka!(wire, DescribeConfigs, 4, request).results[0].error_code;
+                let code = kafka!(conn, DescribeConfigs, 4, request).results[0].error_code;
                 return Some(is(
                     code,
                     0,
@@ -460,7 +466,7 @@ impl Call {
                     .with_resource_type(kind)
                     .with_resource_name(resource(kind));
                 let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-                let response = kafka!(wire, AlterConfigs, 2, request);
+                let response = kafka!(conn, AlterConfigs, 2, request);
                 return Some(altered(kind, response.responses[0].error_code));
             }
             Self::KafkaIncrementalAlterConfigs(kind) => {
@@ -469,7 +475,7 @@ impl Call {
                     .with_resource_name(resource(kind));
                 let request =
                     IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-                let response = kafka!(wire, IncrementalAlterConfigs, 1, request);
+                let response = kafka!(conn, IncrementalAlterConfigs, 1, request);
                 return Some(altered(kind, response.responses[0].error_code));
             }
             Self::KafkaCreatePartitions => {
@@ -478,28 +484,28 @@ impl Call {
                     .with_count(3)
                     .with_assignments(None);
                 let request = CreatePartitionsRequest::default().with_topics(vec![topic]);
-                kafka!(wire, CreatePartitions, 3, request).results[0].error_code
+                kafka!(conn, CreatePartitions, 3, request).results[0].error_code
             }
             Self::KafkaDeleteRecords => {
-                let response = kafka!(wire, DeleteRecords, 2, delete_records(topic));
+                let response = kafka!(conn, DeleteRecords, 2, delete_records(topic));
                 response.topics[0].partitions[0].error_code
             }
             Self::KafkaDeleteByName => {
-                kafka!(wire, DeleteTopics, 6, delete(Some(topic), Uuid::nil())).responses[0]
+                kafka!(conn, DeleteTopics, 6, delete(Some(topic), Uuid::nil())).responses[0]
                     .error_code
             }
             Self::KafkaDeleteById => {
-                kafka!(wire, DeleteTopics, 6, delete(None, id)).responses[0].error_code
+                kafka!(conn, DeleteTopics, 6, delete(None, id)).responses[0].error_code
             }
             Self::KafkaDescribeLogDirs => {
                 let request = DescribeLogDirsRequest::default().with_topics(None);
-                let response = kafka!(wire, DescribeLogDirs, 4, request);
+                let response = kafka!(conn, DescribeLogDirs, 4, request);
                 assert_eq!(response.results.is_empty(), response.error_code != 0);
                 return Some(is(response.error_code, 0, CLUSTER_DENIED));
             }
             Self::KafkaElectLeaders => {
                 let request = ElectLeadersRequest::default().with_topic_partitions(None);
-                let response = kafka!(wire, ElectLeaders, 2, request);
+                let response = kafka!(conn, ElectLeaders, 2, request);
                 assert_eq!(response.replica_election_results.is_empty(), response.error_code != 0);
                 return Some(is(response.error_code, 0, CLUSTER_DENIED));
             }

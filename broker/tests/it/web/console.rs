@@ -10,17 +10,17 @@ const PAGES: [&str; 4] = ["/", "/topics", "/groups", "/nodes"];
 
 impl Site {
     async fn page(&self, path: &str) -> String {
-        let answer = self.ask("GET", path, "", "").await;
-        assert_eq!(answer.code, 200, "{path}: {answer:?}");
-        answer.body
+        let response = self.ask("GET", path, "", "").await;
+        assert_eq!(response.code, 200, "{path}: {response:?}");
+        response.body
     }
 
     /// Submits a form as a browser would, and returns the redirect target.
     async fn submit(&self, path: &str, form: &str) -> String {
         let head = "content-type: application/x-www-form-urlencoded\r\norigin: http://localhost\r\nsec-fetch-site: same-origin\r\n";
-        let answer = self.ask("POST", path, head, form).await;
-        assert_eq!(answer.code, 303, "{path}: {answer:?}");
-        answer.header("location").unwrap().to_owned()
+        let response = self.ask("POST", path, head, form).await;
+        assert_eq!(response.code, 303, "{path}: {response:?}");
+        response.header("location").unwrap().to_owned()
     }
 }
 
@@ -50,8 +50,11 @@ async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
     let harmless = text(&site.page(&format!("{path}?retention=30d&size=")).await);
     assert!(harmless.contains("deletes 0 of 1 records"), "{harmless}");
     for form in ["retention=30s", "retention=30s&confirmed=keep"] {
-        let asked = post(path, form).await;
-        assert!(asked.code == 200 && asked.body.contains("deletes 1 of 1 records"), "{asked:?}");
+        let confirmation = post(path, form).await;
+        assert!(
+            confirmation.code == 200 && confirmation.body.contains("deletes 1 of 1 records"),
+            "{confirmation:?}"
+        );
         assert!(text(&site.page("/topics/orders").await).contains("retention.ms -1"));
     }
     site.submit(path, "retention=30s&confirmed=delete").await;
@@ -73,9 +76,9 @@ async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
         )
         .await;
     assert_eq!(event, "/topics/orders/1/0?done=published");
-    let shown = site.page(&event).await;
-    assert!(shown.contains("&quot;a&quot;: 1") && text(&shown).contains("note x"), "{shown}");
-    assert!(shown.contains(
+    let content = site.page(&event).await;
+    assert!(content.contains("&quot;a&quot;: 1") && text(&content).contains("note x"), "{content}");
+    assert!(content.contains(
         "broker-cli consume orders -p 1 -o 0 -n 1 -o json | broker-cli produce orders --input json"
     ));
     let again = site.submit("/topics/orders/1/0/again", "").await;
@@ -139,7 +142,7 @@ async fn live_view_streams_events_and_drops_the_excess() {
     let row = tokio::select! { row = live.next() => row, () = first => unreachable!() };
     assert!(row.data.starts_with("<tr>") && row.data.contains("&lt;b&gt;one&lt;/b&gt;"), "{row:?}");
     clients.publish("orders", 0, &["many"; 500]).await;
-    let (mut shown, left_out) = (
+    let (mut content, left_out) = (
         0,
         loop {
             let sent = live.next().await;
@@ -148,8 +151,8 @@ async fn live_view_streams_events_and_drops_the_excess() {
             }
         },
     );
-    shown += left_out;
-    assert!((450..500).contains(&shown), "{shown}");
+    content += left_out;
+    assert!((450..500).contains(&content), "{content}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,8 +218,11 @@ async fn console_manages_users_permissions_and_keys() {
     let rights: Vec<String> = known[0].rights.iter().map(ToString::to_string).collect();
     assert_eq!((rights, known[0].has_password), (vec!["publish topic bills.*".to_owned()], true));
     assert!(key.contains(&known[0].keys[0].id), "{key}");
-    let shown = site.page(&user).await;
-    assert!(!shown.contains(&key) && shown.contains(&known[0].keys[0].id), "a key is shown once");
+    let content = site.page(&user).await;
+    assert!(
+        !content.contains(&key) && content.contains(&known[0].keys[0].id),
+        "a key is shown once"
+    );
     site.submit(&user, &format!("do=revoke&key={}", known[0].keys[0].id)).await;
     for refused in [
         "do=new-key&expires=90",
@@ -333,18 +339,18 @@ async fn user_input_is_escaped_on_every_page() {
         format!("/{hostile_query}"),
     ]);
     for path in &paths {
-        let answer = site.ask("GET", path, "", "").await;
-        let page = answer.body.as_str();
+        let response = site.ask("GET", path, "", "").await;
+        let page = response.body.as_str();
         assert!(
-            [200, 400, 404].contains(&answer.code) && page.contains("</html>"),
-            "{path}: {answer:?}"
+            [200, 400, 404].contains(&response.code) && page.contains("</html>"),
+            "{path}: {response:?}"
         );
         for acting in ["<script>", "<img src=x", "</textarea> ", " onerror=alert(1)>", " style="] {
             assert!(!page.contains(acting), "{path} has {acting}: {page}");
         }
     }
-    let shown = site.page("/topics/orders/0/0").await;
-    assert!(shown.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "{shown}");
+    let content = site.page("/topics/orders/0/0").await;
+    assert!(content.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "{content}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -359,7 +365,7 @@ async fn every_response_has_security_headers() {
         .next()
         .unwrap()
         .to_owned();
-    let mut answers = vec![
+    let mut responses = vec![
         site.ask("GET", &css, "", "").await,
         site.ask("GET", "/nothing", "", "").await,
         site.ask("DELETE", "/topics", "", "").await,
@@ -367,16 +373,16 @@ async fn every_response_has_security_headers() {
         site.ask("POST", "/topics", "sec-fetch-site: cross-site\r\n", "name=foreign").await,
         ask(site.address, "GET", "/", "host: example.org\r\n", "").await,
     ];
-    let codes: Vec<u16> = answers.iter().map(|answer| answer.code).collect();
+    let codes: Vec<u16> = responses.iter().map(|response| response.code).collect();
     assert_eq!(codes, [200, 404, 405, 303, 403, 421]);
     for page in PAGES {
-        answers.push(site.ask("GET", page, "", "").await);
+        responses.push(site.ask("GET", page, "", "").await);
     }
-    for answer in &answers {
+    for response in &responses {
         let policy =
-            answer.header("content-security-policy").unwrap_or_else(|| panic!("{answer:?}"));
+            response.header("content-security-policy").unwrap_or_else(|| panic!("{response:?}"));
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
-        assert_eq!(answer.header("x-content-type-options"), Some("nosniff"));
+        assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
     }
     assert!(!site.page("/topics").await.contains("foreign"));
 }

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::cluster::nodes::Nodes;
-use crate::cluster::tls::Office;
+use crate::cluster::tls::TestPki;
 use crate::harness::*;
 use crate::kafka::text;
 
@@ -74,7 +74,7 @@ pub(super) struct Rig {
     /// Whether the other nodes reach each node.
     links: Vec<watch::Sender<bool>>,
     _relays: JoinSet<()>,
-    _office: Office,
+    _pki: TestPki,
 }
 
 impl Rig {
@@ -86,19 +86,19 @@ impl Rig {
             config.auth_metadata_age_ms_max = DELAY.as_millis().try_into().unwrap();
             change(config);
         });
-        let (office, mut relays) = (Office::new(), JoinSet::new());
+        let (pki, mut relays) = (TestPki::new(), JoinSet::new());
         let (mut links, mut seeds) = (Vec::new(), Vec::new());
         for index in 0..3 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let (config, link) = (nodes.config(index), watch::Sender::new(true));
-            office.configure(config, &office.node(index as u64 + 1));
+            pki.configure(config, &pki.node(index as u64 + 1));
             seeds.push(listener.local_addr().unwrap().to_string());
             config.listen.internal_advertise = seeds.last().cloned();
             relays.spawn(relay(listener, config.listen.internal.clone(), link.subscribe()));
             links.push(link);
         }
         (0..3).for_each(|index| nodes.config(index).node.seeds.clone_from(&seeds));
-        Self { nodes, links, _relays: relays, _office: office }
+        Self { nodes, links, _relays: relays, _pki: pki }
     }
 
     /// A running cluster without users.

@@ -9,21 +9,21 @@ const EVENTS: &str = "/v1/topics/orders/events";
 const HEAD: &str = "host: localhost\r\naccept: application/json\r\n";
 
 impl Scenario {
-    fn web(&self, place: usize) -> std::net::SocketAddr {
-        self.nodes.broker(place).web_addr().unwrap()
+    fn web(&self, index: usize) -> std::net::SocketAddr {
+        self.nodes.broker(index).web_addr().unwrap()
     }
 
     /// Sends a request until no election is in its way.
     async fn request(
         &self,
-        place: usize,
+        index: usize,
         method: &str,
         path: &str,
         body: &str,
-    ) -> crate::web::Answer {
+    ) -> crate::web::HttpResponse {
         soon("a response", async {
             loop {
-                let response = ask(self.web(place), method, path, HEAD, body).await;
+                let response = ask(self.web(index), method, path, HEAD, body).await;
                 if response.code != 503 {
                     return response;
                 }
@@ -33,8 +33,8 @@ impl Scenario {
         .await
     }
 
-    async fn page(&self, place: usize, query: &str) -> Value {
-        let response = self.request(place, "GET", &format!("{EVENTS}?{query}"), "").await;
+    async fn page(&self, index: usize, query: &str) -> Value {
+        let response = self.request(index, "GET", &format!("{EVENTS}?{query}"), "").await;
         assert_eq!(response.code, 200, "{response:?}");
         response.json()
     }
@@ -77,27 +77,27 @@ async fn cursors_report_a_truncation_and_continue_there() {
 
     // The cursor is beyond the end of the log.
     let mut streams = Vec::new();
-    for place in 0..3 {
-        let page = scenario.page(place, &format!("from={lost}")).await;
+    for index in 0..3 {
+        let page = scenario.page(index, &format!("from={lost}")).await;
         assert_eq!((&page["reset"], &page["events"]), (&json!([reset()]), &json!([])));
-        let mut stream = follow(scenario.web(place), EVENTS, &lost).await;
+        let mut stream = follow(scenario.web(index), EVENTS, &lost).await;
         expect_reset(&mut stream).await;
         streams.push(stream);
     }
 
     // The log has grown past the cursor.
     scenario.publish_new().await;
-    for (place, mut open) in streams.into_iter().enumerate() {
+    for (index, mut open) in streams.into_iter().enumerate() {
         expect_new_values(&mut open).await;
-        let mut reconnected = follow(scenario.web(place), EVENTS, &lost).await;
+        let mut reconnected = follow(scenario.web(index), EVENTS, &lost).await;
         expect_reset(&mut reconnected).await;
         expect_new_values(&mut reconnected).await;
 
-        let page = scenario.page(place, &format!("from={lost}")).await;
+        let page = scenario.page(index, &format!("from={lost}")).await;
         assert_eq!((&page["reset"], values_of(&page)), (&json!([reset()]), new_values()));
-        let after = scenario.page(place, &format!("from={}", page["next"].as_str().unwrap())).await;
+        let after = scenario.page(index, &format!("from={}", page["next"].as_str().unwrap())).await;
         assert_eq!((&after["reset"], &after["events"]), (&Value::Null, &json!([])));
-        let intact = scenario.page(place, &format!("from={kept}")).await;
+        let intact = scenario.page(index, &format!("from={kept}")).await;
         assert_eq!((&intact["reset"], values_of(&intact)), (&Value::Null, new_values()));
     }
 

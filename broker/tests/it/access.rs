@@ -99,11 +99,11 @@ async fn users_are_limited_to_their_permissions() {
     let seen = shop.admin().list_topics(false).await.unwrap();
     assert_eq!(seen.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["orders.eu"]);
     // The error for a hidden topic is the same whether or not the topic exists.
-    let ask = async |topic: &str| {
+    let send_request = async |topic: &str| {
         let error = shop.admin().get_topic(topic).await.unwrap_err();
         error.to_string().replace(topic, "TOPIC")
     };
-    assert_eq!(ask("salaries").await, ask("nothing").await);
+    assert_eq!(send_request("salaries").await, send_request("nothing").await);
 
     let billing = secured.with_password("billing", PASSWORD).await.unwrap();
     let mut events = billing.consumer("orders.eu").group("billing").subscribe().await.unwrap();
@@ -227,17 +227,17 @@ async fn every_method_requires_authentication_and_authorization() {
     let channel = secured.broker.clients().channel();
     let mut open = Vec::new();
     for path in methods() {
-        let ask = async |key: Option<&str>| {
+        let send_request = async |key: Option<&str>| {
             let response = call(channel.clone(), &path, key).await;
             response.as_ref().map_or_else(Status::code, |()| Code::Ok)
         };
-        assert_eq!(ask(None).await, Code::Unauthenticated, "{path}");
-        let code = ask(Some(&guest)).await;
+        assert_eq!(send_request(None).await, Code::Unauthenticated, "{path}");
+        let code = send_request(Some(&guest)).await;
         // A stream with an empty first message is rejected as invalid.
         if ![Code::PermissionDenied, Code::InvalidArgument].contains(&code) {
             open.push(path.trim_start_matches("/highwater.v1.").to_owned());
         }
-        let code = ask(Some(&ada)).await;
+        let code = send_request(Some(&ada)).await;
         assert!(![Code::PermissionDenied, Code::Unauthenticated].contains(&code), "{path}: {code}");
     }
     let unknown = open.iter().filter(|path| !OPEN_TO_ALL.contains(&path.as_str()));

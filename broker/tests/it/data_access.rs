@@ -39,7 +39,7 @@ pub(crate) async fn http(
 ) -> web::HttpResponse {
     let head =
         format!("host: localhost\r\naccept: application/json\r\nauthorization: Bearer {key}\r\n");
-    web::ask(secured.broker.broker.web_addr().unwrap(), method, path, &head, body).await
+    web::send_request(secured.broker.broker.web_addr().unwrap(), method, path, &head, body).await
 }
 
 #[tokio::test]
@@ -50,7 +50,8 @@ async fn denied_produce_does_not_reveal_whether_the_topic_exists() {
     secured.local.producer("salaries").build().send("a lot").await.unwrap().await.unwrap();
     let mut conn = kafka_as(&secured, "shop").await;
     for topic in ["salaries", "missing"] {
-        let response = conn.ask(ApiKey::Produce, 9, produce(topic, -1, batch(&["one"]))).await;
+        let response =
+            conn.send_request(ApiKey::Produce, 9, produce(topic, -1, batch(&["one"]))).await;
         let ResponseKind::Produce(response) = response else { unreachable!() };
         let partition = &response.responses[0].partition_responses[0];
         let found = (partition.error_code, partition.log_start_offset);
@@ -66,8 +67,9 @@ async fn kafka_producer_id_needs_write_on_some_topic() {
     for (user, expected) in [("shop", 0), ("billing", CLUSTER_AUTHORIZATION_FAILED)] {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let mut conn = kafka_as(&secured, user).await;
-        let response =
-            conn.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request)).await;
+        let response = conn
+            .send_request(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request))
+            .await;
         let ResponseKind::InitProducerId(response) = response else { unreachable!() };
         assert_eq!(response.error_code, expected, "{user}");
     }

@@ -204,7 +204,7 @@ async fn metadata_watch_sends_the_current_state_and_every_change() {
         loop {
             let update = watching.message().await.unwrap().unwrap().metadata.unwrap();
             let is_led =
-                |topic: &v1::TopicMetadata| topic.partitions.iter().all(|place| place.leader != 0);
+                |topic: &v1::TopicMetadata| topic.partitions.iter().all(|it| it.leader != 0);
             if update.topics.first().is_some_and(is_led) {
                 return update;
             }

@@ -48,11 +48,11 @@ async fn rebalance_revokes_only_the_partitions_that_move() {
     let all = a.assigned(6, 0).await;
     let mut b = clients.join("billing", "b", "orders").await;
     b.assigned(0, 0).await;
-    let pending = a.assigned(6, 3).await;
-    for partition in pending.iter().filter(|partition| !partition.is_wanted_back) {
+    let revoking = a.assigned(6, 3).await;
+    for partition in revoking.iter().filter(|partition| !partition.is_wanted_back) {
         assert!(all.contains(partition), "what stays keeps its epoch");
     }
-    a.release(&wanted_back(&pending)).await;
+    a.release(&wanted_back(&revoking)).await;
     let of_b = b.assigned(3, 0).await;
     let of_a = a.assigned(3, 0).await;
     assert!(numbers(&of_a).is_disjoint(&numbers(&of_b)));

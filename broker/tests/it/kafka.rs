@@ -97,7 +97,7 @@ impl KafkaConnection {
         (header.unwrap().correlation_id, response)
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn send_request(
         &mut self,
         key: ApiKey,
         version: i16,
@@ -128,14 +128,15 @@ impl KafkaConnection {
 
     async fn sasl_exchange(&mut self, mechanism: &str, proof: String) -> (i16, String, i64) {
         let handshake = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
-        let response =
-            self.ask(ApiKey::SaslHandshake, 1, RequestKind::SaslHandshake(handshake)).await;
+        let response = self
+            .send_request(ApiKey::SaslHandshake, 1, RequestKind::SaslHandshake(handshake))
+            .await;
         assert!(
             matches!(response, ResponseKind::SaslHandshake(response) if response.error_code == 0)
         );
         let proof = SaslAuthenticateRequest::default().with_auth_bytes(proof.into_bytes().into());
         let proof = RequestKind::SaslAuthenticate(proof);
-        match self.ask(ApiKey::SaslAuthenticate, 2, proof).await {
+        match self.send_request(ApiKey::SaslAuthenticate, 2, proof).await {
             ResponseKind::SaslAuthenticate(response) => {
                 let why = response.error_message.map(|why| why.to_string()).unwrap_or_default();
                 (response.error_code, why, response.session_lifetime_ms)
@@ -146,7 +147,8 @@ impl KafkaConnection {
 
     pub(crate) async fn produce(&mut self, topic: &str, acks: i16, batch: Bytes) -> (i16, i64) {
         let request = produce(topic, acks, batch);
-        let ResponseKind::Produce(response) = self.ask(ApiKey::Produce, 9, request).await else {
+        let ResponseKind::Produce(response) = self.send_request(ApiKey::Produce, 9, request).await
+        else {
             unreachable!()
         };
         let outcome = &response.responses[0].partition_responses[0];
@@ -192,7 +194,7 @@ impl KafkaConnection {
             .with_member_id(text(member))
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        match self.ask(ApiKey::JoinGroup, 5, RequestKind::JoinGroup(request)).await {
+        match self.send_request(ApiKey::JoinGroup, 5, RequestKind::JoinGroup(request)).await {
             ResponseKind::JoinGroup(response) => response,
             _ => unreachable!(),
         }
@@ -323,7 +325,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
         .with_generation_id(1)
         .with_member_id(member.clone())
         .with_assignments(vec![given]);
-    let response = conn.ask(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
+    let response = conn.send_request(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
     let ResponseKind::SyncGroup(response) = response else { unreachable!() };
     assert_eq!((response.error_code, response.assignment), (0, Bytes::from_static(b"all")));
     let commit = |generation, offset| {
@@ -343,7 +345,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     };
     // A commit may also move the offset backwards, as after a seek.
     for (generation, offset, code) in [(1, 3, 0), (1, 2, 0), (0, 1, 22)] {
-        let response = conn.ask(ApiKey::OffsetCommit, 7, commit(generation, offset)).await;
+        let response = conn.send_request(ApiKey::OffsetCommit, 7, commit(generation, offset)).await;
         let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
         assert_eq!(response.topics[0].partitions[0].error_code, code);
     }
@@ -360,7 +362,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
         .with_group_id(GroupId(text("billing")))
         .with_generation_id(1)
         .with_member_id(member);
-    let response = conn.ask(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(beat)).await;
+    let response = conn.send_request(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(beat)).await;
     assert!(matches!(response, ResponseKind::Heartbeat(response) if response.error_code == 0));
     let request = v1::GroupServiceDescribeRequest { group: "billing".into() };
     let described = clients.groups().describe(request).await.unwrap().into_inner();

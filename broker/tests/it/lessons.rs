@@ -138,7 +138,8 @@ async fn every_kafka_api_is_authorized() {
         if KAFKA_OPEN_TO_ALL.contains(&key) {
             continue;
         }
-        let response = format!("{:?}", conn.ask(key, version, request(key, version, id)).await);
+        let response =
+            format!("{:?}", conn.send_request(key, version, request(key, version, id)).await);
         if !AUTHORIZATION_ERRORS.iter().any(|code| response.contains(code)) {
             open.push(response);
         }
@@ -177,7 +178,7 @@ async fn request_is_authorized_before_validation_and_per_topic() {
         };
         both.topic_data.extend(one.topic_data);
     }
-    let response = conn.ask(ApiKey::Produce, 9, RequestKind::Produce(both)).await;
+    let response = conn.send_request(ApiKey::Produce, 9, RequestKind::Produce(both)).await;
     let ResponseKind::Produce(response) = response else { unreachable!() };
     let codes = response.responses.iter().map(|it| it.partition_responses[0].error_code);
     assert_eq!(codes.collect::<Vec<_>>(), [0, 29]);
@@ -232,7 +233,8 @@ async fn cluster_bootstrapped_with_auth_on_rejects_anonymous_clients() {
         assert_eq!(refused.code(), Code::Unauthenticated, "{path}");
     }
     let address = broker.broker.web_addr().unwrap();
-    let refused = crate::web::ask(address, "GET", "/topics", "host: localhost\r\n", "").await;
+    let refused =
+        crate::web::send_request(address, "GET", "/topics", "host: localhost\r\n", "").await;
     assert_eq!(refused.code, 401);
     let mut stranger = TcpStream::connect(broker.broker.kafka_addr().unwrap()).await.unwrap();
     // Metadata, version 0, of all topics.
@@ -267,14 +269,14 @@ async fn every_protocol_requires_the_same_permissions() {
         let published = conn.produce("orders", -1, batch(&["x"])).await.0 == 0;
         let read = conn.fetch("orders", 0, 0).await.responses[0].partitions[0].error_code == 0;
         let key = secured.local.admin().create_key(user, None).await.unwrap().key;
-        let ask = async |method: &str, more: &str| {
+        let send_request = async |method: &str, more: &str| {
             let head = format!("host: localhost\r\nauthorization: Bearer {key}\r\n{more}");
             let path = "/v1/topics/orders/events";
-            crate::web::ask(address, method, path, &head, "x").await.code
+            crate::web::send_request(address, method, path, &head, "x").await.code
         };
         let by_http = [
-            ask("POST", "content-type: text/plain\r\n").await == 201,
-            ask("GET", "accept: application/json\r\n").await == 200,
+            send_request("POST", "content-type: text/plain\r\n").await == 201,
+            send_request("GET", "accept: application/json\r\n").await == 200,
         ];
         assert_eq!((by_grpc, [published, read], by_http), (may, may, may), "{user}");
     }
@@ -288,18 +290,19 @@ async fn connection_over_the_quota_is_rejected_until_another_closes() {
     let mut quota = Quota::new("shop");
     quota.connections = Some(1);
     secured.local.admin().set_quota(&quota).await.unwrap();
-    let ask = async |channel| call(channel, "/highwater.v1.TopicService/List", Some(&key)).await;
+    let send_request =
+        async |channel| call(channel, "/highwater.v1.TopicService/List", Some(&key)).await;
     let first = secured.broker.clients().channel();
-    ask(first.clone()).await.unwrap();
-    ask(first.clone()).await.unwrap();
-    let refused = ask(secured.broker.clients().channel()).await.unwrap_err();
+    send_request(first.clone()).await.unwrap();
+    send_request(first.clone()).await.unwrap();
+    let refused = send_request(secured.broker.clients().channel()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("broker-cli quota"), "{refused}");
     let mut conn = KafkaConnection::to(&secured.broker).await;
     assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
     drop(first);
     until("a free connection slot", || async {
-        ask(secured.broker.clients().channel()).await.is_ok()
+        send_request(secured.broker.clients().channel()).await.is_ok()
     })
     .await;
 }
@@ -345,7 +348,8 @@ async fn rejected_secret_is_never_echoed() {
     let address = secured.broker.broker.web_addr().unwrap();
     for authorization in [format!("Bearer {marker}"), format!("Nonsense {marker}")] {
         let head = format!("host: localhost\r\nauthorization: {authorization}\r\n");
-        output += &format!("{:?}", crate::web::ask(address, "GET", "/topics", &head, "").await);
+        output +=
+            &format!("{:?}", crate::web::send_request(address, "GET", "/topics", &head, "").await);
     }
     let mut conn = KafkaConnection::to(&secured.broker).await;
     output += &conn.try_to_log_in("ada", marker).await.1;

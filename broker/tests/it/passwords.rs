@@ -32,7 +32,7 @@ async fn is_accepted(
         "HTTP" => {
             let address = secured.broker.broker.web_addr().unwrap();
             let head = format!("host: localhost\r\nauthorization: {basic}\r\n");
-            let status = crate::web::ask(address, "GET", "/topics", &head, "").await.code;
+            let status = crate::web::send_request(address, "GET", "/topics", &head, "").await.code;
             assert!([200, 401].contains(&status), "{status}");
             status == 200
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::join_all;
-use highwater_client::ask::{Payload, ServiceError};
+use highwater_client::send_request::{Payload, ServiceError};
 use highwater_client::{Auth, NewTopic, Quota, Start};
 use highwater_proto::v1;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
@@ -87,12 +87,13 @@ async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce
 #[tokio::test(flavor = "multi_thread")]
 async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
     let (secured, key) = setup().await;
-    let echo = |pending: Payload| async move { Ok::<_, ServiceError>(pending) };
+    let echo = |payload: Payload| async move { Ok::<_, ServiceError>(payload) };
     let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
     let (client, _) = secured.with_key("shop").await;
     let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
     set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
-    let response = conn.ask(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
+    let response =
+        conn.send_request(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
     assert!(matches!(response, ResponseKind::Produce(it) if it.throttle_time_ms == 1_000));
 
     let requests = vec![
@@ -132,7 +133,7 @@ async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
 async fn reading_waits_until_the_quota_is_removed() {
     let (secured, key) = setup().await;
     fill(&secured, 2).await;
-    let echo = |pending: Payload| async move { Ok::<_, ServiceError>(pending) };
+    let echo = |payload: Payload| async move { Ok::<_, ServiceError>(payload) };
     let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
     let (client, _) = secured.with_key("shop").await;
     let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
@@ -363,14 +364,16 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
             line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 1.5
         })
         .await;
-        let response =
-            heartbeats.ask(ApiKey::Heartbeat, 3, request(ApiKey::Heartbeat, 3, topic_id)).await;
+        let response = heartbeats
+            .send_request(ApiKey::Heartbeat, 3, request(ApiKey::Heartbeat, 3, topic_id))
+            .await;
         assert!(matches!(response, ResponseKind::Heartbeat(it) if it.throttle_time_ms > 0));
         let requests = vec![
             named("gRPC", async { list().await.unwrap() }),
             named("HTTP", async { drop(http(&secured, &key, "GET", EVENTS, "").await) }),
             named("Kafka", async {
-                conn.ask(ApiKey::Metadata, 9, request(ApiKey::Metadata, 9, topic_id)).await;
+                conn.send_request(ApiKey::Metadata, 9, request(ApiKey::Metadata, 9, topic_id))
+                    .await;
             }),
         ];
         assert_held_until(requests, async || set_quota(&secured, "shop", |_| {}).await).await;
@@ -394,7 +397,7 @@ async fn every_kafka_response_reports_the_request_quota() {
     for (key, version) in offered {
         let reported = async {
             loop {
-                let response = conn.ask(key, version, request(key, version, id)).await;
+                let response = conn.send_request(key, version, request(key, version, id)).await;
                 let is_zero = format!("{response:?}").contains("throttle_time_ms: 0");
                 if !is_zero || version < first_version_with_throttle_time(key) {
                     break;
@@ -407,12 +410,12 @@ async fn every_kafka_response_reports_the_request_quota() {
 }
 
 async fn drain_bucket(conn: &mut KafkaConnection) {
-    let ask = async |conn: &mut KafkaConnection| {
+    let send_request = async |conn: &mut KafkaConnection| {
         let request = RequestKind::ApiVersions(Default::default());
-        conn.ask(ApiKey::ApiVersions, 2, request).await
+        conn.send_request(ApiKey::ApiVersions, 2, request).await
     };
     soon("an empty bucket", async {
-        while matches!(ask(conn).await, ResponseKind::ApiVersions(it) if it.throttle_time_ms == 0) {
+        while matches!(send_request(conn).await, ResponseKind::ApiVersions(it) if it.throttle_time_ms == 0) {
         }
     })
     .await;

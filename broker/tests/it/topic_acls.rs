@@ -22,7 +22,7 @@ const CLUSTER_DENIED: i16 = 31;
 macro_rules! kafka {
     ($conn:expr, $api:ident, $version:expr, $request:expr) => {{
         use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
-        match $conn.ask(ApiKey::$api, $version, RequestKind::$api($request)).await {
+        match $conn.send_request(ApiKey::$api, $version, RequestKind::$api($request)).await {
             ResponseKind::$api(response) => response,
             other => panic!("{other:?}"),
         }
@@ -108,7 +108,7 @@ impl Session {
 
     async fn http(&self, method: &str, path: &str, form: &str) -> HttpResponse {
         let head = format!("host: localhost\r\nauthorization: Bearer {}\r\n", self.key);
-        web::ask(self.web, method, path, &head, form).await
+        web::send_request(self.web, method, path, &head, form).await
     }
 
     /// The ID of a topic, which is created if it does not exist.

@@ -8,8 +8,8 @@ mod traces;
 use std::net::SocketAddr;
 
 use futures::StreamExt;
-use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::event::{Attributes, Event};
+use highwater_client::send_request::{Payload, ServiceError};
 use highwater_client::{Client, FetchOptions, Header, Record};
 use highwater_proto::v1;
 use serde_json::{Value, json};
@@ -60,12 +60,12 @@ impl Site {
     }
 
     /// Sends a request with the extra header lines in `head`.
-    async fn ask(&self, method: &str, path: &str, head: &str, body: &str) -> HttpResponse {
-        ask(self.address, method, path, &format!("host: localhost\r\n{head}"), body).await
+    async fn send_request(&self, method: &str, path: &str, head: &str, body: &str) -> HttpResponse {
+        send_request(self.address, method, path, &format!("host: localhost\r\n{head}"), body).await
     }
 
     async fn page_of(&self, path: &str) -> Value {
-        let response = self.ask("GET", path, "accept: application/json\r\n", "").await;
+        let response = self.send_request("GET", path, "accept: application/json\r\n", "").await;
         assert_eq!(response.code, 200, "{response:?}");
         response.json()
     }
@@ -94,7 +94,7 @@ pub(crate) async fn follow(address: SocketAddr, path: &str, last: &str) -> Strea
     stream
 }
 
-pub(crate) async fn ask(
+pub(crate) async fn send_request(
     address: SocketAddr,
     method: &str,
     path: &str,
@@ -180,17 +180,20 @@ async fn event_is_the_same_through_http_and_for_the_rust_client() {
         "partitionkey": "o-1", "data": placed});
     let binary = "content-type: application/json\r\nce-specversion: 1.0\r\nce-id: e-1\r\nce-source: /shop\r\n\
                   ce-type: order.placed.v1\r\nce-partitionkey: o-1\r\n";
-    let first = site.ask("POST", EVENTS, binary, &data).await;
+    let first = site.send_request("POST", EVENTS, binary, &data).await;
     assert_eq!(
         (first.code, first.json()),
         (201, json!({"partition": 0, "offset": 0})),
         "{first:?}"
     );
     let one = "content-type: application/cloudevents+json\r\n";
-    assert_eq!(site.ask("POST", EVENTS, one, &event.to_string()).await.json()["offset"], 1);
+    assert_eq!(
+        site.send_request("POST", EVENTS, one, &event.to_string()).await.json()["offset"],
+        1
+    );
     let batch = json!([event, event]).to_string();
     let several = "content-type: application/cloudevents-batch+json\r\n";
-    let positions = site.ask("POST", EVENTS, several, &batch).await;
+    let positions = site.send_request("POST", EVENTS, several, &batch).await;
     assert_eq!(
         positions.json(),
         json!([{"partition": 0, "offset": 2}, {"partition": 0, "offset": 3}])
@@ -225,7 +228,7 @@ async fn stream_resumes_exactly_after_the_last_event_id() {
     let cursor = site.follow(EVENTS, "").await.next().await.id;
     for number in 0..30 {
         let path = format!("{EVENTS}?partition={}", number % 3);
-        assert_eq!(site.ask("POST", &path, "", &number.to_string()).await.code, 201);
+        assert_eq!(site.send_request("POST", &path, "", &number.to_string()).await.code, 201);
     }
     let (mut last, mut seen) = (cursor, Vec::new());
     while seen.len() < 30 {
@@ -247,7 +250,7 @@ async fn stream_resumes_exactly_after_the_last_event_id() {
     let waiting = format!("{next}&wait=60s");
     let (waited, _) = tokio::join!(site.page_of(&waiting), async {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        site.ask("POST", EVENTS, "", "new").await
+        site.send_request("POST", EVENTS, "", "new").await
     });
     assert_eq!(waited["events"][0]["value"], "new");
     assert_eq!(site.page_of(&next).await["events"].as_array().unwrap().len(), 1);
@@ -282,7 +285,7 @@ async fn cursor_before_the_log_start_gets_a_reset() {
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     clients.topics().delete(delete).await.unwrap();
     clients.create_topic("orders", 1).await;
-    let refused = site.ask("GET", EVENTS, &format!("last-event-id: {last}\r\n"), "").await;
+    let refused = site.send_request("GET", EVENTS, &format!("last-event-id: {last}\r\n"), "").await;
     assert_eq!(refused.reason(), (409, "TOPIC_ID_MISMATCH".into()));
 }
 
@@ -327,12 +330,12 @@ async fn errors_are_problem_documents_with_grpc_reason_codes() {
         ("DELETE", "/v1/topics/orders/events", "", "", 405, "METHOD_NOT_ALLOWED"),
         ("GET", "/v1/nothing", "", "", 404, "UNKNOWN_PATH"),
     ] {
-        let response = site.ask(method, path, head, body).await;
+        let response = site.send_request(method, path, head, body).await;
         assert_eq!(response.reason(), (code, reason.to_owned()), "{method} {path} {head}");
     }
-    let stranger = ask(site.address, "GET", EVENTS, "host: example.org\r\n", "").await;
+    let stranger = send_request(site.address, "GET", EVENTS, "host: example.org\r\n", "").await;
     assert_eq!(stranger.reason(), (421, "UNKNOWN_HOST".into()));
-    let mistyped = site.ask("GET", &format!("{EVENTS}?form=start"), json, "").await.json();
+    let mistyped = site.send_request("GET", &format!("{EVENTS}?form=start"), json, "").await.json();
     assert_eq!(
         mistyped["detail"],
         "form: no such parameter; expected one of from, partition, group, max, wait"
@@ -346,7 +349,7 @@ async fn group_resumes_at_its_committed_cursor() {
     site.broker.clients().create_topic("orders", 2).await;
     for number in 0..5 {
         let path = format!("{EVENTS}?partition={}", number % 2);
-        assert_eq!(site.ask("POST", &path, "", &number.to_string()).await.code, 201);
+        assert_eq!(site.send_request("POST", &path, "", &number.to_string()).await.code, 201);
     }
     let page = async |more: &str| site.page_of(&format!("{EVENTS}?group=billing{more}")).await;
     let values = |page: &Value| -> Vec<String> {
@@ -361,7 +364,8 @@ async fn group_resumes_at_its_committed_cursor() {
     assert_eq!(values(&page("").await).len(), 5, "nothing is committed yet");
     let commit = async |body: Value| {
         let path = "/v1/topics/orders/progress";
-        site.ask("POST", path, "content-type: application/json\r\n", &body.to_string()).await
+        site.send_request("POST", path, "content-type: application/json\r\n", &body.to_string())
+            .await
     };
     let done = commit(json!({ "group": "billing", "next": first["next"] })).await;
     assert_eq!((done.code, done.body.as_str()), (204, ""));
@@ -401,15 +405,15 @@ async fn service_reply_is_proxied_as_an_attachment() {
     };
     let answering = client.service("pricing").answer_raw(response).await.unwrap();
     let path = "/v1/services/pricing/ask";
-    let reply = site.ask("POST", path, "content-type: text/plain\r\n", "<script>").await;
+    let reply = site.send_request("POST", path, "content-type: text/plain\r\n", "<script>").await;
     assert_eq!((reply.code, reply.body.as_str()), (200, "<script>"));
     assert_eq!(reply.header("content-type"), Some("text/html"));
     assert_eq!(reply.header("content-disposition"), Some("attachment"));
     assert_eq!(reply.header("highwater-instance"), Some(answering.id()));
-    let failed = site.ask("POST", path, "", "fail").await;
+    let failed = site.send_request("POST", path, "", "fail").await;
     assert_eq!(failed.reason(), (502, "SERVICE_ERROR".to_owned()));
     assert_eq!(failed.json()["service_reason"], "OUT_OF_STOCK");
-    let all = site.ask("POST", &format!("{path}?all=true"), "", "tea").await;
+    let all = site.send_request("POST", &format!("{path}?all=true"), "", "tea").await;
     let expected = json!({ "instance": answering.id(), "value": "tea" });
     let line = all.body.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(line).unwrap(), expected);
@@ -425,7 +429,7 @@ async fn openapi_document_matches_the_api() {
         let path = path.replace("{topic}", "orders").replace("{service}", "pricing");
         let methods: Vec<&String> =
             calls.as_object().unwrap().keys().filter(|key| *key != "parameters").collect();
-        let refused = site.ask("PATCH", &path, "", "").await;
+        let refused = site.send_request("PATCH", &path, "", "").await;
         let mut allowed: Vec<&str> = refused.header("allow").unwrap().split(',').collect();
         allowed.retain(|method| *method != "HEAD");
         allowed.sort_by_key(|method| method.to_lowercase());
@@ -444,8 +448,9 @@ async fn openapi_document_matches_the_api() {
                 continue;
             }
             let accept = "accept: application/json\r\n";
-            let refused =
-                site.ask(&method.to_uppercase(), &format!("{path}?x=1"), accept, "{}").await;
+            let refused = site
+                .send_request(&method.to_uppercase(), &format!("{path}?x=1"), accept, "{}")
+                .await;
             let detail = refused.json()["detail"].as_str().unwrap().to_owned();
             assert_eq!(
                 detail,
@@ -454,9 +459,10 @@ async fn openapi_document_matches_the_api() {
         }
     }
     let schemas = &document["components"]["schemas"];
-    site.ask("POST", &format!("{EVENTS}?key=k"), "content-type: text/plain\r\n", "x").await;
+    site.send_request("POST", &format!("{EVENTS}?key=k"), "content-type: text/plain\r\n", "x")
+        .await;
     let page = site.page_of(EVENTS).await;
-    let problem = site.ask("GET", "/v1/topics/x/events", "", "").await.json();
+    let problem = site.send_request("GET", "/v1/topics/x/events", "", "").await.json();
     for (schema, found) in [("Page", &page), ("Event", &page["events"][0]), ("Problem", &problem)] {
         for name in schemas[schema]["required"].as_array().unwrap() {
             assert!(found.get(name.as_str().unwrap()).is_some(), "{schema} has no {name}: {found}");

@@ -9,7 +9,13 @@ use tokio::net::TcpStream;
 use super::ThreeNodes;
 use crate::harness::*;
 
-async fn ask(three: &ThreeNodes, index: usize, method: &str, path: &str, body: &str) -> String {
+async fn send_request(
+    three: &ThreeNodes,
+    index: usize,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> String {
     let mut stream = TcpStream::connect(three.brokers[index].web_addr().unwrap()).await.unwrap();
     let length = body.len();
     let request = format!(
@@ -41,16 +47,17 @@ async fn console_of_any_node_lists_and_resets_every_group() {
     }
     for index in 0..3 {
         until("all groups", || async {
-            let page = ask(&three, index, "GET", "/groups", "").await;
+            let page = send_request(&three, index, "GET", "/groups", "").await;
             ["billing", "shipping", "reports"].iter().all(|group| page.contains(group))
         })
         .await;
         for group in ["billing", "shipping", "reports"] {
             let form = format!("topic=orders&to={}", index % 2);
             let path = format!("/groups/{group}/reset");
-            let moved = ask(&three, index, "POST", &path, &form).await;
+            let moved = send_request(&three, index, "POST", &path, &form).await;
             assert!(moved.starts_with("HTTP/1.1 303"), "{moved}");
-            let page = ask(&three, (index + 1) % 3, "GET", &format!("/groups/{group}"), "").await;
+            let page =
+                send_request(&three, (index + 1) % 3, "GET", &format!("/groups/{group}"), "").await;
             assert!(page.contains(&format!("<strong>{} event", 2 - index % 2)), "{page}");
         }
     }
@@ -84,7 +91,7 @@ async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty(
         ("/groups", "no coordinator responded", "No groups found"),
     ] {
         until(path, || async {
-            let page = ask(&three, 0, "GET", path, "").await;
+            let page = send_request(&three, 0, "GET", path, "").await;
             page.contains(present) && !page.contains(hidden)
         })
         .await;

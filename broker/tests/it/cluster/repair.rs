@@ -238,8 +238,8 @@ async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
         let request = v1::TopicServiceGetRequest { name: "orders".into() };
         let topic = nodes.clients(observer).topics().get(request).await.unwrap().into_inner();
         let partition = topic.topic.unwrap().partitions.remove(0);
-        let mut shown = partition.quarantined.iter();
-        shown.any(|replica| {
+        let mut replicas = partition.quarantined.iter();
+        replicas.any(|replica| {
             replica.node == index as u64 + 1
                 && replica.why.contains("corrupt at index")
                 && replica.repair.contains("no other node")

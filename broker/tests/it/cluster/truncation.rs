@@ -205,7 +205,7 @@ async fn epoch_end(conn: &mut KafkaConnection, current: i32, epoch: i32) -> (i16
         .with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
     let request = RequestKind::OffsetForLeaderEpoch(request);
-    let response = conn.ask(ApiKey::OffsetForLeaderEpoch, 4, request).await;
+    let response = conn.send_request(ApiKey::OffsetForLeaderEpoch, 4, request).await;
     let ResponseKind::OffsetForLeaderEpoch(response) = response else { unreachable!() };
     let found = &response.topics[0].partitions[0];
     (found.error_code, found.leader_epoch, found.end_offset)

@@ -22,7 +22,7 @@ use crate::kafka::text;
 /// Sends a request, and returns the response of the same API.
 macro_rules! call {
     ($user:expr, $api:ident, $version:expr, $request:expr) => {
-        match $user.kafka.ask(ApiKey::$api, $version, RequestKind::$api($request)).await {
+        match $user.kafka.send_request(ApiKey::$api, $version, RequestKind::$api($request)).await {
             ResponseKind::$api(response) => response,
             other => panic!("{other:?}"),
         }

@@ -46,7 +46,7 @@ impl User {
         if path.starts_with("/v1/") {
             head += "accept: application/json\r\ncontent-type: application/json\r\n";
         }
-        let response = crate::web::ask(self.web, method, path, &head, body).await;
+        let response = crate::web::send_request(self.web, method, path, &head, body).await;
         (response.code, response.body)
     }
 

@@ -57,7 +57,9 @@ async fn as_admin(secured: &SecuredBroker) -> KafkaConnection {
 /// Changes the credentials of "shop", and returns the error code.
 async fn alter_scram(admin: &mut KafkaConnection, set: &[(i8, &str)], deleted: &[i8]) -> i16 {
     let (key, request) = alter_scram_request("shop", set, deleted);
-    let ResponseKind::AlterUserScramCredentials(response) = admin.ask(key, 0, request).await else {
+    let ResponseKind::AlterUserScramCredentials(response) =
+        admin.send_request(key, 0, request).await
+    else {
         unreachable!()
     };
     assert_eq!(response.results.len(), 1, "one result for each user");
@@ -135,7 +137,9 @@ async fn invalid_acls_fail_one_by_one_and_a_filter_returns_what_it_removed() {
         valid.with_principal(text("shop")),
     ];
     let request = RequestKind::CreateAcls(CreateAclsRequest::default().with_creations(creations));
-    let ResponseKind::CreateAcls(created) = admin.ask(ApiKey::CreateAcls, 3, request).await else {
+    let ResponseKind::CreateAcls(created) =
+        admin.send_request(ApiKey::CreateAcls, 3, request).await
+    else {
         unreachable!()
     };
     let codes: Vec<i16> = created.results.iter().map(|it| it.error_code).collect();
@@ -151,7 +155,9 @@ async fn invalid_acls_fail_one_by_one_and_a_filter_returns_what_it_removed() {
         .with_permission_type(1);
     let filters = vec![filter.clone().with_operation(0), filter];
     let request = RequestKind::DeleteAcls(DeleteAclsRequest::default().with_filters(filters));
-    let ResponseKind::DeleteAcls(deleted) = admin.ask(ApiKey::DeleteAcls, 3, request).await else {
+    let ResponseKind::DeleteAcls(deleted) =
+        admin.send_request(ApiKey::DeleteAcls, 3, request).await
+    else {
         unreachable!()
     };
     let results = deleted.filter_results.iter().map(|result| {

@@ -35,12 +35,12 @@ fn panics() -> Arc<Mutex<Vec<String>>> {
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let place = panic.location().map(ToString::to_string).unwrap_or_default();
+            let site = panic.location().map(ToString::to_string).unwrap_or_default();
             if ["src/kafka", "src/groups", "src/service", "src/batch"]
                 .iter()
-                .any(|it| place.contains(it))
+                .any(|it| site.contains(it))
             {
-                noted.lock().unwrap().push(place);
+                noted.lock().unwrap().push(site);
             }
             before(panic);
         }));
@@ -86,10 +86,10 @@ fn damage(frame: &mut Vec<u8>, random: &mut Lcg) {
 /// Sends a frame followed by a valid request. Waits for both responses, a close or the timeout.
 async fn send_mutated(address: SocketAddr, frame: Vec<u8>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let ask = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
+    let api_versions = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
     let exchange = async {
         stream.write_all(&frame).await?;
-        stream.write_all(&ask).await?;
+        stream.write_all(&api_versions).await?;
         for _ in 0..2 {
             let length = stream.read_u32().await?;
             tokio::io::copy(&mut (&mut stream).take(length.into()), &mut tokio::io::sink()).await?;

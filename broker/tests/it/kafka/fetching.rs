@@ -27,7 +27,7 @@ impl KafkaConnection {
             .with_min_bytes(min_bytes)
             .with_max_bytes(max_bytes)
             .with_topics(vec![topic]);
-        let response = self.ask(ApiKey::Fetch, 12, RequestKind::Fetch(request)).await;
+        let response = self.send_request(ApiKey::Fetch, 12, RequestKind::Fetch(request)).await;
         let ResponseKind::Fetch(mut response) = response else { unreachable!() };
         response.responses.remove(0).partitions
     }

@@ -9,7 +9,8 @@ const OUT_OF_ORDER: i16 = 45;
 impl KafkaConnection {
     pub(crate) async fn producer_id(&mut self) -> i64 {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let response = self.ask(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request));
+        let response =
+            self.send_request(ApiKey::InitProducerId, 4, RequestKind::InitProducerId(request));
         let ResponseKind::InitProducerId(response) = response.await else { unreachable!() };
         assert_eq!(response.error_code, 0);
         response.producer_id.0

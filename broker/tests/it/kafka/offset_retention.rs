@@ -26,7 +26,8 @@ pub(crate) async fn commit_without_joining(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let response = conn.ask(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
+    let response =
+        conn.send_request(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
     let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
     response.topics[0].partitions[0].error_code
 }

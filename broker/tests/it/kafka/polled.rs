@@ -46,7 +46,7 @@ impl Member {
     /// Sends one heartbeat and returns its error code.
     async fn call(&mut self, epoch: i32) -> i16 {
         let request = RequestKind::ConsumerGroupHeartbeat(self.request(epoch));
-        let response = self.conn.ask(ApiKey::ConsumerGroupHeartbeat, 1, request).await;
+        let response = self.conn.send_request(ApiKey::ConsumerGroupHeartbeat, 1, request).await;
         let ResponseKind::ConsumerGroupHeartbeat(response) = response else {
             panic!("{response:?}")
         };
@@ -77,7 +77,8 @@ impl Member {
             .with_member_id(text(self.id))
             .with_generation_id_or_member_epoch(self.epoch)
             .with_topics(vec![topic]);
-        let response = self.conn.ask(ApiKey::OffsetCommit, 9, RequestKind::OffsetCommit(request));
+        let response =
+            self.conn.send_request(ApiKey::OffsetCommit, 9, RequestKind::OffsetCommit(request));
         let ResponseKind::OffsetCommit(response) = response.await else { panic!("no commit") };
         response.topics[0].partitions[0].error_code
     }

@@ -34,7 +34,8 @@ impl KafkaConnection {
             .with_name(topic_name("orders"))
             .with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-        let response = self.ask(ApiKey::ListOffsets, version, RequestKind::ListOffsets(request));
+        let response =
+            self.send_request(ApiKey::ListOffsets, version, RequestKind::ListOffsets(request));
         let ResponseKind::ListOffsets(response) = response.await else { unreachable!() };
         let found = &response.topics[0].partitions[0];
         if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
@@ -47,7 +48,8 @@ impl KafkaConnection {
             .with_name(topic_name("orders"))
             .with_partitions(vec![partition]);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
-        let response = self.ask(ApiKey::DeleteRecords, 1, RequestKind::DeleteRecords(request));
+        let response =
+            self.send_request(ApiKey::DeleteRecords, 1, RequestKind::DeleteRecords(request));
         let ResponseKind::DeleteRecords(response) = response.await else { unreachable!() };
         let done = &response.topics[0].partitions[0];
         if done.error_code == 0 { Ok(done.low_watermark) } else { Err(done.error_code) }
@@ -56,7 +58,8 @@ impl KafkaConnection {
     /// Creates topics. Returns each one's error code and partition count, in response order.
     async fn create(&mut self, topics: Vec<CreatableTopic>, is_dry: bool) -> Vec<(i16, i32)> {
         let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(is_dry);
-        let response = self.ask(ApiKey::CreateTopics, 7, RequestKind::CreateTopics(request)).await;
+        let response =
+            self.send_request(ApiKey::CreateTopics, 7, RequestKind::CreateTopics(request)).await;
         let ResponseKind::CreateTopics(response) = response else { unreachable!() };
         response.topics.iter().map(|it| (it.error_code, it.num_partitions)).collect()
     }
@@ -68,7 +71,8 @@ impl KafkaConnection {
             .with_resource_name(text(topic))
             .with_configuration_keys(Some(vec![text(key)]));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let response = self.ask(ApiKey::DescribeConfigs, 4, RequestKind::DescribeConfigs(request));
+        let response =
+            self.send_request(ApiKey::DescribeConfigs, 4, RequestKind::DescribeConfigs(request));
         let ResponseKind::DescribeConfigs(response) = response.await else { unreachable!() };
         let found = &response.results[0].configs[0];
         (found.value.clone().unwrap().to_string(), found.config_type, found.config_source)
@@ -86,7 +90,7 @@ impl KafkaConnection {
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let request = RequestKind::IncrementalAlterConfigs(request);
-        match self.ask(ApiKey::IncrementalAlterConfigs, 1, request).await {
+        match self.send_request(ApiKey::IncrementalAlterConfigs, 1, request).await {
             ResponseKind::IncrementalAlterConfigs(response) => response.responses[0].error_code,
             _ => unreachable!(),
         }
@@ -129,7 +133,8 @@ async fn invalid_record_is_not_retriable_and_is_identified() {
     // These get INVALID_RECORD (87), because clients would retry CORRUPT_MESSAGE (2).
     assert_eq!(conn.produce("keyed", -1, Bytes::new()).await.0, 87);
     let request = produce("keyed", -1, batch(&["without a key"]));
-    let ResponseKind::Produce(response) = conn.ask(ApiKey::Produce, 9, request).await else {
+    let ResponseKind::Produce(response) = conn.send_request(ApiKey::Produce, 9, request).await
+    else {
         unreachable!()
     };
     let outcome = &response.responses[0].partition_responses[0];
@@ -176,7 +181,7 @@ async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
         RequestKind::CreatePartitions(request)
     };
     for (nodes, code) in [(&[1][..], 39), (&[1, 77], 39), (&[1, 1], 0)] {
-        let response = conn.ask(ApiKey::CreatePartitions, 1, grow(nodes)).await;
+        let response = conn.send_request(ApiKey::CreatePartitions, 1, grow(nodes)).await;
         let ResponseKind::CreatePartitions(response) = response else { unreachable!() };
         assert_eq!(response.results[0].error_code, code, "{nodes:?}");
     }
@@ -216,7 +221,7 @@ async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected(
         .with_group_id(GroupId(text("billing")))
         .with_generation_id(generation)
         .with_member_id(member.clone());
-    conn.ask(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
+    conn.send_request(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
     let entry = |index: i32, metadata: usize| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(index)
@@ -231,7 +236,8 @@ async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected(
         .with_generation_id_or_member_epoch(generation)
         .with_member_id(member)
         .with_topics(vec![topic]);
-    let response = conn.ask(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
+    let response =
+        conn.send_request(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
     let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
     let codes: Vec<i16> = response.topics[0].partitions.iter().map(|it| it.error_code).collect();
     assert_eq!(codes, [0, 12]);
@@ -242,7 +248,8 @@ async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected(
     let request = OffsetDeleteRequest::default()
         .with_group_id(GroupId(text("billing")))
         .with_topics(vec![topic]);
-    let response = conn.ask(ApiKey::OffsetDelete, 0, RequestKind::OffsetDelete(request)).await;
+    let response =
+        conn.send_request(ApiKey::OffsetDelete, 0, RequestKind::OffsetDelete(request)).await;
     let ResponseKind::OffsetDelete(response) = response else { unreachable!() };
     assert_eq!(response.topics[0].partitions[0].error_code, 86);
 }

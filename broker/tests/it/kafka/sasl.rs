@@ -44,7 +44,8 @@ impl Sasl {
         handshake_version: i16,
     ) -> Self {
         let mut conn = KafkaConnection::to(broker).await;
-        let response = conn.ask(ApiKey::SaslHandshake, handshake_version, handshake(mechanism));
+        let response =
+            conn.send_request(ApiKey::SaslHandshake, handshake_version, handshake(mechanism));
         assert!(matches!(response.await, ResponseKind::SaslHandshake(it) if it.error_code == 0));
         Self { conn, mechanism, handshake_version }
     }

@@ -395,7 +395,7 @@ fn check(version: i16, response: &ResponseKind) {
 /// that need the deleted data.
 pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
     let query = request(ApiKey::ApiVersions, 0, Uuid::nil());
-    let response = conn.ask(ApiKey::ApiVersions, 0, query).await;
+    let response = conn.send_request(ApiKey::ApiVersions, 0, query).await;
     let ResponseKind::ApiVersions(offered) = response else { unreachable!() };
     let (late, early): (Vec<_>, Vec<_>) =
         offered.api_keys.iter().partition(|it| [15, 16, 20, 21, 42, 47].contains(&it.api_key));
@@ -429,7 +429,7 @@ async fn every_advertised_version_gets_a_valid_response() {
     let offered = offered(&mut conn).await;
     assert!(offered.len() > 130, "{}", offered.len());
     for (key, version) in offered {
-        let response = conn.ask(key, version, request(key, version, id)).await;
+        let response = conn.send_request(key, version, request(key, version, id)).await;
         check(version, &response);
     }
 }
@@ -439,11 +439,11 @@ async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     let broker = start().await;
     let mut conn = KafkaConnection::to(&broker).await;
     for key in [ApiKey::AlterUserScramCredentials, ApiKey::AlterClientQuotas] {
-        let response = conn.ask(key, 0, request(key, 0, Uuid::nil())).await;
+        let response = conn.send_request(key, 0, request(key, 0, Uuid::nil())).await;
         check(0, &response);
     }
     let query = request(ApiKey::DescribeClientQuotas, 1, Uuid::nil());
-    let reply = conn.ask(ApiKey::DescribeClientQuotas, 1, query).await;
+    let reply = conn.send_request(ApiKey::DescribeClientQuotas, 1, query).await;
     let ResponseKind::DescribeClientQuotas(reply) = reply else { unreachable!() };
     let limit = &reply.entries.unwrap()[0].values[0];
     assert_eq!((&*limit.key, limit.value), ("producer_byte_rate", 5e6));

@@ -242,7 +242,7 @@ async fn present(secured: &SecuredBroker, token: &str) -> Outcome {
     let http = async {
         let address = secured.broker.broker.web_addr().unwrap();
         let head = format!("host: localhost\r\nauthorization: Bearer {token}\r\n");
-        match crate::web::ask(address, "GET", "/topics", &head, "").await.code {
+        match crate::web::send_request(address, "GET", "/topics", &head, "").await.code {
             200 => Outcome::Accepted,
             401 => Outcome::Rejected,
             503 => Outcome::Retriable,

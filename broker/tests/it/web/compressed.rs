@@ -81,7 +81,7 @@ async fn large_batch_is_decompressed_once_for_all_kinds_of_readers() {
 
     let by_time = clients.fetch("orders", 1, v1::position::At::TimestampMs(3_210)).await.unwrap();
     assert_eq!(by_time.records[0].offset, 3_210);
-    let console = site.ask("GET", "/topics/orders?search=xx", "", "").await;
+    let console = site.send_request("GET", "/topics/orders?search=xx", "", "").await;
     assert!(console.body.contains("/topics/orders/1/3499"), "{}", console.code);
 
     assert_eq!(site.metric(DECOMPRESSED).await, once);

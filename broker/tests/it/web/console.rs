@@ -3,14 +3,14 @@
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;
 
-use super::{Site, ask};
+use super::{Site, send_request};
 use crate::harness::*;
 
 const PAGES: [&str; 4] = ["/", "/topics", "/groups", "/nodes"];
 
 impl Site {
     async fn page(&self, path: &str) -> String {
-        let response = self.ask("GET", path, "", "").await;
+        let response = self.send_request("GET", path, "", "").await;
         assert_eq!(response.code, 200, "{path}: {response:?}");
         response.body
     }
@@ -18,7 +18,7 @@ impl Site {
     /// Submits a form as a browser would, and returns the redirect target.
     async fn submit(&self, path: &str, form: &str) -> String {
         let head = "content-type: application/x-www-form-urlencoded\r\norigin: http://localhost\r\nsec-fetch-site: same-origin\r\n";
-        let response = self.ask("POST", path, head, form).await;
+        let response = self.send_request("POST", path, head, form).await;
         assert_eq!(response.code, 303, "{path}: {response:?}");
         response.header("location").unwrap().to_owned()
     }
@@ -38,7 +38,7 @@ async fn publish(client: &Client, topic: &str, record: Record) {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
     let site = Site::start().await;
-    let post = async |path: &str, form: &str| site.ask("POST", path, "", form).await;
+    let post = async |path: &str, form: &str| site.send_request("POST", path, "", form).await;
     let bare = post("/topics", "name=orders&retention=30").await;
     assert!(bare.code == 400 && bare.body.contains("needs a unit"), "{bare:?}");
     site.submit("/topics", "name=orders&retention=-1").await;
@@ -84,13 +84,13 @@ async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
     let again = site.submit("/topics/orders/1/0/again", "").await;
     let copy = text(&site.page(&again).await);
     assert!(copy.contains("Published again") && copy.contains("o-1"), "{copy}");
-    let file = site.ask("GET", "/topics/orders/1/0/value", "", "").await;
+    let file = site.send_request("GET", "/topics/orders/1/0/value", "", "").await;
     assert_eq!(
         (file.body.as_str(), file.header("content-type")),
         (r#"{"a":1}"#, Some("application/octet-stream"))
     );
     assert!(file.header("content-disposition").unwrap().starts_with("attachment"));
-    let refused = site.ask("GET", "/topics/payments", "", "").await;
+    let refused = site.send_request("GET", "/topics/payments", "", "").await;
     assert_eq!(refused.code, 404);
     assert!(text(&refused.body).contains("topic 'payments' does not exist"), "{refused:?}");
 }
@@ -122,7 +122,10 @@ async fn events_are_found_by_offset_and_content() {
         "{found}"
     );
     for refused in ["view=offset&at=-1", "view=time&at=soon", "view=all", "nonsense=1"] {
-        assert_eq!(site.ask("GET", &format!("/topics/orders?{refused}"), "", "").await.code, 400);
+        assert_eq!(
+            site.send_request("GET", &format!("/topics/orders?{refused}"), "", "").await.code,
+            400
+        );
     }
 }
 
@@ -177,7 +180,8 @@ async fn group_page_explains_lag_and_resets_offsets_after_a_preview() {
     // The console uses the same wording as the CLI.
     let known = site.rust_client().await.admin().describe_group("billing").await.unwrap();
     assert!(group.contains(&known.partitions[0].flow.to_string()), "{group}");
-    let refused = site.ask("GET", "/groups/billing/reset?topic=orders&to=start", "", "").await;
+    let refused =
+        site.send_request("GET", "/groups/billing/reset?topic=orders&to=start", "", "").await;
     assert_eq!(refused.code, 409, "{refused:?}");
     member.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     until("an empty group", || async { site.page("/groups").await.contains("empty") }).await;
@@ -210,7 +214,7 @@ async fn console_manages_users_permissions_and_keys() {
     );
     site.submit(&user, "do=take&word=consume&kind=topic&name=orders").await;
     site.submit(&user, "do=password&password=correct-horse").await;
-    let made = site.ask("POST", &user, "", "do=new-key&expires=90d").await;
+    let made = site.send_request("POST", &user, "", "do=new-key&expires=90d").await;
     assert_eq!(made.code, 200, "{made:?}");
     let key = made.body.split("data-copy=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
     let client = site.rust_client().await;
@@ -231,10 +235,10 @@ async fn console_manages_users_permissions_and_keys() {
         "do=password&password=short",
         "do=nothing",
     ] {
-        assert_eq!(site.ask("POST", &user, "", refused).await.code, 400, "{refused}");
+        assert_eq!(site.send_request("POST", &user, "", refused).await.code, 400, "{refused}");
     }
     assert_eq!(site.submit(&user, "do=remove").await, "/users");
-    assert_eq!(site.ask("GET", &user, "", "").await.code, 404);
+    assert_eq!(site.send_request("GET", &user, "", "").await.code, 404);
 
     // A user that has only permissions, as with client certificate authentication.
     let right = "word=publish&kind=topic&name=orders";
@@ -339,7 +343,7 @@ async fn user_input_is_escaped_on_every_page() {
         format!("/{hostile_query}"),
     ]);
     for path in &paths {
-        let response = site.ask("GET", path, "", "").await;
+        let response = site.send_request("GET", path, "", "").await;
         let page = response.body.as_str();
         assert!(
             [200, 400, 404].contains(&response.code) && page.contains("</html>"),
@@ -366,17 +370,18 @@ async fn every_response_has_security_headers() {
         .unwrap()
         .to_owned();
     let mut responses = vec![
-        site.ask("GET", &css, "", "").await,
-        site.ask("GET", "/nothing", "", "").await,
-        site.ask("DELETE", "/topics", "", "").await,
-        site.ask("POST", "/topics", "", "name=orders").await,
-        site.ask("POST", "/topics", "sec-fetch-site: cross-site\r\n", "name=foreign").await,
-        ask(site.address, "GET", "/", "host: example.org\r\n", "").await,
+        site.send_request("GET", &css, "", "").await,
+        site.send_request("GET", "/nothing", "", "").await,
+        site.send_request("DELETE", "/topics", "", "").await,
+        site.send_request("POST", "/topics", "", "name=orders").await,
+        site.send_request("POST", "/topics", "sec-fetch-site: cross-site\r\n", "name=foreign")
+            .await,
+        send_request(site.address, "GET", "/", "host: example.org\r\n", "").await,
     ];
     let codes: Vec<u16> = responses.iter().map(|response| response.code).collect();
     assert_eq!(codes, [200, 404, 405, 303, 403, 421]);
     for page in PAGES {
-        responses.push(site.ask("GET", page, "", "").await);
+        responses.push(site.send_request("GET", page, "", "").await);
     }
     for response in &responses {
         let policy =
@@ -398,5 +403,5 @@ async fn publicly_reachable_console_is_read_only() {
     let site = Site { broker, address: ([127, 0, 0, 1], port).into() };
     let page = site.page("/topics").await;
     assert!(text(&page).contains("This console is read-only") && !page.contains("method=\"post\""));
-    assert_eq!(site.ask("POST", "/topics", "", "name=orders").await.code, 403);
+    assert_eq!(site.send_request("POST", "/topics", "", "name=orders").await.code, 403);
 }

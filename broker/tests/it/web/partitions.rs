@@ -30,7 +30,7 @@ async fn old_cursor_reads_added_partitions_from_their_start() {
     }
     assert_eq!(site.follow(EVENTS, &whole).await.event().await.1, "new");
     let console =
-        site.ask("GET", &format!("/topics/orders?view=oldest&next={whole}"), "", "").await;
+        site.send_request("GET", &format!("/topics/orders?view=oldest&next={whole}"), "", "").await;
     assert!(console.body.contains("/topics/orders/2/0"), "{console:?}");
 }
 
@@ -55,7 +55,8 @@ async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
     clients.publish("orders", 0, &["old"]).await;
     let path = format!("{EVENTS}?group=billing&from=end");
     let commit = json!({ "group": "billing", "next": site.page_of(&path).await["next"] });
-    let stored = site.ask("POST", "/v1/topics/orders/progress", "", &commit.to_string()).await;
+    let stored =
+        site.send_request("POST", "/v1/topics/orders/progress", "", &commit.to_string()).await;
     assert_eq!(stored.code, 204, "{stored:?}");
     grow(&site, 2).await;
     clients.publish("orders", 1, &["new"]).await;

@@ -83,7 +83,7 @@ async fn broker_continues_a_sampled_trace() {
         let head = format!(
             "traceparent: 00-{TRACE}-{PARENT}-{flags}\r\ntracestate: a=1\r\ncontent-type: text/plain\r\n"
         );
-        site.ask("POST", &format!("/v1/topics/{topic}/events"), &head, "tea").await.code
+        site.send_request("POST", &format!("/v1/topics/{topic}/events"), &head, "tea").await.code
     };
     assert_eq!(publish("orders", "00").await, 201, "this trace is not sampled");
     assert_eq!(publish("orders", "01").await, 201);

@@ -148,7 +148,7 @@ impl Rig {
             Protocol::Http => {
                 let head = format!("host: localhost\r\nauthorization: {}\r\n", by.header());
                 let address = broker.web_addr().unwrap();
-                match crate::web::ask(address, "GET", "/users", &head, "").await.code {
+                match crate::web::send_request(address, "GET", "/users", &head, "").await.code {
                     200 => Outcome::Accepted,
                     401 | 403 => Outcome::Denied,
                     429 | 503 => Outcome::Unavailable,

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::web::{Stream, ask, follow};
+use crate::web::{Stream, follow, send_request};
 
 const EVENTS: &str = "/v1/topics/orders/events";
 const HEAD: &str = "host: localhost\r\naccept: application/json\r\n";
@@ -23,7 +23,7 @@ impl Scenario {
     ) -> crate::web::HttpResponse {
         soon("a response", async {
             loop {
-                let response = ask(self.web(index), method, path, HEAD, body).await;
+                let response = send_request(self.web(index), method, path, HEAD, body).await;
                 if response.code != 503 {
                     return response;
                 }

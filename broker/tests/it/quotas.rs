@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::join_all;
-use highwater_client::send_request::{Payload, ServiceError};
+use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::{Auth, NewTopic, Quota, Start};
 use highwater_proto::v1;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};

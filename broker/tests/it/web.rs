@@ -8,8 +8,8 @@ mod traces;
 use std::net::SocketAddr;
 
 use futures::StreamExt;
+use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::event::{Attributes, Event};
-use highwater_client::send_request::{Payload, ServiceError};
 use highwater_client::{Client, FetchOptions, Header, Record};
 use highwater_proto::v1;
 use serde_json::{Value, json};

@@ -112,7 +112,7 @@ pub enum ConfigError {
     },
     /// An environment variable that differs from a key only in underscores or case.
     #[error(
-        "the variable {variable} counts for nothing; write {meant}, with two underscores between its parts"
+        "the variable {variable} would be ignored; rename it to {meant}, with two underscores between its parts"
     )]
     MistypedVariable {
         /// Its name.
@@ -617,7 +617,7 @@ impl Config {
             let least = 2 * self.raft.heartbeat_ticks + 1;
             return conflict(
                 "raft.election_ticks",
-                format!("a leader must get two heartbeats across within it: set at least {least}"),
+                format!("must be longer than two heartbeat intervals: set at least {least}"),
             );
         }
         let batch_bytes_max = BATCH_BYTES_MAX as u64;
@@ -657,7 +657,7 @@ impl Config {
                 })?,
                 None if is_unspecified(host) => {
                     let why = format!(
-                        "nobody can connect to {host}, where {bind_key} binds: set the HOST:PORT to tell others"
+                        "clients cannot connect to {host}, where {bind_key} binds: set the HOST:PORT to advertise"
                     );
                     return Err(conflict(&advertise_key, why));
                 }
@@ -675,7 +675,7 @@ impl Config {
                 why: format!("{} {why}", self.shown(&key, seed)),
             })?;
             if self.node.seeds.iter().take(place).any(|earlier| earlier == seed) {
-                let why = format!("{} is there twice", self.shown(&key, seed));
+                let why = format!("{} is listed twice", self.shown(&key, seed));
                 return Err(ConfigError::Conflict { key, why });
             }
         }

@@ -156,7 +156,7 @@ pub enum BrokerError {
         id: String,
     },
     /// The service has no instance that accepts requests. The request was not delivered.
-    #[error("nobody answers for service '{service}': it has no instance that takes questions")]
+    #[error("service '{service}' has no instance that accepts requests")]
     NoResponders {
         /// The service.
         service: String,
@@ -164,7 +164,7 @@ pub enum BrokerError {
     /// Every instance was at its concurrency limit until the deadline. The request was not
     /// delivered.
     #[error(
-        "every instance of service '{service}' is busy: the question was handed to none; ask again later, or start more instances"
+        "every instance of service '{service}' is busy: the request was not delivered; retry later, or start more instances"
     )]
     Busy {
         /// The service.
@@ -172,14 +172,14 @@ pub enum BrokerError {
     },
     /// The instance disconnected after it received the request.
     #[error(
-        "the instance of service '{service}' went away before it answered; it may have handled the question"
+        "the instance of service '{service}' disconnected before it replied; it may have processed the request"
     )]
     ResponderLost {
         /// The service.
         service: String,
     },
     /// The instance received the request but did not reply in time.
-    #[error("service '{service}' did not answer in time; it may have handled the question")]
+    #[error("service '{service}' did not reply in time; it may have processed the request")]
     NoAnswer {
         /// The service.
         service: String,

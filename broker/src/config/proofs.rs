@@ -16,7 +16,10 @@ impl Config {
         if files.iter().any(|(_, file)| file.is_some())
             && let Some((missing, _)) = files.iter().find(|(_, file)| file.is_none())
         {
-            return conflict(missing, "is missing: the three of internal_tls go together");
+            return conflict(
+                missing,
+                "is missing: the three internal_tls files must be set together",
+            );
         }
         match &self.tls {
             TlsSection { cert_file: Some(_), key_file: None, .. } => {
@@ -28,7 +31,7 @@ impl Config {
             ),
             TlsSection { cert_file: None, client_ca_file: Some(_), .. } => conflict(
                 "tls.client_ca_file",
-                "clients can show certificates only where TLS is on: set tls.cert_file and tls.key_file too",
+                "client certificates require TLS: set tls.cert_file and tls.key_file too",
             ),
             _ => Ok(()),
         }
@@ -54,11 +57,12 @@ impl Config {
             }
             (Some(_), None) => conflict(
                 "auth.oidc.audience",
-                "is missing: without it tokens for other services would count here",
+                "is missing: without it tokens for other services would be accepted",
             ),
-            (None, Some(_)) => {
-                conflict("auth.oidc.issuer", "is missing: nobody's tokens are taken")
-            }
+            (None, Some(_)) => conflict(
+                "auth.oidc.issuer",
+                "is missing: auth.oidc.audience has no effect without it",
+            ),
             _ => Ok(()),
         }
     }

@@ -244,7 +244,7 @@ fn an_unspecified_address_is_not_advertised() {
     for address in ["0.0.0.0:7420", "[::]:7420"] {
         let bind = format!("listen.client={address}");
         let text = error_text(&[&bind]);
-        assert!(text.starts_with("listen.advertise: nobody can connect to"), "{text}");
+        assert!(text.starts_with("listen.advertise: clients cannot connect to"), "{text}");
         assert!(load_set(&[&bind, "listen.advertise=broker-1:7420"]).is_ok());
         let text = error_text(&[&bind, &format!("listen.advertise={address}")]);
         assert!(text.contains("name a host or IP"), "{text}");

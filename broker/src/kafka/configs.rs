@@ -168,7 +168,7 @@ impl Kafka {
                         change.config.list_changes.push(ListChange { key, is_append, items });
                     }
                     _ => {
-                        let why = "a key has no value, or a change is none that is known";
+                        let why = "a key has no value, or the operation is unknown";
                         change.refusal = Some((errors::INVALID_REQUEST, why));
                     }
                 }

@@ -81,7 +81,7 @@ impl Connection {
                 io::ErrorKind::InvalidData => {
                     tracing::info!(host, %error, "a connection of a Kafka client was closed");
                 }
-                _ => tracing::debug!(host, %error, "a connection of a Kafka client broke off"),
+                _ => tracing::debug!(host, %error, "a Kafka client's connection was lost"),
             }
         }
     }
@@ -216,7 +216,9 @@ async fn next(
             Err(missing) => missing,
         };
         if arrived.len() + missing > bytes_max {
-            return Err(invalid(Malformed("it sends much before it has said who it is")));
+            return Err(invalid(Malformed(
+                "the request is too large for an unauthenticated client",
+            )));
         }
         // Grow the buffer with the bytes received, not the declared length, in steps large enough
         // to avoid repeated copies.
@@ -236,17 +238,17 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let Some(head) = arrived.first_chunk::<6>() else { return Ok(Err(6 - arrived.len())) };
     let [a, b, c, d, e, f] = *head;
     if matches!(head, [b'G', b'E', b'T', ..] | [b'P', b'O', b'S', ..] | [b'P', b'R', b'I', ..]) {
-        return Err(Malformed("it speaks HTTP, and this is the port for Kafka's protocol"));
+        return Err(Malformed("the client speaks HTTP, and this is the port for Kafka's protocol"));
     }
     if [a, b] == [0x16, 0x03] {
-        return Err(Malformed("it speaks TLS, and this listener does not"));
+        return Err(Malformed("the client speaks TLS, and this listener does not"));
     }
     let length = usize::try_from(i32::from_be_bytes([a, b, c, d]));
     let api = apis::find(i16::from_be_bytes([e, f]));
     // Reject an unsupported API or an invalid length before buffering the body.
-    let api = api.ok_or(Malformed("it asks for an API that is not served here"))?;
+    let api = api.ok_or(Malformed("the requested API is not supported"))?;
     let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
-    let length = length.ok_or(Malformed("a request is longer than it may be"))?;
+    let length = length.ok_or(Malformed("the request length is out of range"))?;
     if arrived.len() < 4 + length {
         return Ok(Err(4 + length - arrived.len()));
     }
@@ -348,7 +350,7 @@ async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Answer 
         50 => kafka.describe_scram(body, out_ref)?,
         51 => kafka.alter_scram(body, out_ref).await?,
         60 => kafka.describe_cluster(version, body, out_ref)?,
-        _ => return Err(Malformed("it asks for an API that is not served here")),
+        _ => return Err(Malformed("the requested API is not supported")),
     }
     out.tags();
     Ok(Some(out.into_frame()))

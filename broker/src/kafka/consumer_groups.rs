@@ -82,12 +82,12 @@ impl Kafka {
                 Answer { code: errors::TOPIC_AUTHORIZATION_FAILED, ..Answer::default() }
             }
             Err(HeartbeatError::UnsupportedPattern) => {
-                let why = "topics are not found by a pattern here: let the client find them, by subscribe(java.util.regex.Pattern), or name them";
+                let why = "broker-side patterns are not supported: use subscribe(java.util.regex.Pattern), or list the topics";
                 Answer::refused(errors::INVALID_REGULAR_EXPRESSION, why)
             }
             Err(HeartbeatError::UnsupportedAssignor) => {
                 let why =
-                    format!("there is no such assignor; there are {}", ASSIGNORS.join(" and "));
+                    format!("unknown assignor; the supported ones are {}", ASSIGNORS.join(" and "));
                 Answer::refused(errors::UNSUPPORTED_ASSIGNOR, why)
             }
             Err(HeartbeatError::Member(why)) => match errors::of_unpolled(&why) {

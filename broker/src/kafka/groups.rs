@@ -73,7 +73,7 @@ impl Kafka {
         };
         if kind != GROUP {
             // COORDINATOR_NOT_AVAILABLE would make the client retry forever.
-            let why = "this broker has no transactions yet: take transactional.id out of the producer's settings; it stays idempotent";
+            let why = "this broker has no transactions yet: remove transactional.id from the producer's settings; it stays idempotent";
             return refused(key, errors::INVALID_REQUEST, why.to_owned());
         }
         let (found, node) = match self.service.find_coordinator(&self.caller, &key).await {

@@ -188,7 +188,7 @@ async fn finish(
         // to report an error.
         let has_failed = topics.iter().flat_map(|(_, all)| all).any(|it| it.written.is_err());
         return match has_failed {
-            true => Err(Malformed("a batch that nobody waits for (acks=0) could not be written")),
+            true => Err(Malformed("a batch with acks=0 could not be written")),
             false => Ok(None),
         };
     }

@@ -21,15 +21,15 @@ impl Request {
         let mut header = Reader::new(frame, false);
         let (key, version, correlation_id) = (header.i16()?, header.i16()?, header.i32()?);
         let client_id = header.string()?;
-        let api = apis::find(key).ok_or(Malformed("it asks for an API that is not served here"))?;
+        let api = apis::find(key).ok_or(Malformed("the requested API is not supported"))?;
         let mut body = header.with_encoding(api.is_flexible(version));
         body.tags()?;
         if !api.serves(version) && key != API_VERSIONS {
             return Err(match key {
                 PRODUCE if version < api.from => Malformed(
-                    "its client is set to speak like one of before 2017 (api.version.request=false, or an old version by name); take that setting out",
+                    "the client is configured for a protocol from before 2017 (api.version.request=false, or a fixed old version); remove that setting",
                 ),
-                _ => Malformed("it asks for a version of an API that was not offered"),
+                _ => Malformed("the requested API version is not supported"),
             });
         }
         Ok(Self { api, version, correlation_id, client_id, body })

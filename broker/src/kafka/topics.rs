@@ -62,7 +62,7 @@ fn choice(number: i32, code: i16) -> Result<u32, (i16, String)> {
     match number {
         -1 => Ok(0),
         1.. => Ok(number.unsigned_abs()),
-        _ => Err((code, format!("{number} is neither a number of them nor -1 for the default"))),
+        _ => Err((code, format!("{number} is neither a positive number nor -1 for the default"))),
     }
 }
 
@@ -120,12 +120,12 @@ impl Kafka {
                 choice(replicas.into(), errors::INVALID_REPLICATION_FACTOR)?;
         } else {
             if (partitions, replicas) != (-1, -1) {
-                let why = "replicas that are placed one by one are not counted as well: say -1";
+                let why = "with a manual assignment, the partition count and replication factor must be -1";
                 return Err((errors::INVALID_REQUEST, why.to_owned()));
             }
             placed.sort_by_key(|(index, _)| *index);
             if !placed.iter().map(|(index, _)| *index).eq((0..).take(placed.len())) {
-                let why = "partitions are numbered from 0 on, without gaps".to_owned();
+                let why = "partitions must be numbered from 0, without gaps".to_owned();
                 return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));
             }
             request.partitions = u32::try_from(placed.len()).unwrap_or(u32::MAX);
@@ -288,7 +288,7 @@ impl Kafka {
         if let Some(placed) = placed {
             self.replicas_placed(&placed)?;
             if placed.len() + current != partitions as usize {
-                let why = "the new partitions, and only they, are to be placed".to_owned();
+                let why = "the assignment must cover exactly the new partitions".to_owned();
                 return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));
             }
         }

@@ -117,7 +117,7 @@ impl Reader {
     ) -> Result<Option<Vec<T>>, Malformed> {
         let Some(length) = self.length(Self::i32)? else { return Ok(None) };
         if length > self.rest.len() {
-            return Err(Malformed("a list says that it has more items than there are bytes"));
+            return Err(Malformed("an array's length exceeds the remaining bytes"));
         }
         let mut items = Vec::new();
         for _ in 0..length {
@@ -147,7 +147,7 @@ impl Reader {
     }
 }
 
-const TOO_LONG: Malformed = Malformed("a number is longer than it can be");
+const TOO_LONG: Malformed = Malformed("a varint is too long");
 
 /// Writes a response.
 #[derive(Debug)]

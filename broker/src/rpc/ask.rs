@@ -106,7 +106,7 @@ fn start(
                     }
                     () = door.proof_ended(&caller) => Ended::With(rights_changed()),
                     () = turned_on(&mut stopping) => {
-                        refuse(BrokerError::NotReady { why: "the node stops".to_owned() })
+                        refuse(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
                     () = door.keep_announced(&announced) => Ended::Well,
                     ended = run(&door, &mut line, announced.instance(), &mut inbound, &outbound) => ended,

@@ -190,7 +190,7 @@ impl Connection {
             if stood {
                 events.broke(self.node);
             }
-            let why = outcome.map_or_else(|why| why, |()| "the other side ended it".to_owned());
+            let why = outcome.map_or_else(|why| why, |()| "the peer closed the stream".to_owned());
             // Log once per distinct error, not once per attempt.
             if why != told {
                 tracing::info!(
@@ -227,7 +227,7 @@ impl Connection {
             return Err(format!("node {} answered instead", hello.node_id));
         }
         events.hello_answered(&hello).map_err(|error| error.to_string())?;
-        tracing::info!(node = self.node, address = self.address, "stream to a peer stands");
+        tracing::info!(node = self.node, address = self.address, "stream to a peer established");
         *pause = BACKOFF.0;
         *self.slot.lock() = Some(queue);
         loop {

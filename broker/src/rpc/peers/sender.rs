@@ -91,9 +91,9 @@ impl<'a> Sender<'a> {
 /// Fails if the claimed node id differs from the one in the certificate.
 pub(super) fn check_node(certified: Option<NodeId>, node: NodeId) -> Result<(), String> {
     match certified {
-        Some(certified) if certified != node => Err(format!(
-            "it says that it is node {node}, but its certificate is node {certified}'s"
-        )),
+        Some(certified) if certified != node => {
+            Err(format!("it claims to be node {node}, but its certificate is node {certified}'s"))
+        }
         _ => Ok(()),
     }
 }

@@ -444,21 +444,21 @@ impl Sockets {
         let internal =
             bind("listen.internal", "--internal-listen", &config.listen.internal).await?;
         let http = bind("listen.http", "--http-listen", &config.listen.http).await?;
-        let doors = config.kafka_listeners().into_iter().map(|it| (Door::Kafka, it));
-        let doors = doors.chain(config.web_listener().map(|it| (Door::Web, it)));
+        let optional = config.kafka_listeners().into_iter().map(|it| (Door::Kafka, it));
+        let optional = optional.chain(config.web_listener().map(|it| (Door::Web, it)));
         // Bind explicitly configured addresses first: one may be another listener's default.
         let (last, first): (Vec<_>, Vec<_>) =
-            doors.partition(|(_, (.., key))| config.may_stay_shut(key));
+            optional.partition(|(_, (.., key))| config.may_stay_shut(key));
         let (mut kafka, mut web) = (Vec::new(), None);
-        for (door, (name, address, _, key)) in first.into_iter().chain(last) {
-            let (bound_by, flag, missing) = match door {
+        for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
+            let (bound_by, flag, missing) = match kind {
                 Door::Kafka => {
                     ("kafka.listen", "--kafka-listen", "clients of Kafka are not served")
                 }
                 Door::Web => ("web.listen", "--web-listen", "there is no console and no HTTP API"),
             };
             match bind(bound_by, flag, &address).await {
-                Ok(socket) if door == Door::Web => web = Some(socket),
+                Ok(socket) if kind == Door::Web => web = Some(socket),
                 Ok(socket) => kafka.push((name, socket)),
                 // A second local node, or Kafka itself, may hold the default port.
                 Err(why) if config.may_stay_shut(&key) => tracing::warn!(%why, "{missing}"),

@@ -492,7 +492,9 @@ impl Config {
             Some(known) => (known.set)(self, &value),
             None => match keys::listener_key(&key) {
                 Some(_) if is_unset => return Ok(()),
-                Some((door, name, field)) => keys::set_listener(self, door, name, field, &value),
+                Some((protocol, name, field)) => {
+                    keys::set_listener(self, protocol, name, field, &value)
+                }
                 None => {
                     let nearest = keys::nearest(&key);
                     return Err(ConfigError::UnknownKey { key, place: origin, nearest });

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_channel_that_is_kept_holds_no_stop_up() {
+    async fn http2_tasks_do_not_block_shutdown() {
         let tasks = Tasks::new(tokio::runtime::Handle::current());
         tasks.execute(std::future::pending());
         assert!(tasks.finished().now_or_never().is_some());

@@ -123,7 +123,7 @@ mod tests {
     use super::wants_plain;
 
     #[test]
-    fn the_older_format_goes_to_those_who_know_no_other() {
+    fn plain_format_is_used_only_without_openmetrics() {
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.2,*/*;q=0.1";
         assert!(!wants_plain(prometheus) && !wants_plain("*/*"));
         assert!(wants_plain("text/plain") && wants_plain("text/plain; version=0.0.4, */*;q=0.1"));

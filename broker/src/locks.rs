@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "locks out of order: Replicas requested while holding Some(Worker)")]
-    fn who_holds_a_worker_does_not_wait_for_the_engine() {
+    fn acquiring_an_earlier_rank_panics() {
         let replicas = Ordered::new(Rank::Replicas, RwLock::new(()));
         let worker = Ordered::new(Rank::Worker, Mutex::new(()));
         let _held = worker.try_lock().expect("it is free");

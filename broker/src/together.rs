@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_ends_last_keeps_its_place() {
+    async fn outputs_keep_input_order() {
         let (tell, told) = oneshot::channel();
         let first = async { told.await.unwrap_or(0) }.boxed();
         let second = async move { tell.send(7).map_or(0, |()| 8) }.boxed();

@@ -514,18 +514,18 @@ pub(super) enum ListenerDoor {
 
 /// Splits `[kafka.]listeners.NAME.FIELD` into protocol, name and field, if the field exists.
 pub(super) fn listener_key(key: &str) -> Option<(ListenerDoor, &str, &str)> {
-    let (door, rest) = match key.strip_prefix("kafka.") {
+    let (protocol, rest) = match key.strip_prefix("kafka.") {
         Some(rest) => (ListenerDoor::Kafka, rest),
         None => (ListenerDoor::Grpc, key),
     };
     let (name, field) = rest.strip_prefix("listeners.")?.split_once('.')?;
-    matches!(field, "bind" | "advertise" | "tls").then_some((door, name, field))
+    matches!(field, "bind" | "advertise" | "tls").then_some((protocol, name, field))
 }
 
 /// Sets one field of a named listener, which thereby exists.
 pub(super) fn set_listener(
     config: &mut Config,
-    door: ListenerDoor,
+    protocol: ListenerDoor,
     name: &str,
     field: &str,
     text: &str,
@@ -535,13 +535,13 @@ pub(super) fn set_listener(
         return Err("a listener's name is made of at most 32 of a-z, 0-9, '-' and '_'".to_owned());
     }
     if name == super::DEFAULT_LISTENER {
-        let key = match door {
+        let key = match protocol {
             ListenerDoor::Grpc => "listen.client",
             ListenerDoor::Kafka => "kafka.listen",
         };
         return Err(format!("the default listener is configured with {key}"));
     }
-    let listeners = match door {
+    let listeners = match protocol {
         ListenerDoor::Grpc => &mut config.listeners,
         ListenerDoor::Kafka => &mut config.kafka.listeners,
     };

@@ -135,7 +135,7 @@ fn numbers_take_the_units_that_fit_their_key() {
 }
 
 #[test]
-fn a_path_is_never_taken_for_a_folder_with_an_odd_name() {
+fn paths_are_unquoted_expanded_or_rejected() {
     let folder = |name: &str, value: &str| {
         let config = Config::load(&Flags::default(), environment(&[(name, value)]));
         config.map(|config| config.node.data_dir)
@@ -170,7 +170,7 @@ fn a_variable_that_is_set_and_empty_counts_as_not_set() {
 }
 
 #[test]
-fn a_variable_with_an_underscore_too_few_is_refused_and_other_peoples_are_not() {
+fn mistyped_variables_are_rejected_and_unrelated_ones_ignored() {
     let load = |name: &str| Config::load(&Flags::default(), environment(&[(name, "1")]));
     for (mistyped, meant) in [
         ("HIGHWATER_NODE_ID", "HIGHWATER__NODE__ID"),
@@ -200,7 +200,7 @@ fn a_variable_with_an_underscore_too_few_is_refused_and_other_peoples_are_not() 
 }
 
 #[test]
-fn what_a_file_holds_is_not_repeated_when_it_is_no_value() {
+fn errors_do_not_reveal_file_contents() {
     let key = "-----BEGIN PRIVATE KEY-----MC4CAQAwBQYDK2Vw-----END PRIVATE KEY-----";
     let (dir, flags) = file(key);
     let path = dir.path().join("broker.toml");
@@ -426,7 +426,7 @@ fn the_documentation_lists_every_key_with_its_default() {
 }
 
 #[test]
-fn a_default_door_gives_way_and_one_that_was_asked_for_does_not() {
+fn only_default_listeners_are_optional() {
     let defaults = load_set(&[]).unwrap();
     assert!(defaults.may_stay_shut("kafka.listen") && defaults.may_stay_shut("web.listen"));
     let asked = load_set(&["web.listen=127.0.0.1:7424"]).unwrap();
@@ -437,7 +437,7 @@ fn a_default_door_gives_way_and_one_that_was_asked_for_does_not() {
 }
 
 #[test]
-fn a_console_that_strangers_can_reach_is_known_as_such() {
+fn exposed_console_is_detected() {
     let exposed = |set: &[&str]| load_set(set).unwrap().is_web_exposed();
     assert!(!exposed(&[]) && !exposed(&["web.listen=off"]) && !exposed(&["web.listen=[::1]:1"]));
     let open =
@@ -470,7 +470,7 @@ fn the_node_is_told_the_addresses_that_were_bound_unless_others_are_advertised()
 /// What the containers are told: the last node's, and with the second file those of the secured
 /// cluster.
 #[test]
-fn the_compose_files_say_what_a_broker_understands() {
+fn compose_files_are_valid_configurations() {
     let mut told = BTreeMap::new();
     for (file, is_secured) in [("docker-compose.yml", false), ("docker-compose.secure.yml", true)] {
         let path = format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"));

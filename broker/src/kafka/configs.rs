@@ -21,7 +21,7 @@ const SET: i8 = 1;
 const DEFAULT: i8 = 5;
 
 /// An error code and its message.
-type Refusal = (i16, String);
+type Failure = (i16, String);
 
 /// One resource of an alter request, with its changes.
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub(super) fn source(setting: &Setting) -> i8 {
     if setting.is_set { SET } else { DEFAULT }
 }
 
-fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Refusal> {
+fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Failure> {
     match kind {
         TOPIC => Ok(ConfigResource::Topic(name)),
         BROKER => Ok(ConfigResource::Broker(name)),
@@ -59,7 +59,7 @@ fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Refusal> {
 }
 
 /// The code of a denial depends on the kind of resource.
-fn refused(resource: ConfigResource<'_>, error: &BrokerError) -> Refusal {
+fn refused(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
     let code = match resource {
         ConfigResource::Topic(_) => errors::of(error),
         ConfigResource::Group(_) => errors::of_group(error),
@@ -122,7 +122,7 @@ impl Kafka {
         Ok(())
     }
 
-    fn config_of(&self, kind: i8, name: &str) -> Result<Vec<Setting>, Refusal> {
+    fn config_of(&self, kind: i8, name: &str) -> Result<Vec<Setting>, Failure> {
         let resource = resource(kind, name)?;
         let settings = self.service.describe_config(&self.caller, resource);
         settings.map_err(|error| refused(resource, &error))
@@ -206,7 +206,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn change_one(&self, change: Change, is_dry: bool) -> Result<(), Refusal> {
+    async fn change_one(&self, change: Change, is_dry: bool) -> Result<(), Failure> {
         if let Some((code, why)) = change.refusal {
             return Err((code, why.to_owned()));
         }

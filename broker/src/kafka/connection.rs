@@ -26,16 +26,16 @@ use crate::net::{self, Socket, turned_on};
 use crate::service::Throttle;
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
-const UNDER_WAY_MAX: usize = 100;
+const IN_FLIGHT_MAX: usize = 100;
 /// The idle timeout. Clients close theirs after 9 minutes, and a shorter timeout here would cause
 /// sporadic errors.
-const IDLE_MAX: Duration = Duration::from_secs(11 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 /// How long a client may read nothing. An unsent response keeps log data in memory.
-const UNREAD_MAX: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The initial buffer size for an incoming request.
 const READ_BYTES: usize = 64 << 10;
 /// The request size limit before authentication.
-const STRANGERS_BYTES_MAX: usize = 512 << 10;
+const UNAUTHENTICATED_BYTES_MAX: usize = 512 << 10;
 /// The buffer size once half of `READ_BYTES` has arrived. Most batches fit into it.
 const WHOLE_BYTES: usize = 1 << 20;
 
@@ -93,10 +93,10 @@ impl Connection {
             }
             let proved = Arc::clone(&self.kafka);
             let is_stranger = self.kafka.service.must_authenticate(&self.kafka.caller);
-            let bytes_max = if is_stranger { STRANGERS_BYTES_MAX } else { usize::MAX };
+            let bytes_max = if is_stranger { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
             let may_read = self.begun.is_none()
                 && !self.login.blocks_reading()
-                && self.answers.len() < UNDER_WAY_MAX;
+                && self.answers.len() < IN_FLIGHT_MAX;
             let is_raw = self.login.expects_raw_token();
             tokio::select! {
                 biased;
@@ -141,7 +141,7 @@ impl Connection {
                     return Err(io::Error::other("what the client has shown does not hold any more"));
                 }
                 () = turned_on(&mut closing) => return Ok(()),
-                () = tokio::time::sleep(IDLE_MAX), if self.answers.is_empty() => return Ok(()),
+                () = tokio::time::sleep(IDLE_TIMEOUT), if self.answers.is_empty() => return Ok(()),
             }
         }
     }
@@ -166,7 +166,8 @@ impl Connection {
             }
             let slices: Vec<IoSlice<'_>> =
                 frame.iter().rev().take(64).map(|part| IoSlice::new(part)).collect();
-            let sent = tokio::time::timeout(UNREAD_MAX, self.socket.write_vectored(&slices)).await;
+            let sent =
+                tokio::time::timeout(WRITE_TIMEOUT, self.socket.write_vectored(&slices)).await;
             let mut sent = sent.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
             if sent == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
@@ -260,7 +261,7 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
 fn whole_token(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let Some(prefix) = arrived.first_chunk() else { return Ok(Err(4 - arrived.len())) };
     let length = u32::from_be_bytes(*prefix) as usize;
-    if length > STRANGERS_BYTES_MAX {
+    if length > UNAUTHENTICATED_BYTES_MAX {
         return Err(Malformed("a SASL token is longer than 512 KiB"));
     }
     if arrived.len() < 4 + length {
@@ -389,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_no_request_has_is_refused_before_anything_is_read_for_it() {
+    fn invalid_length_is_rejected_before_the_body_is_read() {
         for length in [-1, 0, 7, i32::MAX, 70 << 20] {
             assert!(whole(&mut frame(0, 9, length)).is_err(), "{length}");
         }
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn what_speaks_something_else_is_told_so() {
+    fn http_and_tls_clients_are_recognized() {
         for (bytes, word) in [(&b"GET / HTTP/1.1\r\n"[..], "HTTP"), (&[0x16, 3, 1, 2, 0, 1], "TLS")]
         {
             let error = whole(&mut BytesMut::from(bytes)).unwrap_err();
@@ -421,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_of_the_future_gets_the_whole_list_in_the_first_version() {
+    fn unknown_api_versions_version_gets_a_v0_response() {
         let mut arrived = frame(18, 99, 11);
         arrived.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff, 0]);
         let request = Request::read(whole(&mut arrived).unwrap().unwrap()).unwrap();

@@ -13,7 +13,7 @@ use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
 
 /// A ConsumerGroupHeartbeat response.
 #[derive(Default)]
-struct Answer {
+struct HeartbeatResponse {
     code: i16,
     why: Option<String>,
     member_id: String,
@@ -22,7 +22,7 @@ struct Answer {
     has: Option<BTreeSet<Place>>,
 }
 
-impl Answer {
+impl HeartbeatResponse {
     fn refused(code: i16, why: impl Into<String>) -> Self {
         Self { code, why: Some(why.into()), ..Self::default() }
     }
@@ -68,37 +68,40 @@ impl Kafka {
         Ok(())
     }
 
-    async fn polled(&self, heartbeat: ConsumerHeartbeat) -> Answer {
+    async fn polled(&self, heartbeat: ConsumerHeartbeat) -> HeartbeatResponse {
         let member_id = heartbeat.member.member_id.clone();
         match self.service.consumer_heartbeat(&self.caller, heartbeat).await {
-            Ok(told) => Answer {
+            Ok(told) => HeartbeatResponse {
                 member_id,
                 epoch: told.epoch,
                 pause_ms: i32::try_from(told.pause.as_millis()).unwrap_or(i32::MAX),
                 has: told.has,
-                ..Answer::default()
+                ..HeartbeatResponse::default()
             },
-            Err(HeartbeatError::HiddenTopic) => {
-                Answer { code: errors::TOPIC_AUTHORIZATION_FAILED, ..Answer::default() }
-            }
+            Err(HeartbeatError::HiddenTopic) => HeartbeatResponse {
+                code: errors::TOPIC_AUTHORIZATION_FAILED,
+                ..HeartbeatResponse::default()
+            },
             Err(HeartbeatError::UnsupportedPattern) => {
                 let why = "broker-side patterns are not supported: use subscribe(java.util.regex.Pattern), or list the topics";
-                Answer::refused(errors::INVALID_REGULAR_EXPRESSION, why)
+                HeartbeatResponse::refused(errors::INVALID_REGULAR_EXPRESSION, why)
             }
             Err(HeartbeatError::UnsupportedAssignor) => {
                 let why =
                     format!("unknown assignor; the supported ones are {}", ASSIGNORS.join(" and "));
-                Answer::refused(errors::UNSUPPORTED_ASSIGNOR, why)
+                HeartbeatResponse::refused(errors::UNSUPPORTED_ASSIGNOR, why)
             }
             Err(HeartbeatError::Member(why)) => match errors::of_unpolled(&why) {
-                code @ errors::GROUP_AUTHORIZATION_FAILED => Answer { code, ..Answer::default() },
-                code => Answer { code, member_id, ..Answer::default() },
+                code @ errors::GROUP_AUTHORIZATION_FAILED => {
+                    HeartbeatResponse { code, ..HeartbeatResponse::default() }
+                }
+                code => HeartbeatResponse { code, member_id, ..HeartbeatResponse::default() },
             },
         }
     }
 }
 
-fn write(answer: &Answer, out: &mut Writer) {
+fn write(answer: &HeartbeatResponse, out: &mut Writer) {
     out.i32(0);
     out.i16(answer.code);
     out.nullable_string(answer.why.as_deref());

@@ -142,7 +142,7 @@ fn of_batch(error: &BatchError) -> i16 {
 }
 
 /// Returns the index of the invalid record, so that the client can fail only that one.
-pub(super) fn culprit(error: &BrokerError) -> Option<i32> {
+pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
     match error {
         BrokerError::InvalidBatch(BatchError::InvalidRecord { index, .. }) => {
             i32::try_from(*index).ok()

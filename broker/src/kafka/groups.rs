@@ -14,7 +14,7 @@ use crate::service::JoinError;
 const GROUP: i8 = 0;
 
 /// One result of FindCoordinator.
-struct Place {
+struct CoordinatorResult {
     key: String,
     node_id: i32,
     host: String,
@@ -62,8 +62,8 @@ impl Kafka {
         Ok(())
     }
 
-    async fn coordinator(&self, kind: i8, key: String) -> Place {
-        let refused = |key, code, why: String| Place {
+    async fn coordinator(&self, kind: i8, key: String) -> CoordinatorResult {
+        let refused = |key, code, why: String| CoordinatorResult {
             key,
             node_id: -1,
             host: String::new(),
@@ -89,7 +89,7 @@ impl Kafka {
         let address = node.and_then(|node| self.address_of(&node));
         match (wire_id(found), address) {
             (Some(node_id), Some((host, port))) => {
-                Place { key, node_id, host, port, code: errors::NONE, why: None }
+                CoordinatorResult { key, node_id, host, port, code: errors::NONE, why: None }
             }
             _ => {
                 let why = format!(

@@ -7,7 +7,7 @@ use crate::service::{Found, Sought};
 use crate::together::join_all;
 
 /// One partition of a ListOffsets request.
-struct Asked {
+struct PartitionRequest {
     index: i32,
     /// The leader epoch that the client knows; -1 if none.
     known_epoch: i32,
@@ -35,7 +35,7 @@ impl Kafka {
                 let index = body.i32()?;
                 let known_epoch = if version >= 4 { body.i32()? } else { -1 };
                 let time = body.i64()?;
-                body.tags().map(|()| Asked { index, known_epoch, time })
+                body.tags().map(|()| PartitionRequest { index, known_epoch, time })
             })?;
             body.tags().map(|()| (topic, partitions))
         })?;
@@ -65,8 +65,8 @@ impl Kafka {
         Ok(())
     }
 
-    async fn offset(&self, version: i16, topic: &str, asked: Asked) -> Row {
-        let Asked { index, known_epoch, time } = asked;
+    async fn offset(&self, version: i16, topic: &str, asked: PartitionRequest) -> Row {
+        let PartitionRequest { index, known_epoch, time } = asked;
         let sought = match time {
             0.. => Sought::Time(time),
             -1 => Sought::End,

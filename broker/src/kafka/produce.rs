@@ -31,12 +31,12 @@ struct Refused {
     code: i16,
     why: String,
     /// The index of the invalid record.
-    culprit: Option<i32>,
+    invalid_record: Option<i32>,
 }
 
 impl Refused {
     fn new(code: i16, why: &str) -> Self {
-        Self { code, why: why.to_owned(), culprit: None }
+        Self { code, why: why.to_owned(), invalid_record: None }
     }
 }
 
@@ -197,9 +197,9 @@ async fn finish(
     out.list(topics, |out, (topic, outcomes)| {
         topic.write(out);
         out.list(outcomes, |out, Outcome { index, log_start_offset, written }| {
-            let (code, base_offset, why, culprit) = match written {
+            let (code, base_offset, why, invalid_record) = match written {
                 Ok(base_offset) => (errors::NONE, base_offset, None, None),
-                Err(Refused { code, why, culprit }) => (code, -1, Some(why), culprit),
+                Err(Refused { code, why, invalid_record }) => (code, -1, Some(why), invalid_record),
             };
             out.i32(index);
             out.i16(code);
@@ -210,7 +210,7 @@ async fn finish(
                 out.i64(log_start_offset);
             }
             if version >= 8 {
-                out.list(culprit.as_slice(), |out, index| {
+                out.list(invalid_record.as_slice(), |out, index| {
                     out.i32(*index);
                     out.nullable_string(why.as_deref());
                     out.tags();
@@ -229,8 +229,8 @@ async fn finish(
 impl Kafka {
     fn refused(&self, error: &BrokerError) -> Refused {
         self.service.metrics.produce_failed(error.reason());
-        let (code, culprit) = (errors::of_produce(error), errors::culprit(error));
-        Refused { code, why: error.to_string(), culprit }
+        let (code, invalid_record) = (errors::of_produce(error), errors::invalid_record(error));
+        Refused { code, why: error.to_string(), invalid_record }
     }
 
     fn log_start(&self, topic: &str, partition: u32) -> i64 {

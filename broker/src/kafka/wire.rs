@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_takes_no_room_for_what_is_not_there() {
+    fn declared_array_length_allocates_nothing() {
         let claims = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff, 0, 0]);
         assert!(Reader::new(claims, false).list(Reader::i64).is_err());
         let claims = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_tagged_fields_are_passed_over_and_endless_numbers_refused() {
+    fn unknown_tags_are_skipped_and_overlong_varints_rejected() {
         let mut read = Reader::new(Bytes::from_static(&[2, 7, 1, 9, 8, 0, 42]), true);
         read.tags().unwrap();
         assert_eq!(read.i8().unwrap(), 42);

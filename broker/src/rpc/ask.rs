@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 use v1::serve_request::Message as Said;
 use v1::serve_response::Message as Told;
 
-use super::calls::{Answers, Calls};
+use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline, expired, rights_changed};
 use super::{caller_of, turned_on};
 use crate::access::Principal;
@@ -21,39 +21,39 @@ use crate::service::{Announced, CallError, Line};
 /// Messages between a stream's task and the connection.
 const QUEUED_MAX: usize = 4;
 
-pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.stream("/highwater.v1.AskService/Serve", door, serve);
-    calls.unary("/highwater.v1.AskService/Ask", door, ask);
-    calls.listing("/highwater.v1.AskService/AskAll", door, ask_all);
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.stream("/highwater.v1.AskService/Serve", context, serve);
+    calls.unary("/highwater.v1.AskService/Ask", context, ask);
+    calls.listing("/highwater.v1.AskService/AskAll", context, ask_all);
 }
 
 async fn ask(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::AskRequest>,
 ) -> Result<Response<v1::AskResponse>, Status> {
     let caller = caller_of(&request)?;
     let question = request.into_inner();
     let bytes = Some(question.encoded_len() as u64);
-    let permit = door.shared().begin_ask(&caller, &question.service, bytes).await;
-    let permit = permit.map_err(|error| door.status(&error.into()))?;
-    let answer = permit.ask(question).await.map_err(|error| door.status(&error))?;
+    let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
+    let permit = permit.map_err(|error| context.status(&error.into()))?;
+    let answer = permit.ask(question).await.map_err(|error| context.status(&error))?;
     Ok(Response::new(answer))
 }
 
 async fn ask_all(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::AskAllRequest>,
-) -> Result<Response<Answers<v1::AskAllResponse>>, Status> {
+) -> Result<Response<ResponseStream<v1::AskAllResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
     let v1::AskAllRequest { question, answers_max } = request.into_inner();
     let question = question.unwrap_or_default();
     let bytes = Some(question.encoded_len() as u64);
-    let permit = door.shared().begin_ask(&caller, &question.service, bytes).await;
-    let permit = permit.map_err(|error| door.status(&error.into()))?;
+    let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
+    let permit = permit.map_err(|error| context.status(&error.into()))?;
     let answers = permit.ask_all(question, answers_max).await;
-    let answers = answers.map_err(|error| door.status(&CallError::Local(error)))?;
-    let guard = door.metrics.stream_opened("answers");
+    let answers = answers.map_err(|error| context.status(&CallError::Local(error)))?;
+    let guard = context.metrics.stream_opened("answers");
     let answers = answers.map(move |message| {
         let _open = &guard;
         Ok(v1::AskAllResponse { message: Some(message) })
@@ -63,12 +63,12 @@ async fn ask_all(
 }
 
 async fn serve(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<Streaming<v1::ServeRequest>>,
-) -> Result<Response<Answers<v1::ServeResponse>>, Status> {
+) -> Result<Response<ResponseStream<v1::ServeResponse>>, Status> {
     let (time_left, caller) = (deadline(request.metadata().as_ref()), caller_of(&request)?);
-    let told = start(door, caller, request.into_inner(), time_left);
-    Ok(Response::new(told))
+    let responses = start(context, caller, request.into_inner(), time_left);
+    Ok(Response::new(responses))
 }
 
 /// How a stream ends.
@@ -76,44 +76,44 @@ enum Ended {
     /// With an error for the instance.
     With(Status),
     /// The instance finished or disconnected.
-    Well,
+    Normally,
 }
 
 type Outbound = mpsc::Sender<Result<v1::ServeResponse, Status>>;
 
 /// Starts the task of an instance's stream.
 fn start(
-    door: ListenerContext,
+    context: ListenerContext,
     caller: Principal,
     mut inbound: Streaming<v1::ServeRequest>,
     time_left: Option<Duration>,
-) -> Answers<v1::ServeResponse> {
-    let (outbound, told) = mpsc::channel(QUEUED_MAX);
-    let guard = door.metrics.stream_opened("serve");
-    let tasks = door.tasks.clone();
+) -> ResponseStream<v1::ServeResponse> {
+    let (outbound, responses) = mpsc::channel(QUEUED_MAX);
+    let guard = context.metrics.stream_opened("serve");
+    let tasks = context.tasks.clone();
     tasks.spawn(async move {
         let _guard = guard;
-        let refuse = |error: BrokerError| Ended::With(door.status(&CallError::Local(error)));
-        let ended = match begin(&door, &caller, &mut inbound).await {
+        let refuse = |error: BrokerError| Ended::With(context.status(&CallError::Local(error)));
+        let ended = match begin(&context, &caller, &mut inbound).await {
             Err(ended) => ended,
             Ok((mut line, announced)) => {
-                let mut stopping = door.watch_stopping();
+                let mut stopping = context.watch_stopping();
                 let ended = tokio::select! {
                     // The connection dropped the receiver, so the instance has disconnected.
-                    () = outbound.closed() => Ended::Well,
+                    () = outbound.closed() => Ended::Normally,
                     () = expired(time_left) => {
                         Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
                     }
-                    () = door.proof_ended(&caller) => Ended::With(rights_changed()),
+                    () = context.proof_ended(&caller) => Ended::With(rights_changed()),
                     () = turned_on(&mut stopping) => {
                         refuse(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
-                    () = door.keep_announced(&announced) => Ended::Well,
-                    ended = run(&door, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
+                    () = context.keep_announced(&announced) => Ended::Normally,
+                    ended = run(&context, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
                 drop(line);
-                door.end_answering(&announced).await;
+                context.end_answering(&announced).await;
                 ended
             }
         };
@@ -122,11 +122,11 @@ fn start(
             _ = outbound.send(Err(status)).await;
         }
     });
-    Box::pin(ReceiverStream::new(told))
+    Box::pin(ReceiverStream::new(responses))
 }
 
 async fn begin(
-    door: &ListenerContext,
+    context: &ListenerContext,
     caller: &Principal,
     inbound: &mut Streaming<v1::ServeRequest>,
 ) -> Result<(Line, Announced), Ended> {
@@ -135,22 +135,22 @@ async fn begin(
         Ok(Some(_)) => {
             return Err(Ended::With(Status::invalid_argument("the first message must be init")));
         }
-        Ok(None) | Err(_) => return Err(Ended::Well),
+        Ok(None) | Err(_) => return Err(Ended::Normally),
     };
-    let begun = door.begin_answering(caller, init).await;
-    begun.map_err(|error| Ended::With(door.status(&CallError::Local(error))))
+    let begun = context.begin_answering(caller, init).await;
+    begun.map_err(|error| Ended::With(context.status(&CallError::Local(error))))
 }
 
 async fn run(
-    door: &ListenerContext,
+    context: &ListenerContext,
     line: &mut Line,
     instance: &v1::ServiceInstance,
     inbound: &mut Streaming<v1::ServeRequest>,
     outbound: &Outbound,
 ) -> Ended {
-    let (broker, instance) = (Some(door.broker_info()), Some(instance.clone()));
+    let (broker, instance) = (Some(context.broker_info()), Some(instance.clone()));
     if tell(outbound, Told::Serving(v1::Serving { broker, instance })).await.is_err() {
-        return Ended::Well;
+        return Ended::Normally;
     }
     let mut is_leaving = false;
     while !(is_leaving && line.is_done()) {
@@ -170,16 +170,16 @@ async fn run(
                     None => {}
                 },
                 // An instance that closed its side can no longer reply.
-                Ok(None) | Err(_) => return Ended::Well,
+                Ok(None) | Err(_) => return Ended::Normally,
             },
             message = line.next() => {
                 if tell(outbound, message).await.is_err() {
-                    return Ended::Well;
+                    return Ended::Normally;
                 }
             }
         }
     }
-    Ended::Well
+    Ended::Normally
 }
 
 async fn tell(outbound: &Outbound, message: Told) -> Result<(), ()> {

@@ -25,13 +25,13 @@ use super::methods::{Method, Methods};
 use super::unsent;
 
 /// The response stream of a streaming method.
-pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-pub(super) type Answered = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
-type Call = dyn Fn(http::Request<Body>) -> Answered + Send + Sync;
+pub(super) type ResponseFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+type Call = dyn Fn(http::Request<Body>) -> ResponseFuture + Send + Sync;
 
 /// The handler of all calls on a port. It is type-erased, so the HTTP/2 server is compiled once.
-pub(super) type Served = Arc<Call>;
+pub(super) type CallHandler = Arc<Call>;
 
 /// The methods of a server.
 pub(super) struct Calls {
@@ -92,7 +92,7 @@ impl Calls {
         S: Clone + Send + Sync + 'static,
         Q: Message + Default + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<Answers<A>>, Status>> + Send + 'static,
+        F: Future<Output = Result<Response<ResponseStream<A>>, Status>> + Send + 'static,
     {
         self.stream(path, service, move |service, request: Request<Streaming<Q>>| async move {
             let (metadata, extensions, mut messages) = request.into_parts();
@@ -113,7 +113,7 @@ impl Calls {
         S: Clone + Send + Sync + 'static,
         Q: Message + Default + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<Answers<A>>, Status>> + Send + 'static,
+        F: Future<Output = Result<Response<ResponseStream<A>>, Status>> + Send + 'static,
     {
         let (service, bytes_max) = (service.clone(), self.bytes_max);
         let call = move |request| {
@@ -131,7 +131,7 @@ impl Calls {
     }
 
     /// Builds the handler, which falls back to `others` for unknown paths.
-    pub(super) fn served(self, others: Routes) -> Served {
+    pub(super) fn served(self, others: Routes) -> CallHandler {
         let (by_path, others) = (self.by_path, others.prepare());
         Arc::new(move |request| match by_path.get(request.uri().path()) {
             Some(call) => call(request),
@@ -140,17 +140,17 @@ impl Calls {
     }
 }
 
-type UnaryAnswer = BoxFuture<'static, Result<Response<AnyMessage>, Status>>;
+type UnaryFuture = BoxFuture<'static, Result<Response<AnyMessage>, Status>>;
 
 /// A type-erased unary method.
 #[derive(Clone)]
-struct Unary(Arc<dyn Fn(Request<Bytes>) -> UnaryAnswer + Send + Sync>);
+struct Unary(Arc<dyn Fn(Request<Bytes>) -> UnaryFuture + Send + Sync>);
 
 impl UnaryService<Bytes> for Unary {
     type Response = AnyMessage;
-    type Future = UnaryAnswer;
+    type Future = UnaryFuture;
 
-    fn call(&mut self, request: Request<Bytes>) -> UnaryAnswer {
+    fn call(&mut self, request: Request<Bytes>) -> UnaryFuture {
         (self.0)(request)
     }
 }

@@ -4,33 +4,33 @@ use highwater_proto::v1;
 use highwater_transport::grpc;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::calls::{Answers, Calls};
+use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, subscribe, unsent};
 
-pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.unary("/highwater.v1.ConsumerService/Fetch", door, fetch);
-    calls.stream(grpc::SUBSCRIBE, door, subscribe);
-    calls.unary("/highwater.v1.EpochService/FindEpoch", door, find_epoch);
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.ConsumerService/Fetch", context, fetch);
+    calls.stream(grpc::SUBSCRIBE, context, subscribe);
+    calls.unary("/highwater.v1.EpochService/FindEpoch", context, find_epoch);
 }
 
 async fn fetch(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::FetchRequest>,
 ) -> Result<Response<v1::FetchResponse>, Status> {
     let caller = caller_of(&request)?;
-    let fetched = door.fetch(&caller, request.into_inner()).await;
-    let (response, memory) = fetched.map_err(|error| door.status(&error))?;
+    let fetched = context.fetch(&caller, request.into_inner()).await;
+    let (response, memory) = fetched.map_err(|error| context.status(&error))?;
     Ok(unsent::response(response, memory))
 }
 
 async fn subscribe(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<Streaming<v1::SubscribeRequest>>,
-) -> Result<Response<Answers<v1::SubscribeResponse>>, Status> {
+) -> Result<Response<ResponseStream<v1::SubscribeResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    Ok(subscribe::serve(door, caller, request.into_inner(), time_left))
+    Ok(subscribe::serve(context, caller, request.into_inner(), time_left))
 }
 
 async fn find_epoch(

@@ -4,37 +4,37 @@ use highwater_proto::coverage::COVERAGE_KEY;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::calls::{Answers, Calls};
+use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 use super::{caller_of, membership};
 
-pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.stream("/highwater.v1.GroupService/Join", door, join).admit(Admission::Session);
-    calls.unary("/highwater.v1.GroupService/List", door, list);
-    calls.unary("/highwater.v1.GroupService/Describe", door, describe);
-    calls.unary("/highwater.v1.GroupService/Delete", door, delete);
-    calls.unary("/highwater.v1.GroupService/CommitOffsets", door, commit_offsets);
-    calls.unary("/highwater.v1.GroupService/FetchOffsets", door, fetch_offsets);
-    calls.unary("/highwater.v1.GroupService/ResetOffsets", door, reset_offsets);
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
+    calls.unary("/highwater.v1.GroupService/List", context, list);
+    calls.unary("/highwater.v1.GroupService/Describe", context, describe);
+    calls.unary("/highwater.v1.GroupService/Delete", context, delete);
+    calls.unary("/highwater.v1.GroupService/CommitOffsets", context, commit_offsets);
+    calls.unary("/highwater.v1.GroupService/FetchOffsets", context, fetch_offsets);
+    calls.unary("/highwater.v1.GroupService/ResetOffsets", context, reset_offsets);
 }
 
 async fn join(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<Streaming<v1::JoinRequest>>,
-) -> Result<Response<Answers<v1::JoinResponse>>, Status> {
+) -> Result<Response<ResponseStream<v1::JoinResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let told = membership::serve(door, caller, request.into_inner(), time_left);
+    let told = membership::serve(context, caller, request.into_inner(), time_left);
     Ok(Response::new(told))
 }
 
 async fn list(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::GroupServiceListRequest>,
 ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
-    let listed = door.list_coordinated_groups(&caller_of(&request)?).await;
-    let (listed, coverage) = listed.map_err(|error| door.status(&error.into()))?;
+    let listed = context.list_coordinated_groups(&caller_of(&request)?).await;
+    let (listed, coverage) = listed.map_err(|error| context.status(&error.into()))?;
     let mut response = Response::new(listed);
     let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");
     response.metadata_mut().insert(COVERAGE_KEY, coverage);
@@ -42,42 +42,42 @@ async fn list(
 }
 
 async fn describe(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::GroupServiceDescribeRequest>,
 ) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
     let caller = caller_of(&request)?;
-    door.answer(door.describe_group(&caller, request.into_inner().group).await)
+    context.answer(context.describe_group(&caller, request.into_inner().group).await)
 }
 
 async fn delete(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::GroupServiceDeleteRequest>,
 ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
     let caller = caller_of(&request)?;
-    let deleted = door.delete_group(&caller, &request.get_ref().group).await;
-    door.answer(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
+    let deleted = context.delete_group(&caller, &request.get_ref().group).await;
+    context.answer(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
 }
 
 async fn commit_offsets(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::CommitOffsetsRequest>,
 ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    door.answer(door.commit_offsets(&caller, request.into_inner()).await)
+    context.answer(context.commit_offsets(&caller, request.into_inner()).await)
 }
 
 async fn fetch_offsets(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::FetchOffsetsRequest>,
 ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    door.answer(door.fetch_offsets(&caller, &request.get_ref().group).await)
+    context.answer(context.fetch_offsets(&caller, &request.get_ref().group).await)
 }
 
 async fn reset_offsets(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::ResetOffsetsRequest>,
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    door.answer(door.reset_offsets(&caller, request.into_inner()).await)
+    context.answer(context.reset_offsets(&caller, request.into_inner()).await)
 }

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use http::request::Parts;
 use http::{Request, header};
 
-use super::calls::Served;
+use super::calls::CallHandler;
 use super::listener_context::ListenerContext;
 use super::methods::{Admission, Method, Methods};
 use crate::access::Principal;
@@ -18,15 +18,19 @@ use crate::net::Connection;
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Wraps `served` so that each call is authenticated and carries its `Principal`.
-pub(super) fn guarded(door: ListenerContext, methods: Arc<Methods>, served: Served) -> Served {
+pub(super) fn guarded(
+    context: ListenerContext,
+    methods: Arc<Methods>,
+    served: CallHandler,
+) -> CallHandler {
     Arc::new(move |request| {
-        let (door, served) = (door.clone(), Arc::clone(&served));
+        let (context, served) = (context.clone(), Arc::clone(&served));
         let method = methods.find(request.uri().path()).copied();
         async move {
             let (mut head, body) = request.into_parts();
-            let caller = match admit(&door, method, &head).await {
+            let caller = match admit(&context, method, &head).await {
                 Ok(caller) => caller,
-                Err(error) => return Ok(door.status(&error.into()).into_http()),
+                Err(error) => return Ok(context.status(&error.into()).into_http()),
             };
             head.extensions.insert(caller);
             served(Request::from_parts(head, body)).await
@@ -36,7 +40,7 @@ pub(super) fn guarded(door: ListenerContext, methods: Arc<Methods>, served: Serv
 }
 
 async fn admit(
-    door: &ListenerContext,
+    context: &ListenerContext,
     method: Option<Method>,
     request: &Parts,
 ) -> Result<Principal, BrokerError> {
@@ -45,13 +49,13 @@ async fn admit(
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("a request without its connection".into()))?;
     let call = method.map_or("unknown", |method| method.name);
-    let caller = door.identify_on(connection, shown, call).await?;
+    let caller = context.identify_on(connection, shown, call).await?;
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
     if admission != Admission::Open {
         let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
-        door.throttle_request(&caller, wait_max).await?;
-        door.check_proven(&caller)?;
+        context.throttle_request(&caller, wait_max).await?;
+        context.check_proven(&caller)?;
     }
     Ok(caller)
 }

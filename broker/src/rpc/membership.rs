@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 use v1::join_request::Message as Request;
 use v1::join_response::Message as Response;
 
-use super::calls::Answers;
+use super::calls::ResponseStream;
 use super::listener_context::{ListenerContext, expired, rights_changed};
 use crate::access::Principal;
 use crate::error::BrokerError;
@@ -24,14 +24,14 @@ const QUEUED_MAX: usize = 4;
 
 /// Starts the task of a stream.
 pub(super) fn serve(
-    door: ListenerContext,
+    context: ListenerContext,
     caller: Principal,
     inbound: Streaming<v1::JoinRequest>,
     deadline: Option<Duration>,
-) -> Answers<v1::JoinResponse> {
-    let (outbound, told) = mpsc::channel(QUEUED_MAX);
-    let guard = door.metrics.stream_opened("group");
-    let tasks = door.tasks.clone();
+) -> ResponseStream<v1::JoinResponse> {
+    let (outbound, responses) = mpsc::channel(QUEUED_MAX);
+    let guard = context.metrics.stream_opened("group");
+    let tasks = context.tasks.clone();
     let gone = outbound.clone();
     tasks.spawn(async move {
         let _guard = guard;
@@ -42,10 +42,10 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
             }
-            () = door.proof_ended(&caller) => {
+            () = context.proof_ended(&caller) => {
                 Ended::With(rights_changed())
             }
-            ended = run(&door, &caller, inbound, &outbound, &mut session) => ended,
+            ended = run(&context, &caller, inbound, &outbound, &mut session) => ended,
         };
         if let Some(session) = session {
             session.disconnect().await;
@@ -55,7 +55,7 @@ pub(super) fn serve(
             let _ = gone.send(Err(status)).await;
         }
     });
-    Box::pin(ReceiverStream::new(told))
+    Box::pin(ReceiverStream::new(responses))
 }
 
 /// How a stream ends.
@@ -70,13 +70,13 @@ type Outbound = mpsc::Sender<Result<v1::JoinResponse, Status>>;
 
 /// Serves the stream. The session goes into `joined`, so that it outlives a cancellation.
 async fn run<'a>(
-    door: &'a ListenerContext,
+    context: &'a ListenerContext,
     caller: &'a Principal,
     mut inbound: Streaming<v1::JoinRequest>,
     outbound: &Outbound,
     joined: &mut Option<GroupSession<'a>>,
 ) -> Ended {
-    let refuse = |error: BrokerError| Ended::With(door.status(&CallError::Local(error)));
+    let refuse = |error: BrokerError| Ended::With(context.status(&CallError::Local(error)));
     let init = match inbound.message().await {
         Ok(Some(v1::JoinRequest { message: Some(Request::Init(init)) })) => init,
         Ok(Some(_)) => {
@@ -84,12 +84,12 @@ async fn run<'a>(
         }
         Ok(None) | Err(_) => return Ended::Gone,
     };
-    let session = match door.join_group(caller, init).await {
+    let session = match context.join_group(caller, init).await {
         Ok(session) => joined.insert(session),
         Err(error) => return refuse(error),
     };
     let joined = Response::Joined(v1::Joined {
-        broker: Some(door.broker_info()),
+        broker: Some(context.broker_info()),
         session_timeout_ms: millis(session.spec().session_timeout),
         progress_timeout_ms: millis(session.spec().progress_timeout),
     });
@@ -100,10 +100,10 @@ async fn run<'a>(
         tokio::select! {
             request = inbound.message() => match request {
                 Ok(Some(request)) => {
-                    let refused = match took(door, session, request).await {
+                    let refused = match handle_request(context, session, request).await {
                         Ok(refused) => refused,
                         Err(error) => return Ended::With(error.unwrap_or_else(|error| {
-                            door.status(&CallError::Local(error))
+                            context.status(&CallError::Local(error))
                         })),
                     };
                     if let Some(refused) = refused && send(outbound, refused).await.is_err() {
@@ -118,7 +118,7 @@ async fn run<'a>(
                     Ok(message) => session.open(message).await,
                     Err(error) => return refuse(error),
                 };
-                let message = match response(door, message) {
+                let message = match response(context, message) {
                     Ok(message) => message,
                     Err(Some(fenced)) => return refuse(fenced),
                     // The member left; the end of the stream confirms that.
@@ -138,8 +138,8 @@ async fn send(outbound: &Outbound, message: Response) -> Result<(), ()> {
 }
 
 /// Forwards a member's message, and returns a response if it is rejected. An error ends the stream.
-async fn took(
-    door: &ListenerContext,
+async fn handle_request(
+    context: &ListenerContext,
     session: &GroupSession<'_>,
     request: v1::JoinRequest,
 ) -> Result<Option<Response>, Result<Status, BrokerError>> {
@@ -180,7 +180,7 @@ async fn took(
                 return Ok(Some(Response::Committed(v1::MemberCommitted {
                     request_id: commit.request_id,
                     fenced: Vec::new(),
-                    error: Some(door.detail(&error)),
+                    error: Some(context.detail(&error)),
                 })));
             }
         }
@@ -192,7 +192,7 @@ async fn took(
 }
 
 /// Converts a coordinator's message to a response, or to the end of the stream.
-fn response(door: &ListenerContext, message: ToMember) -> Result<Response, Option<BrokerError>> {
+fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Option<BrokerError>> {
     Ok(match message {
         ToMember::Assignment { epoch, partitions } => {
             let partitions = partitions.into_iter().map(|assigned| v1::AssignedPartition {
@@ -209,7 +209,7 @@ fn response(door: &ListenerContext, message: ToMember) -> Result<Response, Optio
         ToMember::Committed { request_id, outcome } => {
             let (fenced, error) = match outcome {
                 Ok(fenced) => (fenced, None),
-                Err(error) => (Vec::new(), Some(door.detail(&error))),
+                Err(error) => (Vec::new(), Some(context.detail(&error))),
             };
             let fenced = fenced.into_iter().map(|owned| v1::OwnedPartition {
                 topic: owned.topic,

@@ -48,14 +48,14 @@ use crate::net::{
     turned_on,
 };
 use crate::service::Service;
-use calls::{Calls, Served};
+use calls::{CallHandler, Calls};
 use guard::guarded;
 use listener_context::ListenerContext;
 use methods::Admission;
 use observe::Observer;
 use opening::HTTP2;
 use serve::serve;
-use serving::HealthOf;
+use serving::HealthReporter;
 
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -191,21 +191,24 @@ impl Servers {
     }
 
     /// The client-facing services, for the listener of this name.
-    fn client_services(&self, listener: &str) -> Result<Served, tonic_reflection::server::Error> {
-        let door = ListenerContext::new(Arc::clone(&self.service), listener);
+    fn client_services(
+        &self,
+        listener: &str,
+    ) -> Result<CallHandler, tonic_reflection::server::Error> {
+        let context = ListenerContext::new(Arc::clone(&self.service), listener);
         let mut calls = Calls::new(MESSAGE_BYTES_MAX);
-        produce::add_to(&mut calls, &door);
-        consume::add_to(&mut calls, &door);
-        topics::add_to(&mut calls, &door);
-        groups::add_to(&mut calls, &door);
-        clusters::add_to(&mut calls, &door);
-        access::add_to(&mut calls, &door);
-        acls::add_to(&mut calls, &door);
-        registry::add_to(&mut calls, &door);
-        ask::add_to(&mut calls, &door);
+        produce::add_to(&mut calls, &context);
+        consume::add_to(&mut calls, &context);
+        topics::add_to(&mut calls, &context);
+        groups::add_to(&mut calls, &context);
+        clusters::add_to(&mut calls, &context);
+        access::add_to(&mut calls, &context);
+        acls::add_to(&mut calls, &context);
+        registry::add_to(&mut calls, &context);
+        ask::add_to(&mut calls, &context);
         let services = calls.methods.services();
         let health =
-            HealthServer::new(HealthOf { is_serving: self.is_serving.subscribe(), services });
+            HealthServer::new(HealthReporter { is_serving: self.is_serving.subscribe(), services });
         // The generated servers in `others` handle these.
         calls.methods.add("/grpc.health.v1.Health/Check", true).admit(Admission::Open);
         calls.methods.add("/grpc.health.v1.Health/Watch", false).admit(Admission::Open);
@@ -226,18 +229,19 @@ impl Servers {
             traces: Arc::clone(&self.service.traces),
             methods: Arc::clone(&methods),
         };
-        Ok(observer.observed(guarded(door, methods, calls.served(others))))
+        Ok(observer.observed(guarded(context, methods, calls.served(others))))
     }
 
     /// Serves other nodes, until closing.
     pub(crate) async fn serve_nodes(self, socket: TcpListener) {
-        let door = ListenerContext::new(Arc::clone(&self.service), crate::config::DEFAULT_LISTENER);
+        let context =
+            ListenerContext::new(Arc::clone(&self.service), crate::config::DEFAULT_LISTENER);
         let node_bytes = Arc::clone(&self.limits.node_bytes);
-        let in_flight = Arc::new(door.forwarded_in_flight(node_bytes));
+        let in_flight = Arc::new(context.forwarded_in_flight(node_bytes));
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
-        peers::Nodes { door, in_flight: Arc::clone(&in_flight) }.add_to(&mut calls);
+        peers::Nodes { context, in_flight: Arc::clone(&in_flight) }.add_to(&mut calls);
         peers::RaftTransport::new(&self.service, closing).add_to(&mut calls);
         let served = self.with_forwarded_admin_calls(calls.served(Routes::default()), in_flight);
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
@@ -264,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_read_takes_a_small_part_of_the_memory_whatever_that_is() {
+    fn windows_scale_with_memory() {
         let windows = |memory: Option<u64>| {
             let limits = Http2Limits::new(1, memory);
             (limits.stream_window_bytes, limits.connection_window_bytes)

@@ -14,7 +14,7 @@ use http_body::{Frame, SizeHint};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::calls::Served;
+use super::calls::CallHandler;
 use super::methods::Methods;
 use super::status::code_name;
 use crate::env::Clock;
@@ -32,7 +32,7 @@ pub(super) struct Observer {
 
 impl Observer {
     /// Wraps `served` with metrics and tracing.
-    pub(super) fn observed(self, served: Served) -> Served {
+    pub(super) fn observed(self, served: CallHandler) -> CallHandler {
         Arc::new(move |request| {
             let mut call = Call::begin(self.clone(), request.uri().path());
             call.follow(request.headers());

@@ -5,19 +5,19 @@ use highwater_proto::v1;
 use highwater_transport::grpc;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::calls::{Answers, Calls};
+use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, connection_of, produce_stream};
 use crate::net::Connection;
 use crate::service::TIMEOUT_MS_DEFAULT;
 
-pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.unary("/highwater.v1.ProducerService/Produce", door, produce);
-    calls.stream(grpc::PRODUCE_STREAM, door, produce_stream);
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.ProducerService/Produce", context, produce);
+    calls.stream(grpc::PRODUCE_STREAM, context, produce_stream);
 }
 
 async fn produce(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::ProduceRequest>,
 ) -> Result<Response<v1::ProduceResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
@@ -28,17 +28,17 @@ async fn produce(
         let asked = if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
         request.timeout_ms = asked.min(time_left.max(1));
     }
-    door.answer(door.produce(&caller, &in_flight, request).await)
+    context.answer(context.produce(&caller, &in_flight, request).await)
 }
 
 async fn produce_stream(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<Streaming<v1::ProduceStreamRequest>>,
-) -> Result<Response<Answers<v1::ProduceStreamResponse>>, Status> {
+) -> Result<Response<ResponseStream<v1::ProduceStreamResponse>>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
     let inbound = request.into_inner();
-    let answers = produce_stream::serve(door, caller, in_flight, inbound, time_left);
+    let answers = produce_stream::serve(context, caller, in_flight, inbound, time_left);
     Ok(Response::new(answers))
 }

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use v1::produce_stream_request::Message as Request;
 use v1::produce_stream_response::Message as Response;
 
-use super::calls::Answers;
+use super::calls::ResponseStream;
 use super::listener_context::{ListenerContext, expired, rights_changed};
 use super::turned_on;
 use crate::access::Principal;
@@ -47,17 +47,17 @@ enum Queued {
 
 /// Starts the reader; the stream returned is the writer.
 pub(super) fn serve(
-    door: ListenerContext,
+    context: ListenerContext,
     caller: Principal,
     in_flight: Arc<InFlight>,
     inbound: Streaming<v1::ProduceStreamRequest>,
     deadline: Option<Duration>,
-) -> Answers<v1::ProduceStreamResponse> {
+) -> ResponseStream<v1::ProduceStreamResponse> {
     let (queue, queued) = mpsc::channel(QUEUED_MAX);
-    let guard = door.metrics.stream_opened("produce");
-    let tasks = door.tasks.clone();
-    let mut stopping = door.watch_stopping();
-    let reader = Reader { door, caller, in_flight, queue };
+    let guard = context.metrics.stream_opened("produce");
+    let tasks = context.tasks.clone();
+    let mut stopping = context.watch_stopping();
+    let reader = Reader { context, caller, in_flight, queue };
     tasks.spawn(async move {
         tokio::select! {
             // The writer is dropped with the connection; waiting for permits must not outlive it.
@@ -65,7 +65,7 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 reader.end(Status::deadline_exceeded("the stream's deadline has passed")).await;
             }
-            () = reader.door.proof_ended(&reader.caller) => {
+            () = reader.context.proof_ended(&reader.caller) => {
                 reader.end(rights_changed()).await;
             }
             () = reader.run(inbound, &mut stopping) => {}
@@ -86,7 +86,7 @@ pub(super) fn serve(
 
 /// Reads the client's side.
 struct Reader {
-    door: ListenerContext,
+    context: ListenerContext,
     caller: Principal,
     in_flight: Arc<InFlight>,
     queue: mpsc::Sender<Queued>,
@@ -140,13 +140,13 @@ impl Reader {
         let producer_id = match (init.idempotent, init.producer_id) {
             (false, _) => 0,
             (true, 0) => {
-                let allocated = self.door.allocate_producer_id(&self.caller).await;
-                allocated.map_err(|error| self.door.status(&error.into()))?
+                let allocated = self.context.allocate_producer_id(&self.caller).await;
+                allocated.map_err(|error| self.context.status(&error.into()))?
             }
             (true, known) => known,
         };
         Ok(Some(v1::ProduceInitialized {
-            broker: Some(self.door.broker_info()),
+            broker: Some(self.context.broker_info()),
             producer_id,
             producer_epoch: 0,
             batch_bytes_max: u32::try_from(highwater_proto::batch::BATCH_BYTES_MAX)
@@ -159,7 +159,8 @@ impl Reader {
     async fn read(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) -> Result<(), Status> {
         let mut allowed = Allowed::default();
         while let Some(batch) = next_batch(inbound).await? {
-            let throttle = self.door.throttle_publish(&self.caller, batch.batch.len() as u64).await;
+            let throttle =
+                self.context.throttle_publish(&self.caller, batch.batch.len() as u64).await;
             self.take(batch, throttle.map_err(|_| rights_changed())?, &mut allowed).await;
         }
         Ok(())
@@ -172,16 +173,18 @@ impl Reader {
         let partition = batch.partition;
         let lane = (Arc::from(topic.as_str()), partition);
         let enqueued =
-            self.door.append(&self.caller, allowed, &self.in_flight, batch, Customs::Ours).await;
-        let door = self.door.clone();
+            self.context.append(&self.caller, allowed, &self.in_flight, batch, Customs::Ours).await;
+        let context = self.context.clone();
         let answer = async move {
             let outcome = match enqueued {
-                Ok(enqueued) => door.wait_for_append(enqueued, request_id, topic, partition).await,
+                Ok(enqueued) => {
+                    context.wait_for_append(enqueued, request_id, topic, partition).await
+                }
                 Err(error) => Err(error),
             };
             let throttled_ms = throttled_ms(throttle);
             let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
-            outcome.map_or_else(|error| failure(&door, request_id, &error), ack)
+            outcome.map_or_else(|error| failure(&context, request_id, &error), ack)
         };
         self.send(Queued::Answer(lane, answer.boxed())).await;
     }
@@ -195,7 +198,7 @@ impl Reader {
             while let Ok(Some(batch)) = next_batch(inbound).await {
                 let why = "it is shutting down".to_owned();
                 let error = BrokerError::NotReady { why };
-                let response = failure(&self.door, batch.request_id, &error);
+                let response = failure(&self.context, batch.request_id, &error);
                 let lane = (Arc::from(batch.topic.as_str()), batch.partition);
                 self.send(Queued::Answer(lane, std::future::ready(response).boxed())).await;
             }
@@ -227,9 +230,9 @@ fn throttled_ms(throttle: Throttle) -> u32 {
     u32::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
-fn failure(door: &ListenerContext, request_id: u64, error: &BrokerError) -> Response {
-    door.metrics.produce_failed(error.reason());
-    Response::Failure(v1::ProduceFailure { request_id, error: Some(door.detail(error)) })
+fn failure(context: &ListenerContext, request_id: u64, error: &BrokerError) -> Response {
+    context.metrics.produce_failed(error.reason());
+    Response::Failure(v1::ProduceFailure { request_id, error: Some(context.detail(error)) })
 }
 
 /// Writes the broker's side.

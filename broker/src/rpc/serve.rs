@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 
-use super::calls::{Calls, Served};
+use super::calls::{CallHandler, Calls};
 use super::listener_context::deadline;
 use super::{
     FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
@@ -28,7 +28,7 @@ use crate::net::{Accepted, Socket, run_http, serve_each};
 /// Dropping the future closes them immediately.
 pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     sockets: Accepted<I>,
-    served: Served,
+    served: CallHandler,
     limits: Http2Limits,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
@@ -37,7 +37,7 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     let until = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
         let served = Arc::clone(&served);
-        let informed: Served = Arc::new(move |mut request| {
+        let informed: CallHandler = Arc::new(move |mut request| {
             request.extensions_mut().insert(info.clone());
             served(request)
         });
@@ -74,7 +74,7 @@ fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
 fn serve_one(
     http2: &Builder<Tasks>,
     socket: Socket,
-    served: Served,
+    served: CallHandler,
     until: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
     let answer = move |request: Request<Incoming>| answer(&served, request.map(Body::new));
@@ -83,16 +83,16 @@ fn serve_one(
 
 /// Runs a call under its deadline. For a stream, this covers only the response headers.
 fn answer(
-    served: &Served,
+    served: &CallHandler,
     request: Request<Body>,
 ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
-    let patience = deadline(request.headers());
+    let timeout = deadline(request.headers());
     let answer = served(request);
     async move {
-        let Some(patience) = patience else { return answer.await };
+        let Some(timeout) = timeout else { return answer.await };
         let expired =
             |_| Ok(Status::deadline_exceeded("the call's deadline has passed").into_http());
-        tokio::time::timeout(patience, answer).await.unwrap_or_else(expired)
+        tokio::time::timeout(timeout, answer).await.unwrap_or_else(expired)
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_call_without_an_answer_ends_at_its_deadline() {
-        let hangs: Served = Arc::new(|_| Box::pin(std::future::pending()));
+        let hangs: CallHandler = Arc::new(|_| Box::pin(std::future::pending()));
         let call = Request::builder().header("grpc-timeout", "5m").body(Body::empty()).unwrap();
         let answer = answer(&hangs, call).await.unwrap();
         let status = Status::from_header_map(answer.headers()).unwrap();

@@ -12,13 +12,13 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 /// Reports the broker's readiness.
 #[derive(Debug)]
-pub(super) struct HealthOf {
+pub(super) struct HealthReporter {
     pub(super) is_serving: watch::Receiver<bool>,
     /// The broker's services, which all have the same status.
     pub(super) services: BTreeSet<&'static str>,
 }
 
-impl HealthOf {
+impl HealthReporter {
     /// The empty name stands for the broker as a whole.
     fn has(&self, service: &str) -> bool {
         service.is_empty() || self.services.contains(service)
@@ -34,7 +34,7 @@ fn serving(is_serving: bool) -> HealthCheckResponse {
 }
 
 #[tonic::async_trait]
-impl Health for HealthOf {
+impl Health for HealthReporter {
     async fn check(
         &self,
         request: Request<HealthCheckRequest>,
@@ -78,13 +78,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_watches_a_service_that_is_not_known_is_told_so_and_not_sent_away() {
+    async fn watch_of_unknown_service_stays_open() {
         let (switch, states) = watch::channel(false);
-        let health = HealthOf { is_serving: states, services: BTreeSet::new() };
+        let health = HealthReporter { is_serving: states, services: BTreeSet::new() };
         let request = |service: &str| Request::new(HealthCheckRequest { service: service.into() });
         let mut known = health.watch(request("")).await.unwrap().into_inner();
         let mut unknown = health.watch(request("nobody.v1.Nothing")).await.unwrap().into_inner();
-        let next = async |stream: &mut <HealthOf as Health>::WatchStream| {
+        let next = async |stream: &mut <HealthReporter as Health>::WatchStream| {
             stream.next().await.unwrap().unwrap().status()
         };
         assert_eq!(next(&mut known).await, ServingStatus::NotServing);

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_on_what_there_is_does_not_ask_to_try_again() {
+    fn resource_count_limit_is_not_retriable() {
         let retriable = |error: BrokerError| {
             let info = status(&error, &address_of).get_details_error_info().unwrap();
             (info.reason, info.metadata["retriable"] == "true")
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn not_leader_says_who_leads_and_where() {
+    fn not_leader_includes_leader_id_and_address() {
         let detail = detail(&BrokerError::NotLeader { leader: Some(2) }, &address_of);
         assert_eq!(detail.metadata["leader_node_id"], "2");
         assert_eq!(detail.metadata["leader_address"], "node-2:7420");

@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use v1::subscribe_request::Message as Request;
 use v1::subscribe_response::Message as Response;
 
-use super::calls::Answers;
+use super::calls::ResponseStream;
 use super::listener_context::{ListenerContext, expired, rights_changed};
 use super::turned_on;
 use super::unsent::Unsent;
@@ -26,15 +26,15 @@ const QUEUED_MAX: usize = 2;
 
 /// Starts the task of a stream.
 pub(super) fn serve(
-    door: ListenerContext,
+    context: ListenerContext,
     caller: Principal,
     inbound: Streaming<v1::SubscribeRequest>,
     deadline: Option<Duration>,
-) -> tonic::Response<Answers<v1::SubscribeResponse>> {
+) -> tonic::Response<ResponseStream<v1::SubscribeResponse>> {
     let (outbound, pushed) = mpsc::channel(QUEUED_MAX);
-    let guard = door.metrics.stream_opened("subscribe");
-    let tasks = door.tasks.clone();
-    let client = Client { door, outbound };
+    let guard = context.metrics.stream_opened("subscribe");
+    let tasks = context.tasks.clone();
+    let client = Client { context, outbound };
     tasks.spawn(async move {
         let _guard = guard;
         let ended = tokio::select! {
@@ -43,7 +43,7 @@ pub(super) fn serve(
             () = expired(deadline) => Err(Ended::With(Status::deadline_exceeded(
                 "the stream's deadline has passed",
             ))),
-            () = client.door.proof_ended(&caller) => Err(Ended::With(rights_changed())),
+            () = client.context.proof_ended(&caller) => Err(Ended::With(rights_changed())),
             ended = client.run(caller.clone(), inbound) => ended,
         };
         if let Err(Ended::With(status)) = ended {
@@ -79,7 +79,7 @@ impl From<Status> for Ended {
 
 /// The sending side of one stream.
 struct Client {
-    door: ListenerContext,
+    context: ListenerContext,
     outbound: mpsc::Sender<Result<(v1::SubscribeResponse, Reservation), Status>>,
 }
 
@@ -96,15 +96,15 @@ impl Client {
             }
             None => return Err(Ended::Gone),
         };
-        let (service, door) = (Arc::clone(self.door.shared()), self.door.clone());
-        let can_reach = Box::new(move |node| door.address_of(node).is_some());
+        let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
+        let can_reach = Box::new(move |node| context.address_of(node).is_some());
         let mut subscription = Subscription::new(service, caller, &init, can_reach)
             .map_err(|error| self.refusal(error))?;
         self.assign(&mut subscription, init.partitions).await?;
-        let mut stopping = self.door.watch_stopping();
+        let mut stopping = self.context.watch_stopping();
         let mut is_inbound_open = true;
-        let mut next = Next::GoOn;
-        while next == Next::GoOn {
+        let mut next = Next::Continue;
+        while next == Next::Continue {
             tokio::select! {
                 biased;
                 request = inbound.message(), if is_inbound_open => match request? {
@@ -146,7 +146,7 @@ impl Client {
                 return Ok(Next::End);
             }
         }
-        Ok(Next::GoOn)
+        Ok(Next::Continue)
     }
 
     /// Assigns partitions, and notifies the client of each as soon as its position is known.
@@ -178,7 +178,7 @@ impl Client {
     fn message(&self, event: Event) -> Response {
         match event {
             Event::Assigned(assigned) => {
-                let broker = Some(self.door.broker_info());
+                let broker = Some(self.context.broker_info());
                 Response::Assigned(v1::Assigned { broker, ..assigned })
             }
             Event::Batch(batch, _) => Response::Batch(batch),
@@ -192,7 +192,7 @@ impl Client {
         let revoked =
             |topic, error| Response::Revoked(v1::Revoked { topic, partition, error: Some(error) });
         let redirect = |topic, node: Option<NodeId>, to_replica| {
-            let address = node.and_then(|node| self.door.address_of(node));
+            let address = node.and_then(|node| self.context.address_of(node));
             Response::Redirect(v1::Redirect {
                 topic,
                 partition,
@@ -204,7 +204,7 @@ impl Client {
         match why {
             End::ToLeader(leader) => redirect(topic, leader, false),
             End::ToReplica(node) => redirect(topic, Some(node), true),
-            End::Failed(error) => revoked(topic, self.door.detail(&error)),
+            End::Failed(error) => revoked(topic, self.context.detail(&error)),
             End::Drained => {
                 let error = v1::ErrorDetail {
                     code: tonic::Code::Ok.into(),
@@ -218,13 +218,13 @@ impl Client {
     }
 
     fn refusal(&self, error: BrokerError) -> Status {
-        self.door.status(&error.into())
+        self.context.status(&error.into())
     }
 }
 
 /// Whether the stream goes on after a request.
 #[derive(PartialEq, Eq)]
 enum Next {
-    GoOn,
+    Continue,
     End,
 }

@@ -11,75 +11,75 @@ use crate::error::BrokerError;
 use crate::net::Connection;
 use crate::service::topic_config;
 
-pub(super) fn add_to(calls: &mut Calls, door: &ListenerContext) {
-    calls.unary("/highwater.v1.TopicService/Create", door, create);
-    calls.unary("/highwater.v1.TopicService/Update", door, update);
-    calls.unary("/highwater.v1.TopicService/Get", door, get);
-    calls.unary("/highwater.v1.TopicService/List", door, list);
-    calls.unary("/highwater.v1.TopicService/Delete", door, delete);
-    calls.unary("/highwater.v1.TopicService/Trim", door, trim);
-    calls.unary("/highwater.v1.TopicService/Restore", door, restore);
-    calls.unary("/highwater.v1.TopicService/ListOptions", door, list_options);
-    calls.unary("/highwater.v1.TopicService/Plan", door, plan);
+pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.TopicService/Create", context, create);
+    calls.unary("/highwater.v1.TopicService/Update", context, update);
+    calls.unary("/highwater.v1.TopicService/Get", context, get);
+    calls.unary("/highwater.v1.TopicService/List", context, list);
+    calls.unary("/highwater.v1.TopicService/Delete", context, delete);
+    calls.unary("/highwater.v1.TopicService/Trim", context, trim);
+    calls.unary("/highwater.v1.TopicService/Restore", context, restore);
+    calls.unary("/highwater.v1.TopicService/ListOptions", context, list_options);
+    calls.unary("/highwater.v1.TopicService/Plan", context, plan);
 }
 
 async fn create(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceCreateRequest>,
 ) -> Result<Response<v1::TopicServiceCreateResponse>, Status> {
-    let created = door.create_topic(&caller_of(&request)?, request.into_inner()).await;
-    door.answer(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
+    let created = context.create_topic(&caller_of(&request)?, request.into_inner()).await;
+    context.answer(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
 }
 
 async fn update(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceUpdateRequest>,
 ) -> Result<Response<v1::TopicServiceUpdateResponse>, Status> {
-    let updated = door.update_topic(&caller_of(&request)?, request.into_inner()).await;
-    door.answer(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
+    let updated = context.update_topic(&caller_of(&request)?, request.into_inner()).await;
+    context.answer(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
 }
 
 async fn get(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceGetRequest>,
 ) -> Result<Response<v1::TopicServiceGetResponse>, Status> {
-    let topic = door.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
-    door.answer(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
+    let topic = context.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
+    context.answer(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
 }
 
 async fn list(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceListRequest>,
 ) -> Result<Response<v1::TopicServiceListResponse>, Status> {
-    let topics = door.list_topics(&caller_of(&request)?, request.get_ref().include_internal);
-    door.answer(topics.map(|topics| v1::TopicServiceListResponse { topics }))
+    let topics = context.list_topics(&caller_of(&request)?, request.get_ref().include_internal);
+    context.answer(topics.map(|topics| v1::TopicServiceListResponse { topics }))
 }
 
 async fn delete(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceDeleteRequest>,
 ) -> Result<Response<v1::TopicServiceDeleteResponse>, Status> {
-    let deleted = door.delete_topic(&caller_of(&request)?, &request.get_ref().name).await;
-    door.answer(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
+    let deleted = context.delete_topic(&caller_of(&request)?, &request.get_ref().name).await;
+    context.answer(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
 }
 
 async fn trim(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceTrimRequest>,
 ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-    door.answer(door.trim(&caller_of(&request)?, request.get_ref()).await)
+    context.answer(context.trim(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn restore(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServiceRestoreRequest>,
 ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
-    door.answer(door.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
+    context.answer(context.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
 }
 
 async fn plan(
-    door: ListenerContext,
+    context: ListenerContext,
     request: Request<v1::TopicServicePlanRequest>,
 ) -> Result<Response<v1::TopicServicePlanResponse>, Status> {
     let caller = caller_of(&request)?;
@@ -88,10 +88,10 @@ async fn plan(
         why: "must be a creation or an update".to_owned(),
     });
     let planned = match change {
-        Ok(change) => door.plan_topic(&caller, change).await,
+        Ok(change) => context.plan_topic(&caller, change).await,
         Err(error) => Err(error),
     };
-    let (topic, deletion) = planned.map_err(|error| door.status(&error.into()))?;
+    let (topic, deletion) = planned.map_err(|error| context.status(&error.into()))?;
     let mut response = Response::new(v1::TopicServicePlanResponse { topic: Some(topic) });
     let deletion = deletion.to_string().parse().expect("names and digits are valid metadata");
     response.metadata_mut().insert(DELETION_KEY, deletion);

@@ -94,7 +94,7 @@ fn answer(said: v1::AskResponse) -> Result<Response, HttpError> {
 /// Converts one instance's reply, or the end of the replies, to a server-sent event.
 fn event(heard: &AskAllMessage) -> Event {
     match heard {
-        AskAllMessage::ResponseFuture(said) => written(Event::default(), &ReplyShape::new(said)),
+        AskAllMessage::Answer(said) => written(Event::default(), &ReplyShape::new(said)),
         AskAllMessage::End(v1::AskAllEnd { silent_ids }) => {
             written(Event::default().event("end"), &SilentShape { silent: silent_ids })
         }

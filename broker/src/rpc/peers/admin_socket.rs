@@ -29,7 +29,7 @@ use super::sender::{self, Sender};
 use crate::cluster::NodeId;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight, from_administrators, turned_on};
-use crate::rpc::calls::{Answered, Served};
+use crate::rpc::calls::{CallHandler, ResponseFuture};
 use crate::rpc::listener_context::FORWARDING_LISTENER;
 use crate::rpc::serve::serve;
 use crate::rpc::{Http2Limits, Servers, status};
@@ -50,9 +50,9 @@ struct Router {
     dialer: Dialer,
     closing: watch::Receiver<bool>,
     /// Serves calls that name this node.
-    local: Served,
+    local: CallHandler,
     /// Serves clients that name no node, and so expect a path as the address of every node.
-    untargeted: Served,
+    untargeted: CallHandler,
 }
 
 impl Servers {
@@ -72,7 +72,7 @@ impl Servers {
             local: self.client_services(FORWARDING_LISTENER)?,
             untargeted: self.client_services(&listener)?,
         };
-        let served: Served = Arc::new(move |request| match router.route(request) {
+        let served: CallHandler = Arc::new(move |request| match router.route(request) {
             Ok(response) => response,
             Err(status) => ready(Ok(status.into_http())).boxed(),
         });
@@ -88,9 +88,9 @@ impl Servers {
     /// Adds the calls that other nodes forward from their admin sockets to the internal services.
     pub(in crate::rpc) fn with_forwarded_admin_calls(
         &self,
-        internal: Served,
+        internal: CallHandler,
         in_flight: Arc<InFlight>,
-    ) -> Served {
+    ) -> CallHandler {
         let local = match self.client_services(FORWARDING_LISTENER) {
             Ok(local) => local,
             Err(error) => {
@@ -114,7 +114,7 @@ impl Servers {
 }
 
 impl Router {
-    fn route(&self, mut request: Request<Body>) -> Result<Answered, Status> {
+    fn route(&self, mut request: Request<Body>) -> Result<ResponseFuture, Status> {
         let socket = request.extensions_mut().remove::<SocketConnection>();
         let socket = socket.ok_or_else(|| Status::internal("a request without its connection"))?;
         let served = match target_node(request.headers())? {
@@ -131,7 +131,7 @@ impl Router {
         socket: &SocketConnection,
         node: NodeId,
         request: Request<Body>,
-    ) -> Result<Answered, Status> {
+    ) -> Result<ResponseFuture, Status> {
         let channel = self.upstream(socket, node)?;
         let (mut head, body) = request.into_parts();
         head.extensions.clear();

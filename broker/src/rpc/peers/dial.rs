@@ -25,7 +25,7 @@ use crate::rpc::{
 };
 
 /// Longest wait for a connection, and for its TLS handshake.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The nodes that are known to be at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
@@ -46,7 +46,7 @@ pub(crate) struct Dialer {
 impl Dialer {
     /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None`.
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
-        Self { tls, tasks, sockets: Names::new().connector(CONNECT_MAX) }
+        Self { tls, tasks, sockets: Names::new().connector(CONNECT_TIMEOUT) }
     }
 
     /// Connects to a node.
@@ -83,7 +83,7 @@ impl Dialer {
         // instead.
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
         let shaken = tls.connector().connect(name, stream);
-        let stream = tokio::time::timeout(CONNECT_MAX, shaken).await??;
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, shaken).await??;
         let wire = PlainOrTls::Tls(Box::new(TlsStream::Client(stream)));
         let found = wire.node().map_err(io::Error::other)?;
         match found {

@@ -22,14 +22,14 @@ use crate::service::DescribeFor;
 
 /// NodeService of the internal listener.
 pub(in crate::rpc) struct Nodes {
-    pub(in crate::rpc) door: ListenerContext,
+    pub(in crate::rpc) context: ListenerContext,
     /// Limits the publishes in flight that other nodes forward.
     pub(in crate::rpc) in_flight: Arc<InFlight>,
 }
 
 impl Nodes {
     fn node(&self) -> &Node {
-        self.door.internals_for_node().node
+        self.context.internals_for_node().node
     }
 
     /// Rejects senders from outside the cluster. Discovery and join calls skip this check.
@@ -151,7 +151,7 @@ impl Nodes {
         self.check(&request)?;
         let node = self.node().clone();
         let fetch = move || node.fetch_entries(request.get_ref());
-        answer(self.door.run_blocking("reading entries", fetch).await)
+        answer(self.context.run_blocking("reading entries", fetch).await)
     }
 
     async fn read_compacted(
@@ -161,7 +161,7 @@ impl Nodes {
         self.check(&request)?;
         let node = self.node().clone();
         let read = move || node.read_compacted(request.get_ref());
-        answer(self.door.run_blocking("reading compacted segments", read).await)
+        answer(self.context.run_blocking("reading compacted segments", read).await)
     }
 
     async fn get_partitions(
@@ -172,7 +172,7 @@ impl Nodes {
         let internal::GetPartitionsRequest { group_ids, wants_ends } = request.into_inner();
         let wanted: HashSet<u64> = group_ids.into_iter().collect();
         let what = if wants_ends { DescribeFor::Ends } else { DescribeFor::Health };
-        let led = self.door.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
+        let led = self.context.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
         let groups = led.map(|(group_id, partition)| {
             let partition = Some(partition);
             internal::GroupState { group_id, partition }
@@ -213,7 +213,7 @@ impl Nodes {
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
         let mut told = self.node().members_of_led(request.get_ref()).await;
-        told.problems.extend(self.door.internals_for_node().groups.problems());
+        told.problems.extend(self.context.internals_for_node().groups.problems());
         Ok(Response::new(told))
     }
 
@@ -222,7 +222,7 @@ impl Nodes {
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.produce_for_node(&self.in_flight, request.into_inner()).await)
+        answer(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
     }
 
     async fn forward_fetch(
@@ -231,7 +231,7 @@ impl Nodes {
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
         let (response, memory) =
-            answer(self.door.fetch_here(request.get_ref()).await)?.into_inner();
+            answer(self.context.fetch_here(request.get_ref()).await)?.into_inner();
         Ok(crate::rpc::unsent::response(response, memory))
     }
 
@@ -240,7 +240,7 @@ impl Nodes {
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.commit_offsets_here(request.into_inner()).await)
+        answer(self.context.commit_offsets_here(request.into_inner()).await)
     }
 
     async fn forward_fetch_offsets(
@@ -248,7 +248,7 @@ impl Nodes {
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.fetch_offsets_here(&request.get_ref().group).await)
+        answer(self.context.fetch_offsets_here(&request.get_ref().group).await)
     }
 
     async fn forward_ask(
@@ -256,7 +256,7 @@ impl Nodes {
         request: Request<internal::ForwardAskRequest>,
     ) -> Result<Response<v1::AskResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.ask_here(request.into_inner()).await)
+        answer(self.context.ask_here(request.into_inner()).await)
     }
 
     async fn forward_find_epoch(
@@ -264,7 +264,7 @@ impl Nodes {
         request: Request<v1::FindEpochRequest>,
     ) -> Result<Response<v1::FindEpochResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.find_epoch_here(request.get_ref()).await)
+        answer(self.context.find_epoch_here(request.get_ref()).await)
     }
 
     async fn forward_trim(
@@ -272,7 +272,7 @@ impl Nodes {
         request: Request<v1::TopicServiceTrimRequest>,
     ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.trim_here(request.get_ref()).await)
+        answer(self.context.trim_here(request.get_ref()).await)
     }
 
     async fn forward_restore(
@@ -280,7 +280,7 @@ impl Nodes {
         request: Request<v1::TopicServiceRestoreRequest>,
     ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.restore_here(&self.in_flight, request.get_ref()).await)
+        answer(self.context.restore_here(&self.in_flight, request.get_ref()).await)
     }
 
     async fn forward_renew(
@@ -288,7 +288,7 @@ impl Nodes {
         request: Request<v1::RegistryServiceRenewRequest>,
     ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.renew_here(request.get_ref()))
+        answer(self.context.renew_here(request.get_ref()))
     }
 
     async fn transfer_group(
@@ -297,7 +297,7 @@ impl Nodes {
     ) -> Result<Response<internal::TransferGroupResponse>, Status> {
         self.check(&request)?;
         let internal::TransferGroupRequest { group_id, to_node_id } = request.into_inner();
-        let chosen = self.door.transfer_here(group_id, to_node_id).await;
+        let chosen = self.context.transfer_here(group_id, to_node_id).await;
         answer(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
     }
 
@@ -306,7 +306,7 @@ impl Nodes {
         request: Request<v1::GroupServiceListRequest>,
     ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.groups_here().await)
+        answer(self.context.groups_here().await)
     }
 
     async fn describe_groups(
@@ -314,7 +314,7 @@ impl Nodes {
         request: Request<internal::DescribeGroupsRequest>,
     ) -> Result<Response<internal::DescribeGroupsResponse>, Status> {
         self.check(&request)?;
-        answer(self.door.describe_groups_here(request.get_ref()).await)
+        answer(self.context.describe_groups_here(request.get_ref()).await)
     }
 
     async fn preview_retention(
@@ -322,7 +322,7 @@ impl Nodes {
         request: Request<internal::PreviewRetentionRequest>,
     ) -> Result<Response<internal::PreviewRetentionResponse>, Status> {
         self.check(&request)?;
-        Ok(Response::new(self.door.preview_retention_here(request.get_ref()).await))
+        Ok(Response::new(self.context.preview_retention_here(request.get_ref()).await))
     }
 
     async fn forward_reset_offsets(
@@ -330,7 +330,7 @@ impl Nodes {
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
         self.check(&request)?;
-        let reset = self.door.reset_offsets_here(request.into_inner()).await;
+        let reset = self.context.reset_offsets_here(request.into_inner()).await;
         reset.map(Response::new).map_err(|error| status::call_status(&error, &|_| None))
     }
 }

@@ -26,7 +26,7 @@ use crate::rpc::any_message::{AnyMessage, Untyped};
 use crate::rpc::status::status as status_of;
 
 /// The timeout of a call, in addition to any wait that the request specifies.
-const CALL_MAX: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How much longer a node may take to put a copy in place.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
@@ -108,7 +108,7 @@ impl GrpcPeerCalls {
         message: AnyMessage,
         wait: Duration,
     ) -> Result<Bytes, Status> {
-        let deadline = CALL_MAX.saturating_add(wait);
+        let deadline = CALL_TIMEOUT.saturating_add(wait);
         let mut request = Request::new(message);
         request.set_timeout(deadline);
         if let Some((cluster_id, node)) = self.streams.own_identity() {

@@ -37,7 +37,7 @@ const MESSAGE_BYTES_TARGET: u64 = 4 << 20;
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The handshake timeout.
-const HELLO_MAX: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 // One entry of the largest batch fits into one message, with room for the rest of it.
 const _: () = assert!(
@@ -182,7 +182,7 @@ impl Connection {
         let Some(events) = events else { return };
         let (first, longest) = BACKOFF;
         let mut pause = first;
-        let mut told = String::new();
+        let mut last_error = String::new();
         loop {
             let outcome = self.exchange(events.as_ref(), &mut pause).await;
             let stood = self.slot.lock().take().is_some();
@@ -192,14 +192,14 @@ impl Connection {
             }
             let why = outcome.map_or_else(|why| why, |()| "the peer closed the stream".to_owned());
             // Log once per distinct error, not once per attempt.
-            if why != told {
+            if why != last_error {
                 tracing::info!(
                     node = self.node,
                     address = self.address,
                     why,
                     "no stream to a peer"
                 );
-                told = why;
+                last_error = why;
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(longest);
@@ -220,7 +220,7 @@ impl Connection {
             let hello = hello.ok_or_else(|| Status::unavailable("no answer to hello"))?;
             Ok::<_, Status>((hello, inbound))
         };
-        let answered = tokio::time::timeout(HELLO_MAX, answer).await;
+        let answered = tokio::time::timeout(HELLO_TIMEOUT, answer).await;
         let answered = answered.map_err(|_| "no answer to hello in time".to_owned())?;
         let (hello, mut inbound) = answered.map_err(|status| status.message().to_owned())?;
         if hello.node_id != self.node {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_drops_and_says_so_and_has_room_again_when_read() {
+    async fn full_queue_rejects_batches_until_drained() {
         let (queue, batches) = Queue::new();
         let mut pushed = 0_u64;
         while queue.push(batch(vec![message(1, 4 << 20)])) {

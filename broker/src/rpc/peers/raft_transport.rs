@@ -13,7 +13,7 @@ use super::sender::{Sender, check_node};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerEvents;
 use crate::net::turned_on;
-use crate::rpc::calls::{Answers, Calls};
+use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::status;
 use crate::service::Service;
 
@@ -37,7 +37,7 @@ impl RaftTransport {
     async fn exchange(
         self: Arc<Self>,
         request: Request<Streaming<internal::ExchangeRequest>>,
-    ) -> Result<Response<Answers<internal::ExchangeResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<internal::ExchangeResponse>>, Status> {
         let certified = Sender::of(&request).certified;
         let mut inbound = request.into_inner();
         let hello = match inbound.message().await? {

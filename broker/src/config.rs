@@ -64,8 +64,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// An invalid configuration. Messages give the key, its origin and the fix. The process exits with
-/// 2.
+/// An invalid configuration, with the key, its origin and the fix. The process exits with 2.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -106,8 +105,7 @@ pub enum ConfigError {
     NotToml {
         /// The file.
         path: PathBuf,
-        /// What is wrong, with line and column, and without the line itself, which may hold a
-        /// secret.
+        /// The error and its position, without the line itself, which may hold a secret.
         source: Box<toml::de::Error>,
     },
     /// An environment variable that differs from a key only in underscores or case.
@@ -139,8 +137,7 @@ pub struct NodeSection {
     pub rack: String,
     /// Where everything is kept.
     pub data_dir: PathBuf,
-    /// Internal addresses of the founding nodes, the same list on every node; empty: a cluster of
-    /// one.
+    /// The founding nodes' internal addresses, the same on every node; empty for a single node.
     pub seeds: Vec<String>,
     /// Longest graceful stop, in milliseconds.
     pub shutdown_ms_max: u64,
@@ -227,8 +224,7 @@ pub struct OidcOptions {
     pub token_file: Option<PathBuf>,
 }
 
-/// `tls.*`: the client listeners. Certificate and key go together; without them clients are served
-/// in plain text.
+/// `tls.*`: the client listeners. Without a certificate and key, they serve plaintext.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSection {
     /// The server certificate, followed by its intermediates (PEM).
@@ -241,8 +237,7 @@ pub struct TlsSection {
     pub reload_ms: u64,
 }
 
-/// `internal_tls.*`: the internal listener and the connections to those of other nodes. All three
-/// or none.
+/// `internal_tls.*`: mutual TLS between nodes. Set all three files or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InternalTlsSection {
     /// The node's certificate, followed by its intermediates (PEM).
@@ -271,8 +266,7 @@ pub struct ClusterSection {
     pub moves_max: u32,
     /// The interval of preferred-leader balancing, in milliseconds; 0 disables it.
     pub leader_balance_ms: u64,
-    /// Whether a replica that cannot be repaired is replaced without an operator, once the others
-    /// are well.
+    /// Whether an unrepairable replica is replaced automatically once the others are healthy.
     pub replace_damaged: bool,
 }
 
@@ -450,8 +444,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Loads and validates the configuration. Flags override the environment, which overrides the
-    /// file.
+    /// Loads and validates the configuration. Precedence: flags, environment, file, defaults.
     pub fn load(
         flags: &Flags,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -459,8 +452,7 @@ impl Config {
         Self::load_from(flags, environment.into_iter().collect())
     }
 
-    /// [`Self::load`] without a generic argument, which would be compiled again with whatever calls
-    /// it.
+    /// The non-generic part of [`Self::load`], so that it is compiled only once.
     fn load_from(flags: &Flags, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
         let mut config = Self::default();
         for assignment in sources::collect(flags, environment)? {
@@ -470,8 +462,7 @@ impl Config {
         Ok(config)
     }
 
-    /// For a broker inside a test or another process: every port chosen by the system, on the
-    /// loopback interface.
+    /// Returns a configuration for an embedded broker, on ephemeral loopback ports.
     pub fn in_process(data_dir: impl Into<PathBuf>) -> Self {
         let mut config = Self::default();
         let any_port = "127.0.0.1:0";

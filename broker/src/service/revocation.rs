@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
-use crate::access::{Access, Principal, Proof, secrets};
+use crate::access::{Access, Principal, Proof, Resource, Right, secrets};
 use crate::error::BrokerError;
 
 /// Interval between two checks of a long-running call's credentials and permissions.
@@ -67,8 +67,27 @@ impl Service {
     /// Completes when a long-running call must end, because its principal has lost a credential or
     /// a permission, or this node can no longer tell. A client that calls again is checked again.
     pub(crate) async fn proof_ended(&self, principal: &Principal) {
-        let began = self.access();
-        while *principal.proof() == Proof::Socket || self.may_continue(principal, &began) {
+        self.access_reduced(principal, &self.access()).await;
+    }
+
+    /// Completes with the reason once `principal` may no longer read `topic`. Unlike
+    /// [`Self::proof_ended`] it ignores other rule changes, for clients that do not reconnect.
+    pub(crate) async fn read_revoked(&self, principal: &Principal, topic: &str) -> BrokerError {
+        loop {
+            let checked_under = self.access();
+            let check = self
+                .check_confirmed(principal)
+                .and_then(|()| self.check_credential(principal))
+                .and_then(|()| self.authorize(principal, Right::Consume, Resource::Topic(topic)));
+            if let Err(error) = check {
+                return error;
+            }
+            self.access_reduced(principal, &checked_under).await;
+        }
+    }
+
+    async fn access_reduced(&self, principal: &Principal, since: &Arc<Access>) {
+        while *principal.proof() == Proof::Socket || self.may_continue(principal, since) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

@@ -35,6 +35,10 @@ impl Web {
         cursor: Cursor,
     ) -> Result<Response, Refusal> {
         let first = Event::default().id(show(&cursor));
+        let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
+        let topic = cursor.topic.clone();
+        let revoked =
+            async move { Some(problem(service.read_revoked(&principal, &topic).await.into())) };
         let follower = Box::new(Follower {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
@@ -50,7 +54,7 @@ impl Web {
             })
         });
         // Without data it is not shown to anybody, but who is cut off before the first event comes back to the same place.
-        self.stream(caller, stream::iter([first]).chain(events))
+        self.stream_until(stream::iter([first]).chain(events), revoked)
     }
 
     /// Sends events until the broker stops, or what the visitor may do has become less.
@@ -59,21 +63,39 @@ impl Web {
         caller: &Caller,
         events: impl stream::Stream<Item = Event> + Send + 'static,
     ) -> Result<Response, Refusal> {
+        let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
+        self.stream_until(events, async move {
+            service.proof_ended(&principal).await;
+            None
+        })
+    }
+
+    /// Sends events until the broker stops or `revoked` completes, possibly with a last event.
+    fn stream_until(
+        &self,
+        events: impl stream::Stream<Item = Event> + Send + 'static,
+        revoked: impl Future<Output = Option<Event>> + Send + 'static,
+    ) -> Result<Response, Refusal> {
         let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
             let limit = format!("{}", super::STREAMS_MAX);
             BrokerError::Overloaded { what: "number of event streams", limit }
         })?;
         let guard = self.service.metrics.stream_opened("events");
         let (mut stopping, mut closing) = (self.service.watch_stopping(), self.closing.clone());
-        let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         let ended = async move {
             tokio::select! {
-                () = service.proof_ended(&principal) => {}
-                () = turned_on(&mut stopping) => {}
-                () = turned_on(&mut closing) => {}
+                last = revoked => last,
+                () = turned_on(&mut stopping) => None,
+                () = turned_on(&mut closing) => None,
             }
         };
-        let events = events.take_until(Box::pin(ended)).map(move |event| {
+        let mut events = events.boxed().take_until(Box::pin(ended));
+        let events = stream::poll_fn(move |context| {
+            events
+                .poll_next_unpin(context)
+                .map(|event| event.or_else(|| events.take_result().flatten()))
+        });
+        let events = events.map(move |event| {
             let _open = (&permit, &guard);
             Ok::<_, Infallible>(event)
         });

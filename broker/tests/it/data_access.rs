@@ -117,3 +117,26 @@ async fn long_polls_end_with_the_permission() {
         assert_eq!(response.responses[0].partitions[0].error_code, TOPIC_AUTHORIZATION_FAILED);
     }
 }
+
+#[tokio::test]
+async fn http_stream_ends_with_a_problem_only_when_its_own_permission_is_revoked() {
+    let guarded = Guarded::start().await;
+    guarded.user("billing", &["consume topic orders", "consume topic bills"]).await;
+    let credentials = format!("authorization: Bearer {}\r\n", new_key(&guarded, "billing").await);
+    let follow = async |topic: &str| {
+        guarded.local.admin().create_topic(NewTopic::new(topic)).await.unwrap();
+        let (address, path) =
+            (guarded.broker.broker.web_addr().unwrap(), format!("/v1/topics/{topic}/events"));
+        let mut stream = web::open_stream(address, &path, &credentials).await;
+        assert_eq!(stream.next().await.data, "", "the first event is only a position");
+        stream
+    };
+    let (mut orders, mut bills) = (follow("orders").await, follow("bills").await);
+    let right = "consume topic bills".parse().unwrap();
+    guarded.local.admin().withdraw("billing", &right).await.unwrap();
+
+    let last = bills.next().await;
+    assert!(last.event == "problem" && last.data.contains("NOT_ALLOWED"), "{last:?}");
+    guarded.local.producer("orders").build().send("tea").await.unwrap().await.unwrap();
+    assert_eq!(orders.event().await.1, "tea");
+}

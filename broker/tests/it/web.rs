@@ -82,10 +82,15 @@ impl Site {
 
 /// Opens a stream, after the event `last` unless that is empty.
 pub(crate) async fn follow(address: SocketAddr, path: &str, last: &str) -> Stream {
-    let mut socket = TcpStream::connect(address).await.unwrap();
     let last = if last.is_empty() { String::new() } else { format!("last-event-id: {last}\r\n") };
+    open_stream(address, path, &last).await
+}
+
+/// Opens a stream with extra header lines.
+pub(crate) async fn open_stream(address: SocketAddr, path: &str, headers: &str) -> Stream {
+    let mut socket = TcpStream::connect(address).await.unwrap();
     // The older version has no chunks.
-    let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{last}\r\n");
+    let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{headers}\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut stream = Stream { lines: BufReader::new(socket) };
     let status = stream.line().await;

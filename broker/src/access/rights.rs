@@ -268,6 +268,8 @@ pub(crate) fn plain(right: &RightImage) -> String {
         10 => "DESCRIBE_CONFIGS",
         11 => "ALTER_CONFIGS",
         12 => "IDEMPOTENT_WRITE",
+        13 => "CREATE_TOKENS",
+        14 => "DESCRIBE_TOKENS",
         _ => "an operation of a later version",
     };
     let kind = match right.kind {
@@ -275,6 +277,8 @@ pub(crate) fn plain(right: &RightImage) -> String {
         GROUP => "group",
         CLUSTER => "cluster",
         TRANSACTIONAL_ID => "transactional id",
+        6 => "delegation token",
+        7 => "user",
         _ => "a resource of a later version",
     };
     let (deny, star) =

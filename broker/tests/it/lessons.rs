@@ -54,12 +54,7 @@ const OPENS: [(&str, &[&str]); 9] = [
     ),
     (
         "admin group *",
-        &[
-            "GroupService/Delete",
-            "GroupService/Describe",
-            "GroupService/FetchOffsets",
-            "GroupService/ResetOffsets",
-        ],
+        &["GroupService/Delete", "GroupService/Describe", "GroupService/FetchOffsets"],
     ),
     (
         "see cluster",

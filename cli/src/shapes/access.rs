@@ -54,7 +54,7 @@ impl UserShape {
     /// By what it can show who it is.
     pub(crate) fn shows(&self) -> String {
         match (self.has_password, self.keys.len()) {
-            (false, 0) => "a certificate".to_owned(),
+            (false, 0) => "none stored".to_owned(),
             (true, 0) => "a password".to_owned(),
             (false, 1) => "an API key".to_owned(),
             (false, keys) => format!("{keys} API keys"),

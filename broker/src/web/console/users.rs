@@ -92,7 +92,7 @@ pub(super) async fn add(
 /// By what somebody can show who he is.
 fn shows(user: &v1::User) -> String {
     match (user.has_password, user.keys.len()) {
-        (false, 0) => "a certificate".to_owned(),
+        (false, 0) => "none stored".to_owned(),
         (true, 0) => "a password".to_owned(),
         (false, keys) => format!("API keys: {keys}"),
         (true, keys) => format!("a password; API keys: {keys}"),

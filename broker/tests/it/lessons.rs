@@ -32,7 +32,6 @@ const OPENS: [(&str, &[&str]); 9] = [
             "TopicService/Create",
             "TopicService/Delete",
             "TopicService/Get",
-            "TopicService/Plan",
             "TopicService/Restore",
             "TopicService/Trim",
             "TopicService/Update",
@@ -59,6 +58,8 @@ const OPENS: [(&str, &[&str]); 9] = [
     (
         "see cluster",
         &[
+            "AclService/CheckAcls",
+            "AclService/ListAcls",
             "ClusterService/CheckHealth",
             "ClusterService/GetHealth",
             "RegistryService/List",

@@ -270,6 +270,8 @@ pub(crate) fn plain(right: &RightImage) -> String {
         10 => "DESCRIBE_CONFIGS",
         11 => "ALTER_CONFIGS",
         12 => "IDEMPOTENT_WRITE",
+        13 => "CREATE_TOKENS",
+        14 => "DESCRIBE_TOKENS",
         _ => "an unknown operation",
     };
     let kind = match right.kind {
@@ -277,6 +279,8 @@ pub(crate) fn plain(right: &RightImage) -> String {
         GROUP => "group",
         CLUSTER => "cluster",
         TRANSACTIONAL_ID => "transactional id",
+        6 => "delegation token",
+        7 => "user",
         _ => "an unknown resource type",
     };
     let (deny, star) =

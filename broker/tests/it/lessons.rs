@@ -33,7 +33,6 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "TopicService/Create",
             "TopicService/Delete",
             "TopicService/Get",
-            "TopicService/Plan",
             "TopicService/Restore",
             "TopicService/Trim",
             "TopicService/Update",
@@ -55,16 +54,13 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
     ),
     (
         "admin group *",
-        &[
-            "GroupService/Delete",
-            "GroupService/Describe",
-            "GroupService/FetchOffsets",
-            "GroupService/ResetOffsets",
-        ],
+        &["GroupService/Delete", "GroupService/Describe", "GroupService/FetchOffsets"],
     ),
     (
         "see cluster",
         &[
+            "AclService/CheckAcls",
+            "AclService/ListAcls",
             "ClusterService/CheckHealth",
             "ClusterService/GetHealth",
             "RegistryService/List",

@@ -1,10 +1,10 @@
-//! What the fuzz target of the batch codec runs, shared with the test that replays its corpus.
+//! The body of the batch codec's fuzz target, shared with the test that replays its corpus.
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchLimits, BatchView, ValidateDepth, validate};
 
-/// Panics if the codec accepts what it then cannot read. Any bytes will do; they are tried as they are and
-/// with length, format and checksum put right.
+/// Panics if the codec accepts a batch that it then cannot read. The input is tried as it is, and
+/// again with a corrected length, magic byte and checksum.
 pub(crate) fn decode(data: &[u8]) {
     check(data);
     let mut sealed = data.to_vec();
@@ -20,7 +20,7 @@ pub(crate) fn decode(data: &[u8]) {
 }
 
 fn check(data: &[u8]) {
-    // Small, so that a bomb costs the fuzzer little time.
+    // A small limit keeps decompression bombs cheap for the fuzzer.
     let limits = BatchLimits { decompressed_bytes_max: 64 << 10, ..BatchLimits::default() };
     let shallow = validate(data, ValidateDepth::Header, &limits);
     let deep = validate(data, ValidateDepth::Structure, &limits);

@@ -1,18 +1,19 @@
-//! What the fuzz target of Kafka's protocol runs: requests of any form, read from any bytes.
+//! The body of the Kafka fuzz target: decodes arbitrary bytes with an arbitrary request schema.
 
 use bytes::Bytes;
 
-// It asks nothing of the broker around it.
+// This module does not depend on the rest of the broker.
 #[expect(dead_code, reason = "only what reads is tried here")]
 #[path = "../broker/src/kafka/wire.rs"]
 mod wire;
 
 use wire::{Malformed, Reader};
 
-/// Fields that a form has at the most; the first bytes of the input say which.
+/// The number of fields in a schema. The first bytes of the input select their types.
 const FIELDS: usize = 12;
 
-/// Reads in both encodings. A list must not have more items than there are bytes.
+/// Decodes in the classic and flexible encodings. A list must not have more items than the input
+/// has bytes.
 pub(crate) fn read(data: &[u8]) {
     let Some((form, body)) = data.split_at_checked(FIELDS) else { return };
     for is_flexible in [false, true] {
@@ -35,7 +36,7 @@ fn fields(reader: &mut Reader, form: &[u8], bytes: usize) -> Result<(), Malforme
             8 => reader.tags()?,
             _ => {
                 let rest = &form[at + 1..];
-                // No item is empty in any request.
+                // In real requests every list item takes at least one byte.
                 let item = |reader: &mut Reader| reader.i8().and_then(|_| fields(reader, rest, bytes));
                 assert!(reader.list(item)?.len() <= bytes);
                 return Ok(());

@@ -1,4 +1,4 @@
-//! Fuzz target: opening a journal of arbitrary bytes.
+//! Fuzz target: opening a hard-state journal of arbitrary bytes.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| highwater_storage::fuzzing::hard_state(data));

@@ -1,4 +1,4 @@
-//! Fuzz target: the fields of requests from clients of Kafka.
+//! Fuzz target: decoding the fields of Kafka requests.
 #![no_main]
 
 #[path = "../kafka.rs"]

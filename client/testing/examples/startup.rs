@@ -1,6 +1,5 @@
-//! Measures how long a broker takes to be ready inside a test process: `cargo run --release -p highwater-testing --example startup`.
-//!
-//! Owns: the measurement. Never: a verdict; figures depend on the machine.
+//! Measures the startup time of an in-process broker. Run it with
+//! `cargo run --release -p highwater-testing --example startup`.
 #![expect(clippy::disallowed_methods, reason = "measures time")]
 
 use std::time::{Duration, Instant};

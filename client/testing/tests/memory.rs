@@ -1,6 +1,8 @@
-//! A client's memory stays within what it was configured with, whoever stands still: the broker, or the service itself.
+//! Tests that a client stays within its configured memory while the broker or the application
+//! stalls.
 //!
-//! In a process of its own, because every allocation counts: those of the broker in it as well, which does nothing meanwhile.
+//! This is a separate binary because it counts every allocation, including those of the idle
+//! in-process broker.
 
 use std::time::Duration;
 
@@ -15,18 +17,18 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 const TOPIC: &str = "orders";
 const RECORD_BYTES: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-/// What a producer may have under way, and a consumer have waiting.
+/// The limit on a producer's unacknowledged bytes and on a consumer's buffered bytes.
 const BOUND: usize = 4 * MIB;
-/// What everything else may take while nothing moves: tickets, messages around the batches, what the network in between holds.
+/// The allowance for everything else: tickets, message framing and network buffers.
 const BESIDE: usize = 4 * MIB;
-/// How long nothing moves. Without a bound, memory would grow by hundreds of MiB.
+/// How long a stall lasts. Without a bound, memory would grow by hundreds of MiB in this time.
 const STANDSTILL: Duration = Duration::from_secs(3);
 
 fn mib(bytes: usize) -> f64 {
     bytes as f64 / MIB as f64
 }
 
-/// Publishes without waiting for any acknowledgement, until it has been held up once.
+/// Publishes without awaiting acknowledgements until `send` blocks.
 async fn send_until_held_up(producer: &Producer, record: &[u8]) -> Vec<Ticket> {
     let mut tickets = Vec::new();
     while let Ok(sent) = tokio::time::timeout(STANDSTILL, producer.send(record.to_vec())).await {
@@ -36,7 +38,7 @@ async fn send_until_held_up(producer: &Producer, record: &[u8]) -> Vec<Ticket> {
     tickets
 }
 
-// One test, so that no other one allocates beside it.
+// A single test, so that no other test allocates concurrently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_is_flat_while_a_broker_or_a_service_stands_still() {
     let broker = Broker::start().await;
@@ -44,7 +46,7 @@ async fn memory_is_flat_while_a_broker_or_a_service_stands_still() {
     let client = broker.client().await;
     let record = vec![7; RECORD_BYTES];
 
-    // A broker that hangs: `send` waits.
+    // The broker stalls, so `send` blocks.
     let producer = client.producer(TOPIC).unacked_bytes_max(BOUND).build();
     soon("publishing", async { producer.send(record.clone()).await?.await }).await.unwrap();
     let before = ALLOCATED.current_usage();
@@ -54,7 +56,7 @@ async fn memory_is_flat_while_a_broker_or_a_service_stands_still() {
     assert!(tickets.len() * RECORD_BYTES <= BOUND, "{} records", tickets.len());
     let first = ALLOCATED.peak_usage() - before;
     assert!(first <= BOUND + BESIDE, "{:.1} MiB for {:.1}", mib(first), mib(BOUND));
-    // What is tried again in the meantime is the same bytes.
+    // Retries reuse the same buffers.
     ALLOCATED.reset_peak_usage();
     tokio::time::sleep(STANDSTILL).await;
     let peak = ALLOCATED.peak_usage() - before;
@@ -65,7 +67,7 @@ async fn memory_is_flat_while_a_broker_or_a_service_stands_still() {
         soon("what waited", ticket).await.unwrap();
     }
 
-    // A service that does not take its events.
+    // The application stops polling its consumer.
     let producer = client.producer(TOPIC).build();
     let waiting = 16 * BOUND / RECORD_BYTES;
     let mut last = None;

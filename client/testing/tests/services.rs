@@ -1,14 +1,18 @@
-//! Services as they are written, under everything that happens to them, chosen at random; one oracle.
+//! A randomized fault test of producers, consumer groups and workers.
 //!
-//! Several tasks publish, three groups read: one event after the other, many at a time, and with a worker. Their tasks panic, give up in the
-//! middle, commit, are closed and started again. Meanwhile the broker is killed, restarted, cut off, slow, or full, its clock jumps, the topic grows,
-//! is deleted and made anew, and the broker comes back empty.
+//! Several tasks publish, and three groups consume: sequentially, with explicit acknowledgements,
+//! and through a worker. Their tasks panic, are cancelled, commit, close and restart. Meanwhile the
+//! broker is killed, restarted, disconnected, slowed down or out of disk space, its clock jumps,
+//! the topic gains partitions or is recreated, and the broker loses its data.
 //!
-//! The oracle: every event that was acknowledged is handled at least once by each group, unless its topic was deleted; nothing is committed that
-//! was not handled; every call ends.
+//! The invariants:
+//! - Each group handles every acknowledged event at least once, unless its topic was deleted.
+//! - No group commits past an event that it has not handled.
+//! - Every call returns.
 //!
-//! `HIGHWATER_SERVICES_SECONDS` says how long it runs (8 s), round after round, and `HIGHWATER_SERVICES_SEED` with which seed it begins (1). A seed
-//! repeats what is chosen, not when threads run.
+//! `HIGHWATER_SERVICES_SECONDS` sets the total duration (default 8) and `HIGHWATER_SERVICES_SEED`
+//! the first round's seed (default 1). A seed reproduces the random choices, not the thread
+//! schedule.
 #![expect(
     clippy::disallowed_methods,
     reason = "services are tasks, and their time is the machine's"
@@ -31,11 +35,11 @@ use tokio::sync::RwLock;
 
 const TOPIC: &str = "orders";
 const GROUPS: [&str; 3] = ["one", "many", "worker"];
-/// How long one round has before everything is mended and counted.
+/// How long one round injects faults before clearing them and checking the results.
 const ROUND: Duration = Duration::from_secs(20);
-/// No call of a service takes longer; the longest deadline of the client is 30 s.
+/// The time limit for any client call. The client's longest deadline is 30 s.
 const CALL_MAX: Duration = Duration::from_secs(90);
-/// How long progress of a topic that was deleted may still be told.
+/// How long the broker may still report the committed offsets of a deleted topic.
 const ECHO: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
@@ -45,7 +49,7 @@ struct Placed {
     number: u64,
 }
 
-/// Choices: the same for the same seed (splitmix64).
+/// A seeded random number generator (splitmix64).
 #[derive(Clone)]
 struct Dice(u64);
 
@@ -58,7 +62,7 @@ impl Dice {
         (mixed ^ (mixed >> 31)) % end
     }
 
-    /// True once in so many times.
+    /// Returns true with probability 1/`times`.
     fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
@@ -67,21 +71,21 @@ impl Dice {
         tokio::time::sleep(Duration::from_millis(self.below(ms_max) + 1)).await;
     }
 
-    /// Dice for somebody else.
+    /// Returns an independent generator, seeded from this one.
     fn fork(&mut self) -> Self {
         Self(self.below(u64::MAX))
     }
 }
 
-/// What is known of events, all topics of the name together: numbers are never used twice.
+/// The events acknowledged and handled. Event numbers stay unique when the topic is recreated.
 #[derive(Default)]
 struct Book {
-    /// Acknowledged events of the topic that there is, by place.
+    /// The current topic's acknowledged events, by partition and offset.
     acked: parking::Mutex<BTreeMap<(u32, i64), u64>>,
     handled: [parking::Mutex<BTreeSet<u64>>; 3],
 }
 
-/// Locks that forget who panicked.
+/// A mutex that ignores poisoning.
 mod parking {
     #[derive(Default)]
     pub(crate) struct Mutex<T>(std::sync::Mutex<T>);
@@ -97,14 +101,15 @@ struct World {
     broker: Broker,
     client: Client,
     book: Book,
-    /// Held by those who publish, so that it is known which topic an event is in; taken by whoever deletes it.
+    /// Publishers hold the read lock and topic deletion takes the write lock, so that each event
+    /// belongs to a known incarnation of the topic.
     gate: RwLock<()>,
     numbers: AtomicU64,
     is_over: AtomicBool,
     happened: parking::Mutex<BTreeMap<String, u64>>,
 }
 
-/// Waits for a call that has to end, whatever it says.
+/// Awaits a call and panics if it exceeds `CALL_MAX`.
 async fn ends<F: Future>(what: impl Display, call: F) -> F::Output {
     match tokio::time::timeout(CALL_MAX, call).await {
         Ok(output) => output,
@@ -121,7 +126,7 @@ impl World {
         *self.happened.lock().entry(what.to_string()).or_default() += 1;
     }
 
-    /// Waits for something that faults may hinder for a while.
+    /// Retries a call that injected faults may fail for a while.
     async fn insist<T, E: Display, F>(&self, what: &str, call: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, E>>,
@@ -136,7 +141,7 @@ impl World {
         }
     }
 
-    /// Services come and go with clients of their own, or share one.
+    /// Returns either a new client or the shared one.
     async fn client(&self, dice: &mut Dice) -> Client {
         match dice.one_in(3) {
             true => {
@@ -175,7 +180,7 @@ impl World {
             }
             drop(open);
             if dice.one_in(30) {
-                // Another process; or a caller that gives up while it waits.
+                // Simulate a new process, and a caller that cancels a publish.
                 let builder = self.client(&mut dice).await.producer(TOPIC);
                 producer = builder.delivery_timeout(Duration::from_secs(4)).build();
                 let event = Placed { order: "given up".to_owned(), number: u64::MAX };
@@ -191,7 +196,7 @@ impl World {
         self.book.handled[group].lock().insert(placed.number);
     }
 
-    /// One event after the other: an event is done when the next is asked for.
+    /// Consumes sequentially: polling for the next event acknowledges the previous one.
     async fn read_one_by_one(self: Arc<Self>, client: Client, mut dice: Dice) {
         let member = client.consumer(TOPIC).group(GROUPS[0]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20));
@@ -225,7 +230,7 @@ impl World {
         }
     }
 
-    /// Many events at a time, acknowledged in any order, some forgotten.
+    /// Consumes many events at a time, acknowledging them in random order and dropping some.
     async fn read_many(self: Arc<Self>, client: Client, mut dice: Dice) {
         let member = client.consumer(TOPIC).group(GROUPS[1]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20)).explicit_acks();
@@ -246,7 +251,7 @@ impl World {
                 let chosen = usize::try_from(dice.below(hands.len() as u64)).expect("it is small");
                 let event = hands.swap_remove(chosen);
                 if dice.one_in(1_000) {
-                    // Forgotten: it comes again when this member is gone.
+                    // Never acknowledged: it is redelivered after this member leaves.
                     continue;
                 }
                 self.handled(1, &event);
@@ -299,7 +304,7 @@ impl World {
         }
     }
 
-    /// Starts a service again and again, as whatever watches over processes does.
+    /// Restarts a service whenever it exits, like a process supervisor.
     async fn keep<F: Future<Output = ()> + Send + 'static>(
         self: Arc<Self>,
         mut dice: Dice,
@@ -331,7 +336,7 @@ impl World {
         .await;
     }
 
-    /// Something goes wrong, and is mended.
+    /// Injects a random fault, then clears it.
     async fn disturb(&self, dice: &mut Dice) {
         let (broker, faults) = (&self.broker, self.broker.faults());
         let what = dice.below(14);
@@ -361,7 +366,7 @@ impl World {
             11 => {
                 let admin = self.client.admin();
                 let partitions = u32::try_from(dice.below(6) + 2).expect("it is small");
-                // It may have as many already.
+                // Fails if the topic already has that many partitions.
                 _ = ends("adding partitions", admin.add_partitions(TOPIC, partitions)).await;
             }
             _ => {
@@ -405,7 +410,7 @@ impl World {
         broker.clear_errors();
     }
 
-    /// What each group has committed must have been handled. To be called while nobody can delete the topic.
+    /// Checks that each group has handled everything it committed. The caller must hold `gate`.
     async fn check_progress(&self) {
         for (group, name) in GROUPS.iter().enumerate() {
             let mut suspected = None;
@@ -418,9 +423,9 @@ impl World {
         }
     }
 
-    /// An event that a group has not handled, though its progress is behind it.
+    /// Returns an unhandled event below the group's committed offset, if there is one.
     async fn committed_too_much(&self, group: usize, name: &str) -> Option<String> {
-        // Progress first: what is handled meanwhile is no excuse.
+        // Read the offsets first, so that every event committed by then is already in `handled`.
         let admin = self.client.admin();
         let offsets = ends("progress", admin.group_offsets(name)).await.ok()?;
         let handled = self.book.handled[group].lock().clone();
@@ -434,7 +439,7 @@ impl World {
         None
     }
 
-    /// Everything is well again: what was acknowledged must come to be handled by every group.
+    /// Waits, with all faults cleared, until every group has handled every acknowledged event.
     async fn settle(&self) -> usize {
         let acked: BTreeSet<u64> = self.book.acked.lock().values().copied().collect();
         for (group, name) in GROUPS.iter().enumerate() {
@@ -506,7 +511,7 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
         }
     };
     futures::join!(checking, disturbing);
-    // Nobody publishes any more; readers go on until all is handled.
+    // Stop publishing, and let the consumers catch up.
     let publishers: Vec<_> = tasks.drain(..3).collect();
     let closed = world.gate.write().await;
     let count = world.settle().await;

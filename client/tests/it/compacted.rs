@@ -1,5 +1,5 @@
-//! A compacted topic from the outside, over a real broker: what stays is the last value of each key, at the offset it was
-//! acknowledged with.
+//! Tests compacted topics against a real broker: the last value of each key survives, at its
+//! acknowledged offset.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ async fn start(dir: &TempDir) -> (Broker, Client) {
     let mut config = Config::in_process(dir.path());
     config.raft.tick_ms = 10;
     config.topics.retention_check_ms = 20;
-    // A few hundred keys fit, so that it takes several passes.
+    // Fits only a few hundred keys, so that compaction needs several passes.
     config.storage.compaction_map_bytes = 8 << 10;
     let broker = soon(Broker::start(config)).await.unwrap();
     soon(broker.wait_ready()).await;
@@ -34,7 +34,7 @@ async fn start(dir: &TempDir) -> (Broker, Client) {
     (broker, client)
 }
 
-/// What should be there: value and offset by key.
+/// The expected value and offset of each key.
 type Live = BTreeMap<String, (String, i64)>;
 
 async fn publish(client: &Client, codec: Compression, generation: u32, live: &mut Live) {
@@ -60,7 +60,7 @@ async fn publish_one(client: &Client, record: Record) -> i64 {
     soon(ticket).await.unwrap().offset
 }
 
-/// Everything there is, page by page.
+/// Fetches the whole partition, page by page.
 async fn fetch_all(client: &Client) -> Vec<Event> {
     let (mut events, mut start) = (Vec::new(), Start::Earliest);
     loop {
@@ -78,13 +78,14 @@ fn text(bytes: Option<&str>) -> String {
     bytes.unwrap_or_default().to_owned()
 }
 
-/// Waits until nothing but the live values is left, and checks that a subscription sees the same.
+/// Waits until only the live values remain, and checks that a subscription returns the same.
 async fn settles_to(client: &Client, live: &mut Live) {
     let mut events = Vec::new();
     for look in 0.. {
         assert!(look < 600, "{} records are left of {} keys", events.len(), live.len());
         if look % 60 == 0 {
-            // Compaction begins when half of the log is new: one value that is larger than all others together sees to that.
+            // Compaction starts once half of the log is dirty. A value larger than all the others
+            // together triggers it.
             let value = look.to_string().repeat(400_000);
             let offset = publish_one(client, Record::new(value.clone()).with_key("large")).await;
             live.insert("large".into(), (value, offset));
@@ -106,7 +107,7 @@ async fn settles_to(client: &Client, live: &mut Live) {
         assert_eq!(event.offset, expected.offset);
         assert_eq!((event.key, event.value), (expected.key.clone(), expected.value.clone()));
     }
-    // From within a gap, and by time.
+    // Start inside a gap, at existing offsets, and by timestamp.
     let (first, last) = (events.first().unwrap(), events.last().unwrap());
     let middle = events[events.len() / 2].offset;
     for (start, expected) in [
@@ -144,7 +145,7 @@ async fn only_the_last_value_of_each_key_stays_through_restarts_and_with_every_c
         (broker, client) = start(&dir).await;
     }
     settles_to(&client, &mut live).await;
-    // Tombstones take their keys away, and go themselves.
+    // Tombstones delete their keys and are later removed themselves.
     for number in 0..30_usize {
         let key = format!("{}-{number}", CODECS[number % 5]);
         publish_one(&client, Record::tombstone(key.clone())).await;

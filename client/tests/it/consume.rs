@@ -1,4 +1,5 @@
-//! What a subscription promises: each event once and in order, wherever it starts and whatever breaks.
+//! Tests that a subscription delivers each event once and in order, from any start position and
+//! under faults.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ async fn subscribe(builder: ConsumerBuilder) -> Events {
     soon(builder.subscribe()).await.unwrap()
 }
 
-/// The next `count` events, which must be there.
+/// Returns the next `count` events.
 async fn take(events: &mut Events, count: usize) -> Vec<Event> {
     let mut taken = Vec::new();
     while taken.len() < count {
@@ -26,7 +27,7 @@ async fn take(events: &mut Events, count: usize) -> Vec<Event> {
     taken
 }
 
-/// Events of one partition must be the numbers of `range`, at the offsets of the same name.
+/// Asserts that the events have the offsets in `range`, and that each value equals its offset.
 fn check(events: &[Event], range: std::ops::Range<i64>) {
     let offsets: Vec<_> = events.iter().map(|event| event.offset).collect();
     assert_eq!(offsets, range.collect::<Vec<_>>());
@@ -152,13 +153,13 @@ async fn a_leader_that_falls_silent_is_left_as_soon_as_another_leads() {
     fake.fill(0, numbers(0..20));
     fake.world.lock().consume_faults = [None, Some(ConsumeFault::FallSilent)].into();
     let consumer = fake.client().await.consumer(TOPIC);
-    // The driver asks after a quarter of it.
+    // The driver checks the leader after a quarter of this timeout.
     let mut events = subscribe(consumer.heartbeat_timeout(Duration::from_secs(10))).await;
     let mut taken = take(&mut events, 6).await;
     fake.lead(0, 1);
     taken.extend(take(&mut events, 14).await);
     check(&taken, 0..20);
-    // It was not the silence that ended the old stream.
+    // The old stream is still open, so the heartbeat timeout did not cause the switch.
     assert_eq!(fake.world.lock().open_subscriptions, 2);
 }
 
@@ -246,7 +247,7 @@ async fn what_waits_to_be_taken_stays_within_the_bound() {
     let bound = 50_000;
     let consumer = fake.client().await.consumer(TOPIC).credit_bytes(bound);
     let mut events = subscribe(consumer).await;
-    // Nothing is taken: after a while the nodes have used up their credit and stop.
+    // The test consumes nothing, so the nodes exhaust their credit and stop sending.
     let message_bytes = 2 * 3 * 600;
     let mut given = 0;
     until("nodes stop at the bound", || {
@@ -313,7 +314,8 @@ async fn dropping_the_events_ends_the_subscription() {
     until("the stream is closed", || fake.world.lock().open_subscriptions == 0).await;
 }
 
-/// Random faults, leaders that move, nodes that die, seeks never: whatever happens, nothing is missed or repeated.
+/// Injects random faults, leader changes and node failures (no seeks), and checks that nothing is
+/// skipped or repeated.
 async fn soak(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
     let fake = Fake::start(3, 2).await;

@@ -1,6 +1,8 @@
-//! A cluster that exists only in memory: logs, leaders, deduplication by the broker's rules, and faults on demand.
+//! An in-memory fake cluster with logs, leaders, the broker's deduplication rules and fault
+//! injection.
 //!
-//! Owns: the model and the unary services. `fake_streams` has the two streams. Never: durability; nodes share one world.
+//! This file has the model and the unary RPCs; `fake_streams` has the streaming ones. All nodes
+//! share one state, so replication and durability are not modelled.
 #![expect(clippy::disallowed_methods, reason = "the fake is the outside that seams lead to")]
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -22,39 +24,39 @@ use tonic::{Request, Response, Status};
 
 pub(crate) const TOPIC: &str = "orders";
 
-/// What goes wrong with one batch that arrives.
+/// A fault to inject for one incoming batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProduceFault {
-    /// It is written, and the stream breaks before the answer.
+    /// The batch is written, and the stream breaks before the response.
     BreakAfterWrite,
-    /// The stream breaks, nothing is written.
+    /// The stream breaks before the batch is written.
     BreakBeforeWrite,
-    /// It is written, but the answer says that nobody knows.
+    /// The batch is written, but the response is `OUTCOME_UNKNOWN`.
     WriteThenUnknown,
-    /// It is not written, and the answer says that nobody knows.
+    /// The batch is not written, and the response is `OUTCOME_UNKNOWN`.
     UnknownWithoutWrite,
-    /// Refused for now.
+    /// A retriable error.
     Overloaded,
-    /// Refused for good.
+    /// A permanent error.
     Invalid,
-    /// It is written and never answered.
+    /// The batch is written, but no response is sent.
     Swallow,
-    /// It is written and answered after the next one.
+    /// The batch is written, and its response is sent after the next batch's.
     AnswerLater,
 }
 
-/// What goes wrong with one message that would be sent to a consumer.
+/// A fault to inject for one message to a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConsumeFault {
     /// The stream breaks.
     Break,
-    /// Nothing is said any more, not even heartbeats.
+    /// The node stops sending anything, including heartbeats.
     FallSilent,
-    /// A batch is left out.
+    /// A batch is skipped.
     LeaveOut,
-    /// "Not leader" for a partition that is led here.
+    /// The leader sends a redirect without a target.
     RedirectNowhere,
-    /// A retriable refusal.
+    /// The partition is revoked with a retriable error.
     RevokeForNow,
 }
 
@@ -77,7 +79,8 @@ struct Producer {
 }
 
 impl Log {
-    /// Appends by the broker's rules; the base offset and whether it was a duplicate.
+    /// Appends by the broker's rules. Returns the base offset and whether the batch was a
+    /// duplicate.
     pub(crate) fn append(&mut self, batch: &Bytes) -> Result<(i64, bool), v1::ErrorDetail> {
         let header = BatchHeader::read(batch).expect("clients send whole batches");
         BatchView::parse(batch.clone()).expect("clients send right checksums");
@@ -141,7 +144,7 @@ impl Log {
         values
     }
 
-    /// Forgets every producer, as a broker may that has seen too many.
+    /// Drops all producer state, as a broker does when it evicts producers.
     pub(crate) fn forget_producers(&mut self) {
         self.producers.clear();
     }
@@ -158,26 +161,26 @@ pub(crate) fn detail(reason: &str, retriable: bool, may: bool) -> v1::ErrorDetai
     }
 }
 
-/// What all nodes share.
+/// The state shared by all nodes.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) topic_id: String,
     pub(crate) logs: Vec<Log>,
     pub(crate) exists: bool,
-    /// Faults of the next batches, by arrival at any node. None is no fault.
+    /// Faults for the next batches, in order of arrival at any node. `None` means no fault.
     pub(crate) produce_faults: VecDeque<Option<ProduceFault>>,
     /// Faults of the next messages to consumers.
     pub(crate) consume_faults: VecDeque<Option<ConsumeFault>>,
-    /// Nodes that say in their answers that nobody leads anywhere else.
+    /// Whether `NOT_LEADER` errors include a leader hint.
     pub(crate) hints: bool,
-    /// A node that reads no produce stream and says nothing on them.
+    /// A node that neither reads from nor responds on its produce streams.
     pub(crate) held: Option<usize>,
     pub(crate) next_producer_id: i64,
-    /// Batches that have arrived: their partition and base sequence.
+    /// The partition and base sequence of each batch received.
     pub(crate) arrivals: Vec<(u32, i32)>,
     pub(crate) open_subscriptions: usize,
-    /// Produce streams.
+    /// The number of open produce streams.
     pub(crate) open_publications: usize,
     /// Bytes of batches sent to consumers.
     pub(crate) given_bytes: usize,
@@ -191,7 +194,7 @@ pub(crate) struct Fake {
     nodes: Arc<Mutex<Vec<Life>>>,
 }
 
-/// A node while it lives: its runtime holds its sockets, so that ending it breaks every connection.
+/// A node's runtime. It owns the node's sockets, so shutting it down breaks every connection.
 #[derive(Debug, Default)]
 struct Life(Option<tokio::runtime::Runtime>);
 
@@ -217,7 +220,7 @@ pub(crate) struct Node {
 }
 
 impl Fake {
-    /// A cluster of `nodes` with one topic; partition n is led by node n modulo nodes.
+    /// Starts `nodes` nodes with one topic. Node `n % nodes` leads partition `n`.
     pub(crate) async fn start(nodes: usize, partitions: usize) -> Self {
         let logs = (0..partitions)
             .map(|number| Log { leader: number % nodes, epoch: 1, ..Log::default() })
@@ -258,7 +261,7 @@ impl Fake {
             .enable_all()
             .build()
             .unwrap();
-        // A fake that lives in its own node's services would never be dropped.
+        // Omit `nodes`: a runtime that held a reference to itself would never be dropped.
         let node = Node { index, fake: Self { nodes: Arc::default(), ..self.clone() } };
         listener.set_nonblocking(true).unwrap();
         runtime.spawn(async move {
@@ -279,17 +282,17 @@ impl Fake {
         self.nodes.lock()[index].0 = Some(runtime);
     }
 
-    /// Kills a node: its connections break, its port refuses.
+    /// Kills a node: its connections break and new ones are refused.
     pub(crate) fn kill(&self, index: usize) {
         self.nodes.lock()[index].end();
     }
 
-    /// Starts it again on its old port.
+    /// Restarts a node on its old port.
     pub(crate) async fn revive(&self, index: usize) {
         let address = self.world.lock().addresses[index];
         let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         loop {
-            // Only tokio's way of binding lets a port be used again at once.
+            // tokio's `bind` sets `SO_REUSEADDR`, so the port can be reused immediately.
             match TcpListener::bind(address).await {
                 Ok(listener) => return self.serve(index, listener.into_std().unwrap()),
                 Err(error) if tokio::time::Instant::now() > deadline => panic!("{error}"),
@@ -342,7 +345,7 @@ impl Fake {
     }
 }
 
-/// Waits until something is so.
+/// Polls until the condition holds, for at most 30 s.
 pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while !is_so() {
@@ -351,7 +354,7 @@ pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// What must come to an end, though nobody says when.
+/// Awaits a future, and panics after a minute.
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), what).await.expect("within a minute")
 }
@@ -367,7 +370,7 @@ impl World {
         self.addresses.iter().enumerate().map(node).collect()
     }
 
-    /// "Not leader", with a hint if nodes give any.
+    /// Returns a `NOT_LEADER` error, with a leader hint if `hints` is set.
     pub(crate) fn not_leader(&self, partition: usize) -> v1::ErrorDetail {
         let mut detail = detail("NOT_LEADER", true, false);
         if self.hints {

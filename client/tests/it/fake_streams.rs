@@ -1,6 +1,4 @@
-//! The fake's two streams: produce and subscribe.
-//!
-//! Owns: what a node says on them, and the faults. Never: the model (`fake` has it).
+//! The fake cluster's produce and subscribe streams, including their injected faults.
 #![expect(clippy::disallowed_methods, reason = "the fake is the outside that seams lead to")]
 
 use std::collections::BTreeMap;
@@ -159,7 +157,7 @@ impl Node {
     }
 }
 
-/// What follows from a batch.
+/// How to respond to a batch.
 enum Taken {
     Say(ProduceAnswer),
     Later(ProduceAnswer),
@@ -294,7 +292,7 @@ impl Node {
         })
     }
 
-    /// The next message of any partition, and what it costs.
+    /// Returns the next message for any partition, and its cost in credit.
     fn next_message(&self, cursors: &mut BTreeMap<usize, i64>) -> Next {
         let mut world = self.fake.world.lock();
         for (number, cursor) in cursors.clone() {
@@ -358,7 +356,7 @@ impl Node {
     }
 }
 
-/// What a node does next.
+/// The next action on a subscribe stream.
 enum Next {
     Say(SubscribeAnswer, i64),
     Idle,

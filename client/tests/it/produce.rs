@@ -1,4 +1,5 @@
-//! What a producer promises: acknowledged events are in the log once, in order, at the offset that was acknowledged.
+//! Tests that acknowledged events are in the log exactly once, in order, at their acknowledged
+//! offsets.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,10 +11,11 @@ use rand::{Rng, SeedableRng};
 
 use crate::fake::{Fake, ProduceFault, TOPIC, soon, until};
 
-/// What was sent to one partition, in order, with what became of it.
+/// The values sent to one partition, in order, with their outcomes.
 type History = Vec<(String, Result<Ack, SendError>)>;
 
-/// The oracle of the log: acknowledged values are there once, at their offset; others at most once; none out of order.
+/// Checks the log: acknowledged values appear once, in order and at their offsets, and others at
+/// most once.
 fn check(values: &[String], history: &History) {
     let mut places: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, value) in values.iter().enumerate() {
@@ -44,7 +46,8 @@ async fn outcomes(sent: Vec<(String, Ticket)>) -> History {
     values.into_iter().zip(soon(join_all(tickets)).await).collect()
 }
 
-/// Sends numbered values to partition 0, each in a batch of its own as far as the bound of five in flight allows.
+/// Sends numbered values to partition 0, sized so that each fills a batch. At most five batches are
+/// in flight.
 async fn send_numbered(
     producer: &highwater_client::Producer,
     numbers: std::ops::Range<u32>,
@@ -186,7 +189,7 @@ async fn a_leader_that_falls_silent_is_left_as_soon_as_another_leads() {
     fake.lead(0, 1);
     let history = outcomes(sent).await;
     assert!(history.iter().all(|(_, outcome)| outcome.is_ok()), "{history:?}");
-    // What the old leader was sent reaches it after all, and is refused there.
+    // The old leader finally reads the batches sent to it, and rejects them.
     fake.world.lock().held = None;
     let arrived = fake.world.lock().arrivals.len();
     until("old batches arrive", || fake.world.lock().arrivals.len() > arrived).await;
@@ -240,8 +243,8 @@ async fn events_out_of_time_fail_with_the_truth_about_their_outcome_and_later_on
     };
     let truths: Vec<_> = history.iter().map(|(_, outcome)| unknown(outcome)).collect();
     assert_eq!(truths[..3], [None; 3]);
-    // Five were in flight. The others never left, but for those that took their places before they were out of time themselves,
-    // which they are a little later; the log shows at the end whether that is the truth.
+    // Five batches were in flight. The rest were never sent, unless they took a freed slot just
+    // before their own timeout. The final log check verifies each reported outcome.
     assert_eq!(truths[3..8], [Some(true); 5]);
     assert!(truths[8..].iter().all(Option::is_some), "{truths:?}");
     assert_eq!(history[3].1.as_ref().unwrap_err().reason(), "OUTCOME_UNKNOWN");
@@ -275,11 +278,11 @@ async fn a_forgotten_producer_in_doubt_fails_rather_than_duplicates() {
         let mut world = fake.world.lock();
         world.produce_faults = [Some(ProduceFault::Swallow), Some(ProduceFault::Swallow)].into();
     }
-    // The third is not full, so that it waits here while the other two are in flight.
+    // The third batch is not full, so it stays in the client while the other two are in flight.
     sent.extend(send_numbered(&producer, 5..8).await);
     until("two are written", || fake.world.lock().logs[0].next == 7).await;
     fake.world.lock().logs[0].forget_producers();
-    // Breaks the stream: what is out is in doubt.
+    // Break the stream, leaving the in-flight batches in doubt.
     fake.kill(0);
     fake.revive(0).await;
     let mut history = outcomes(sent).await;
@@ -339,7 +342,8 @@ async fn a_deleted_topic_fails_what_is_sent_to_it() {
     fake.world.lock().exists = false;
     let ticket = producer.send("b").await.unwrap();
     fake.revive(0).await;
-    // It leads nothing any more, so the metadata is what tells.
+    // Batches get only retriable errors, so the client must learn of the deletion from the
+    // metadata.
     fake.world.lock().produce_faults = vec![Some(ProduceFault::Overloaded); 1000].into();
     let error = soon(ticket).await.unwrap_err();
     assert_eq!(error.reason(), "UNKNOWN_TOPIC");
@@ -374,7 +378,7 @@ async fn events_that_linger_together_share_a_batch() {
     for n in 0..100 {
         sent.push((n.to_string(), producer.send(n.to_string()).await.unwrap()));
     }
-    // An hour has not passed: flushing sends what lingers.
+    // `flush` sends lingering events without waiting for the hour to pass.
     producer.flush().await.unwrap();
     let history = outcomes(sent).await;
     check(&fake.world.lock().logs[0].values(), &history);
@@ -414,7 +418,7 @@ async fn events_without_keys_share_batches_while_others_are_under_way() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_without_keys_avoid_a_partition_that_does_not_answer() {
     let fake = Fake::start(3, 3).await;
-    // The first is never answered, so that there is always something under way.
+    // The first batch never gets a response, so one is always in flight.
     fake.world.lock().produce_faults.push_back(Some(ProduceFault::Swallow));
     let producer = fake.client().await.producer(TOPIC).build();
     let mut sent = vec![producer.send("swallowed").await.unwrap()];
@@ -442,7 +446,7 @@ async fn a_dropped_producer_still_sends_what_it_admitted() {
     assert_eq!(soon(ticket).await.unwrap().offset, 0);
 }
 
-/// Random faults, leaders that move, nodes that die: whatever happens, the oracle holds.
+/// Injects random faults, leader changes and node failures, then checks the log.
 async fn soak(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
     let fake = Fake::start(3, 2).await;

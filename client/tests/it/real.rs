@@ -1,4 +1,4 @@
-//! The client over real brokers in this process: real sockets, real files.
+//! Tests the client against in-process brokers with real sockets and files.
 
 mod group;
 
@@ -22,7 +22,7 @@ use crate::fake::soon;
 
 const TOPIC: &str = "flights";
 
-/// Nodes with directories and ports that stay theirs when they are started again.
+/// A cluster whose nodes keep their directories and ports across restarts.
 struct Cluster {
     nodes: Vec<Slot>,
     seeds: Vec<String>,
@@ -30,7 +30,7 @@ struct Cluster {
 
 struct Slot {
     broker: Option<Broker>,
-    /// Of its own, so that ending it ends the node without a word to anybody.
+    /// A runtime per node, so that shutting it down simulates a crash.
     runtime: Option<tokio::runtime::Runtime>,
     dir: TempDir,
     client_address: String,
@@ -90,7 +90,7 @@ impl Cluster {
         soon(self.nodes[index].broker.as_ref().unwrap().wait_ready()).await;
     }
 
-    /// Stops a node in good order and starts it again.
+    /// Stops a node gracefully and starts it again.
     async fn restart(&mut self, index: usize) {
         let broker = self.nodes[index].broker.take().unwrap();
         soon(broker.stop()).await;
@@ -102,7 +102,8 @@ impl Cluster {
         self.wait_ready(index).await;
     }
 
-    /// Ends a node without a word to anybody: its connections break, its ports refuse, its files stay as they are.
+    /// Crashes a node: its connections break, new ones are refused, and its files are left as they
+    /// are.
     fn kill(&mut self, index: usize) {
         if let Some(runtime) = self.nodes[index].runtime.take() {
             runtime.shutdown_background();
@@ -110,7 +111,7 @@ impl Cluster {
         self.nodes[index].broker = None;
     }
 
-    /// The place of the node that leads a partition.
+    /// Returns the index of the node that leads a partition.
     async fn leader_of(&self, client: &Client, partition: usize) -> usize {
         let leader = async {
             loop {
@@ -147,10 +148,10 @@ async fn create(client: &Client, partitions: u32) {
     soon(client.admin().create_topic(topic)).await.unwrap();
 }
 
-/// What became of every value sent, by partition and in order of sending.
+/// The outcome of every value sent, by partition and in send order.
 type Histories = BTreeMap<u32, Vec<(String, Result<Ack, SendError>)>>;
 
-/// Publishes numbered values round robin until told to stop.
+/// Publishes numbered values round robin until `stop` is set.
 async fn publish_until(stop: Arc<AtomicBool>, producer: Producer, partitions: u32) -> Histories {
     let mut sent: BTreeMap<u32, Vec<(String, Ticket)>> = BTreeMap::new();
     let mut number = 0u32;
@@ -160,7 +161,7 @@ async fn publish_until(stop: Arc<AtomicBool>, producer: Producer, partitions: u3
         let ticket = soon(producer.send_to_partition(partition, value.as_str())).await.unwrap();
         sent.entry(partition).or_default().push((value, ticket));
         number += 1;
-        // Many small batches, so that some are in flight whatever happens.
+        // Many small batches, so that some are in flight during any fault.
         if number.is_multiple_of(20) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -175,7 +176,7 @@ async fn publish_until(stop: Arc<AtomicBool>, producer: Producer, partitions: u3
     histories
 }
 
-/// Reads everything from the start while the rest goes on.
+/// Reads from the start of the topic until `stop` is set.
 async fn read_until(stop: Arc<AtomicBool>, client: Client, read: Arc<Mutex<Vec<Event>>>) {
     let mut events = soon(client.consumer(TOPIC).subscribe()).await.unwrap();
     while !stop.load(Ordering::Acquire) {
@@ -189,7 +190,8 @@ async fn read_until(stop: Arc<AtomicBool>, client: Client, read: Arc<Mutex<Vec<E
     }
 }
 
-/// The oracle: acknowledged values once, at their offsets; others at most once; nothing out of order.
+/// Checks that acknowledged values appear once at their offsets, others at most once, and all in
+/// order.
 fn check(histories: &Histories, read: &[Event]) {
     let mut logs: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for event in read {
@@ -218,7 +220,7 @@ fn check(histories: &Histories, read: &[Event]) {
     }
 }
 
-/// Publishes and reads while `trouble` goes on, then checks.
+/// Publishes and reads while `trouble` runs, then checks the results.
 async fn under_load<T>(client: &Client, partitions: u32, trouble: impl Future<Output = T>) -> T {
     let (stop_publishing, stop_reading) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
     let read = Arc::new(Mutex::new(Vec::new()));
@@ -344,8 +346,8 @@ async fn three_nodes_keep_events_once_and_in_order_when_a_leader_vanishes_and_an
     create(&client, 2).await;
     under_load(&client, 2, async {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        // Its threads keep the directory locked as long as this process lives, so that it cannot come back here; kill -9 and
-        // return are for whole processes.
+        // The killed node's threads keep its directory locked until this process exits, so it
+        // cannot be restarted here. Tests with separate processes cover restart after kill -9.
         let vanished = cluster.leader_of(&client, 0).await;
         cluster.kill(vanished);
         let restarted = loop {
@@ -355,7 +357,7 @@ async fn three_nodes_keep_events_once_and_in_order_when_a_leader_vanishes_and_an
                 break leader;
             }
         };
-        // Two of three are left: nothing can be written until it is back.
+        // Only two of three nodes are left, so writes stall during this restart.
         cluster.restart(restarted).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
     })
@@ -489,7 +491,7 @@ async fn topics_are_administered_and_read_once_from_any_node() {
 
     let id = soon(admin.delete_topic(TOPIC)).await.unwrap();
     assert_eq!(id, created.id);
-    // Nodes learn of it one after the other.
+    // The deletion reaches the nodes at different times.
     let gone = async {
         loop {
             match admin.get_topic(TOPIC).await {

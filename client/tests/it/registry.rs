@@ -1,4 +1,4 @@
-//! The registry of services over real brokers: who is there, who is not any more, and who must not be taken for dead.
+//! Tests the service registry against real brokers: registration, lease expiry and leader failover.
 #![expect(clippy::disallowed_methods, reason = "a task of the test's own")]
 
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn addresses(instances: &[Instance]) -> Vec<&str> {
     addresses
 }
 
-/// Waits until these are there.
+/// Waits until the watcher lists exactly the `expected` addresses.
 async fn shows(instances: &mut Instances, expected: &[&str]) {
     let waiting = async {
         while addresses(&instances.current()) != expected {
@@ -55,11 +55,11 @@ async fn instances_are_seen_from_announcement_to_farewell() {
     let found = soon("somebody", seen.wait_for_any()).await.unwrap();
     assert_eq!((found.id.as_str(), found.address.as_str(), found.lease), (first.id(), "h1", LEASE));
     assert_eq!(found.attribute("requests"), Some("pricing.requests"));
-    // It would stay long enough to fail the test.
+    // If dropping did not deregister it, this lease would outlast the test.
     let long = at("h2").lease(Duration::from_secs(3_600));
     let second = here.registry().announce(SERVICE, long).await.unwrap();
     shows(&mut seen, &["h1", "h2"]).await;
-    // One after the other.
+    // `pick` is round robin.
     assert_ne!(seen.pick().unwrap().address, seen.pick().unwrap().address);
     let other = here.registry().announce("billing", NewInstance::default()).await.unwrap();
     let listed = |service| {
@@ -85,7 +85,7 @@ async fn an_instance_that_dies_without_a_word_goes_when_its_lease_ends_and_other
     let client = broker.client().await;
     let mut seen = watch(&client).await;
     let survivor = announce(&client, "survivor").await;
-    // A process of its own, as far as the client can tell.
+    // A separate runtime simulates a separate process.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let servers = broker.servers();
     let victim = runtime.spawn(async move {
@@ -94,7 +94,7 @@ async fn an_instance_that_dies_without_a_word_goes_when_its_lease_ends_and_other
     });
     let victim = soon("announcing", victim).await.unwrap();
     shows(&mut seen, &["survivor", "victim"]).await;
-    // It outlives its lease, because it renews it.
+    // Renewals keep it registered beyond its lease duration.
     tokio::time::sleep(LEASE + LEASE / 2).await;
     assert_eq!(addresses(&seen.current()), ["survivor", "victim"]);
     runtime.shutdown_background();
@@ -104,7 +104,7 @@ async fn an_instance_that_dies_without_a_word_goes_when_its_lease_ends_and_other
     broker.stop().await;
 }
 
-/// Every list that a watcher was shown.
+/// Records every list that a watcher receives.
 fn record(mut instances: Instances) -> Arc<Mutex<Vec<Vec<String>>>> {
     let lists = Arc::new(Mutex::new(Vec::new()));
     let recorded = Arc::clone(&lists);
@@ -140,11 +140,11 @@ async fn nobody_is_taken_for_dead_because_a_leader_died() {
         let leads = leader().await.expect("the metadata group has a leader");
         assert_ne!(Some(leads), old);
         old = Some(leads);
-        // Founders have the ids 1, 2 and 3, in this order.
+        // The initial nodes have the IDs 1, 2 and 3, in this order.
         let index = usize::try_from(leads).unwrap() - 1;
         cluster.kill(index).await;
         until("another leader", || async { leader().await.is_some_and(|now| now != leads) }).await;
-        // Longer than a lease lasts.
+        // Wait longer than a lease.
         tokio::time::sleep(LEASE + LEASE / 2).await;
         until("a renewal", || async { registration.is_held() }).await;
         cluster.start_node(index).await;
@@ -152,7 +152,7 @@ async fn nobody_is_taken_for_dead_because_a_leader_died() {
     for lists in &recorded {
         assert_eq!(*lists.lock(), [["h1"]], "it was there all the time");
     }
-    // The watchers have found nodes that live.
+    // The watchers have reconnected to live nodes.
     let second = announce(&client, "h2").await;
     for lists in &recorded {
         until("the news", || async { lists.lock().last().is_some_and(|list| list.len() == 2) })
@@ -169,7 +169,7 @@ async fn an_instance_that_was_taken_out_announces_itself_again() {
     let registration = announce(&client, "h1").await;
     let mut seen = watch(&client).await;
     shows(&mut seen, &["h1"]).await;
-    // As if the lease had ended.
+    // Deregister the instance, as if its lease had expired.
     let endpoint = Endpoint::from_shared(format!("http://{}", broker.servers())).unwrap();
     let mut raw = RegistryServiceClient::new(endpoint.connect_lazy());
     let (service, id) = (SERVICE.to_owned(), registration.id().to_owned());
@@ -177,12 +177,12 @@ async fn an_instance_that_was_taken_out_announces_itself_again() {
     raw.deregister(request).await.unwrap();
     let next = soon("news", seen.changed()).await.unwrap();
     if !next.is_empty() {
-        // Gone and back are one change to whoever looks later.
+        // A slow watcher may see the removal and the re-registration as one change.
         assert_eq!(addresses(&next), ["h1"]);
     }
     shows(&mut seen, &["h1"]).await;
     assert_eq!(seen.current()[0].id, registration.id());
-    // Others may hear of it before it does.
+    // Watchers may see the registration before the instance gets its response.
     until("the lease being held", || async { registration.is_held() }).await;
     broker.stop().await;
 }
@@ -195,12 +195,12 @@ async fn who_is_cut_off_knows_it_and_comes_back() {
     let mut seen = watch(&client).await;
     broker.faults().refuse();
     until("the lease being lost", || async { !registration.is_held() }).await;
-    // Better the last that was known than nothing.
+    // While disconnected, the watcher keeps the last known list.
     assert_eq!(addresses(&seen.current()), ["h1"]);
     broker.faults().clear();
     until("the lease being held", || async { registration.is_held() }).await;
     shows(&mut seen, &["h1"]).await;
-    // The watch goes on too.
+    // The watch resumes too.
     let second = announce(&client, "h2").await;
     shows(&mut seen, &["h1", "h2"]).await;
     soon("closing", second.close()).await.unwrap();

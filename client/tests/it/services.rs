@@ -1,6 +1,7 @@
-//! What services can leave to the client: nothing is lost in silence, and nothing waits for ever.
+//! Tests that the client reports every loss and never hangs when brokers, topics or runtimes go
+//! away.
 //!
-//! `groups` has what concerns reading in a group, `workers` what concerns workers.
+//! `groups` covers consumer groups, and `workers` covers workers.
 
 mod groups;
 mod workers;
@@ -51,9 +52,10 @@ async fn every_task_that_flushes_hears_of_what_failed_for_it() {
         for number in 0..3 {
             drop(producer.send((key, number.to_string())).await.unwrap());
         }
-        // What another task sends after the first flush would be news to the second one.
+        // Otherwise the second flush would report failures of events that another task sent after
+        // the first.
         all_sent.wait().await;
-        // Some flush while their events are under way, some when others have heard of them.
+        // Two tasks flush while their events are in flight, and one after all have failed.
         if key == "late" {
             until("all failed", async || producer.unacked_bytes() == 0).await;
         }
@@ -63,11 +65,11 @@ async fn every_task_that_flushes_hears_of_what_failed_for_it() {
     let outcomes = join_all(["a", "b", "late"].map(task)).await;
     for (first, second) in outcomes {
         let error = first.unwrap_err();
-        // Whether it may have been written depends on whether a try was under way when the time was over.
+        // `may_have_been_written` depends on whether an attempt was in flight at the timeout.
         assert!(error.to_string().contains("DISK_FULL"), "{error}");
         second.unwrap();
     }
-    // Tasks that share one without clones hear of what they wait for.
+    // Concurrent flushes of the same handle both report the failure.
     drop(producer.send("d").await.unwrap());
     let (one, two) = futures::join!(producer.flush(), producer.flush());
     assert!(one.is_err() && two.is_err());
@@ -85,7 +87,7 @@ async fn whoever_does_not_wait_for_room_hears_of_a_full_disk_at_once() {
         assert_eq!(error.reason(), reason::DISK_FULL, "{error}");
         assert!(!error.may_have_been_written());
     }
-    // It goes on when there is room.
+    // The producer recovers once there is space.
     broker.clear_errors();
     send(&producer, "there is room").await.unwrap();
 }
@@ -156,7 +158,8 @@ async fn thousands_of_producers_and_consumers_share_a_client_with_everything_els
     assert!(sent.iter().all(Result::is_ok), "{:?}", sent.iter().find(|it| it.is_err()));
     let reading = (0..MANY).map(async |_| {
         let mut events = soon("reading", client.consumer(TOPIC).subscribe()).await.unwrap();
-        // On a busy machine so many streams take their time, and a reader says so.
+        // On a busy machine, opening this many streams is slow and consumers report retriable
+        // errors.
         while let Err(error) = soon("the first event", events.next()).await.unwrap() {
             assert!(error.is_retriable(), "{error}");
         }
@@ -206,7 +209,7 @@ fn runtime() -> tokio::runtime::Runtime {
     builder.worker_threads(1).enable_all().build().unwrap()
 }
 
-/// As a client in a static is, that several tests use.
+/// This happens to a client in a static that several tests share.
 #[test]
 fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
     let (brokers, first, second) = (runtime(), runtime(), runtime());
@@ -227,14 +230,14 @@ fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
     });
     drop(first);
     second.block_on(async {
-        // What read there says so, and ends.
+        // Streams created on the old runtime return an error and end.
         let error = soon("a word", plain.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), "STOPPED", "{error}");
         assert!(soon("the end", plain.next()).await.is_none());
         let error = soon("a word", member.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), "STOPPED", "{error}");
         assert!(soon("the rest", member.collect::<Vec<_>>()).await.len() <= 1);
-        // What is asked for now works.
+        // New calls work.
         send(&producer, "2").await.unwrap();
         send(&client.producer(TOPIC).build(), "3").await.unwrap();
         soon("a call", client.admin().get_topic(TOPIC)).await.unwrap();
@@ -284,7 +287,7 @@ async fn who_starts_before_its_topic_may_wait_for_it() {
     let consumer = client.consumer(TOPIC).topic_wait(wait);
     let group = client.consumer(TOPIC).group("billing").topic_wait(wait);
     let later = async {
-        // Longer than a topic may take to be known everywhere.
+        // Longer than a new topic takes to propagate to all nodes.
         tokio::time::sleep(Duration::from_millis(800)).await;
         broker.create(NewTopic::new(TOPIC)).await;
     };

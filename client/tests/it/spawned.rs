@@ -1,4 +1,4 @@
-//! Services start tasks of their own for everything: whatever the client offers must be possible there. That this compiles is the test.
+//! Compile-time check that the client's futures are `Send`, so that applications can spawn them.
 
 use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start};

@@ -1,4 +1,5 @@
-//! What the client makes of proxies, and of what HTTP/2 says by itself: a scripted peer that speaks just enough of it.
+//! Tests how the client handles proxy responses and HTTP/2 errors, using a minimal scripted HTTP/2
+//! peer.
 #![expect(clippy::disallowed_methods, reason = "the proxy is the outside that seams lead to")]
 
 use std::net::SocketAddr;
@@ -14,20 +15,20 @@ use tokio::sync::watch;
 
 use crate::fake::{Fake, TOPIC, soon};
 
-/// What becomes of calls.
+/// How the proxy handles calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Script {
-    /// They go on to the broker.
+    /// Forward them to the broker.
     Pass,
-    /// An HTTP status, with a page for people.
+    /// Respond with an HTTP status and an HTML page.
     Page(u16),
-    /// An HTTP status and nothing else.
+    /// Respond with an HTTP status and no body.
     Bare(u16),
-    /// GOAWAY, by which the call was not taken: the reason is a code of HTTP/2.
+    /// Send GOAWAY with this HTTP/2 error code, marking the call as not processed.
     GoAway(u8),
-    /// RST_STREAM, for such a reason.
+    /// Send RST_STREAM with this error code.
     Reset(u8),
-    /// Nothing ever.
+    /// Never respond.
     Hang,
 }
 
@@ -36,14 +37,14 @@ const REFUSED_STREAM: u8 = 7;
 const CANCEL: u8 = 8;
 const ENHANCE_YOUR_CALM: u8 = 11;
 
-/// Types of frames.
+/// Frame types.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
-/// Flags of frames.
+/// Frame flags.
 const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
@@ -51,9 +52,9 @@ const END_HEADERS: u8 = 4;
 struct Proxy {
     address: SocketAddr,
     script: watch::Sender<Script>,
-    /// Calls that were answered by a script.
+    /// The number of scripted responses sent.
     answered: Arc<AtomicUsize>,
-    /// Pings that came.
+    /// The number of pings received.
     pings: Arc<AtomicUsize>,
 }
 
@@ -70,7 +71,7 @@ impl Proxy {
                 tokio::spawn(async move {
                     let script = *seen.borrow_and_update();
                     let serving = async {
-                        // Either side may go at any time.
+                        // Either side may disconnect at any time.
                         _ = match script {
                             Script::Pass => pass(client, upstream).await,
                             script => answer(client, script, &counts).await,
@@ -86,7 +87,7 @@ impl Proxy {
         Self { address, script, answered, pings }
     }
 
-    /// Cuts the connections there are; those to come are answered like this.
+    /// Closes existing connections and applies `script` to new ones.
     fn play(&self, script: Script) {
         self.script.send_replace(script);
     }
@@ -106,7 +107,8 @@ fn frame(kind: u8, flags: u8, stream: [u8; 4], payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Headers without compression: the status, and for a page its type. Both names have places in HPACK's table.
+/// Encodes the status and, for a page, the content type as HPACK literals. Both names are in the
+/// static table.
 fn headers(status: u16, is_page: bool) -> Vec<u8> {
     let mut block = vec![0x08, 3];
     block.extend(status.to_string().bytes());
@@ -160,13 +162,13 @@ async fn answer(
     }
 }
 
-/// A broker behind a proxy, and a client that knows no other way.
+/// Starts a broker behind a proxy, and a client that knows only the proxy's address.
 async fn behind_a_proxy() -> (Fake, Proxy, Client) {
     let fake = Fake::start(1, 1).await;
     let broker = fake.world.lock().addresses[0];
     let proxy = Proxy::start(broker).await;
     fake.world.lock().addresses[0] = proxy.address;
-    // What calls say is looked at one by one.
+    // Disable the circuit breaker, so that each call returns its own error.
     let breaker = BreakerPolicy { calls_min: u32::MAX, ..BreakerPolicy::default() };
     let builder = Client::builder().servers(proxy.address.to_string()).connection_breaker(breaker);
     let client = soon(builder.request_timeout(Duration::from_secs(2)).connect()).await.unwrap();
@@ -176,7 +178,7 @@ async fn behind_a_proxy() -> (Fake, Proxy, Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_a_proxy_says_is_told_apart_from_what_a_broker_does() {
     let (_fake, proxy, client) = behind_a_proxy().await;
-    // What is answered; the reason that comes of it, whether to try again, whether it may have been done.
+    // The script, then the expected reason, `is_retriable` and `may_have_been_written`.
     let mut cases = vec![
         (Script::Page(403), "PERMISSION_DENIED", false, false),
         (Script::Page(404), "UNIMPLEMENTED", false, false),
@@ -193,7 +195,7 @@ async fn whatever_a_proxy_says_is_told_apart_from_what_a_broker_does() {
     }
     for (script, reason, retriable, may_have_been_written) in cases {
         proxy.play(script);
-        // The first call may still be on a connection that was cut.
+        // The first call may still use a connection that was closed.
         until(format_args!("{script:?} is read as {reason}"), async || {
             let before = proxy.answered.load(Ordering::SeqCst);
             let created = client.admin().create_topic(NewTopic::new(TOPIC)).await;
@@ -245,7 +247,7 @@ async fn an_idle_connection_is_left_alone() {
         proxy.answered.load(Ordering::SeqCst) > before
     })
     .await;
-    // A little more than the time after which a call that is open is asked for.
+    // Slightly longer than the keepalive interval of a connection with open calls.
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(proxy.pings.load(Ordering::SeqCst), 0);
 }
@@ -260,7 +262,7 @@ async fn a_broker_that_reads_no_batches_holds_up_nothing_else() {
         soon(async { producer.send("first").await?.await }).await.unwrap();
     }
     fake.world.lock().held = Some(0);
-    // More than a connection takes before it is read.
+    // More than the connection's flow-control window.
     let mut tickets = Vec::new();
     for number in 0..42 {
         let large = vec![7; 1 << 20];

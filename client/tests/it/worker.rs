@@ -1,4 +1,4 @@
-//! Workers over a real broker: what becomes of events, in which order, and how a worker ends.
+//! Tests workers against a real broker: outcomes, ordering and shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ struct Billed {
     order: String,
 }
 
-/// What handlers saw: the numbers of each order.
+/// The event numbers that handlers saw for each order.
 #[derive(Default)]
 struct Log {
     seen: Mutex<BTreeMap<String, Vec<u32>>>,
@@ -71,7 +71,7 @@ impl Case {
         Self { broker, client, log: Arc::default() }
     }
 
-    /// Numbered events: `count` of each order, in turns.
+    /// Publishes an event for each number and order, interleaving the orders.
     async fn publish(&self, orders: &[&str], numbers: std::ops::Range<u32>) {
         let producer = self.client.producer(TOPIC).build();
         for number in numbers {
@@ -114,10 +114,10 @@ async fn events_with_a_key_are_handled_in_order_and_others_do_not_wait_for_them(
     let orders = ["a", "b", "c", "d", "e", "f", "g"];
     case.publish(&orders, 0..30).await;
     let handler = |event: Placed, context: Context<Log>| async move {
-        // Later events of an order are quicker: without lanes they would come first.
+        // Odd events are faster, so without per-key ordering they would overtake earlier ones.
         let pause = if event.number.is_multiple_of(2) { 3 } else { 0 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        // The first attempt of some fails: the order's later events wait all the same.
+        // Some first attempts fail; the order's later events must still wait.
         if event.number % 7 == 3 && context.attempt == 1 {
             return Err("not yet");
         }
@@ -162,7 +162,7 @@ async fn no_more_handlers_run_at_once_than_allowed() {
 async fn what_cannot_be_handled_goes_to_the_dead_letter_topic_with_the_reason() {
     let case = Case::start().await;
     case.publish(&["refused", "failing", "fine", "panicking", "foreign"], 7..8).await;
-    // One that names the type and is none, and one that nobody handles.
+    // One event with no handler, and one whose payload does not match its declared type.
     let producer = case.client.producer(TOPIC).build();
     let billed = Billed { order: "x".into() };
     let mut record = Record::of(&billed, &Attributes::new("1", "/t")).unwrap();
@@ -354,7 +354,8 @@ async fn a_database_that_is_down_costs_no_event() {
         open_for: Duration::from_millis(20),
         ..BreakerPolicy::default()
     };
-    // So few failures are allowed that without the breaker all would be given up at once.
+    // `failures_max` is so low that, without the breaker, every event would be dead-lettered
+    // immediately.
     let worker = start(case.builder().on(handler).breaker(policy).failures_max(4)).await;
     let mut states = worker.breaker().unwrap();
     soon("opening", states.wait_for(|state| *state == BreakerState::Open)).await.unwrap();

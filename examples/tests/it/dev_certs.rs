@@ -1,4 +1,4 @@
-//! `dev-certs`: what it leaves behind.
+//! Tests the files that `dev-certs` writes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

@@ -1,28 +1,30 @@
-//! Modules import in one direction: a file can be read, and tested, without those that it serves.
+//! Checks for import cycles between modules, so that each can be read and tested without its
+//! callers.
 //!
-//! Owns: finding circles of `use`. A module and what is below it count as one, and names handed on by `pub use` lead to where they are from.
+//! Imports between a module and its descendants are ignored, and `pub use` re-exports are followed
+//! to their definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::architecture::{File, files, none};
 
-/// Crates whose modules are looked at.
+/// The crates to check.
 const CRATES: [&str; 4] = ["broker", "client", "storage", "bench"];
 
-/// Modules that may import each other: small ones that are one thing in a few files.
+/// The largest cycle allowed: a few small modules may form one unit.
 const CIRCLE_MAX: usize = 3;
 
-/// A module, or a name in one, as its path from the crate.
+/// The path of a module or item, relative to the crate root.
 type Path = Vec<String>;
 
 #[derive(Default)]
 struct Module {
     imports: Vec<Path>,
-    /// Names that it hands on, and where they are from.
+    /// The module's re-exports, with their source paths.
     handed_on: BTreeMap<String, Path>,
 }
 
-/// The names that a `use` brings: each path, and what it is called from then on.
+/// Expands a `use` tree into each imported path and its local name.
 fn names(tree: &str, above: &[String], found: &mut Vec<(Path, String)>) {
     let (path, inner) = match tree.split_once('{') {
         Some((path, rest)) => (path, rest.strip_suffix('}')),
@@ -54,7 +56,7 @@ fn names(tree: &str, above: &[String], found: &mut Vec<(Path, String)>) {
     }
 }
 
-/// A path from the crate, of one that a module writes; `None` for those of other crates.
+/// Resolves a path used in `module` relative to the crate root. Returns `None` for other crates.
 fn from_crate(module: &[String], path: Path, modules: &BTreeSet<Path>) -> Option<Path> {
     let ups = path.iter().take_while(|part| *part == "super").count();
     let below = [module, &path[..1]].concat();
@@ -70,7 +72,7 @@ fn module_of(path: &str) -> Path {
     path.split('/').filter(|part| !["lib", "main"].contains(part)).map(str::to_owned).collect()
 }
 
-/// The modules of a crate; `sources` by their paths below `src`.
+/// Parses a crate's modules. The paths in `sources` are relative to `src`.
 fn modules(sources: &[(&str, &str)]) -> BTreeMap<Path, Module> {
     let known: BTreeSet<Path> = sources.iter().map(|(path, _)| module_of(path)).collect();
     let mut modules = BTreeMap::new();
@@ -87,7 +89,7 @@ fn modules(sources: &[(&str, &str)]) -> BTreeMap<Path, Module> {
             names(&statement[at..].replace("self::", ""), &[], &mut found);
             for (path, name) in found.into_iter().filter(|(path, _)| !path.is_empty()) {
                 if let Some(path) = from_crate(&own, path, &known) {
-                    // The module may use it, too.
+                    // A re-export also counts as an import.
                     module.imports.push(path.clone());
                     if is_handed_on {
                         module.handed_on.insert(name, path);
@@ -100,10 +102,10 @@ fn modules(sources: &[(&str, &str)]) -> BTreeMap<Path, Module> {
     modules
 }
 
-/// The module that a path leads to.
+/// Returns the module that defines `path`, following re-exports.
 fn home(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
     let mut path = path.to_vec();
-    // Names are handed on a few times at most.
+    // Chains of re-exports are short.
     for _ in 0..9 {
         let deepest = (0..=path.len()).rev().find(|end| modules.contains_key(&path[..*end]));
         let end = deepest.unwrap_or_default();
@@ -116,7 +118,7 @@ fn home(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
     path
 }
 
-/// Groups of modules that all need each other, larger than allowed.
+/// Reports each import cycle of more than `CYCLE_MAX` modules.
 fn circles(sources: &[(&str, &str)]) -> Vec<String> {
     let modules = modules(sources);
     let needs = |module: &Path| -> BTreeSet<Path> {
@@ -145,7 +147,7 @@ fn circles(sources: &[(&str, &str)]) -> Vec<String> {
 fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
     let folder = format!("{name}/src/");
     let ours = files.iter().filter_map(|file| Some((file.path.strip_prefix(&folder)?, file)));
-    // Code that only tests a module stands beside it, and may know everything.
+    // Test-only code may import anything.
     let is_product =
         |path: &str| !["test", "simulation", "fuzzing"].iter().any(|word| path.contains(word));
     ours.filter(|(path, _)| is_product(path)).map(|(path, file)| (path, &*file.text)).collect()

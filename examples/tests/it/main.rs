@@ -1,4 +1,4 @@
-//! The example programs, and the house rules of the whole repository, in one binary.
+//! Tests of the example programs and of repository-wide conventions, in one binary.
 
 mod architecture;
 mod authorization;

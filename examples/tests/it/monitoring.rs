@@ -1,6 +1,7 @@
-//! What holds for the alert rules and dashboards in `deploy/`: they ask for series that exist, and an alert says what to do.
+//! Checks that the alert rules and dashboards in `deploy/` query existing series, and that each
+//! alert has a runbook entry.
 //!
-//! Owns: finding the names of series in an expression. Never: whether a rule fires when it should; `rules_test.yml` holds that.
+//! `rules_test.yml` tests when the rules fire.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +9,17 @@ use serde_json::Value;
 
 use crate::architecture::{File, files, none};
 
-/// Series of Prometheus' own.
+/// Series that Prometheus itself provides.
 const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
 
-/// Words of the query language that stand where a series could.
+/// PromQL keywords that could be mistaken for series names.
 const WORDS: [&str; 5] = ["and", "or", "unless", "offset", "bool"];
 
-/// Words before a list of labels.
+/// Keywords that are followed by a label list.
 const BEFORE_LABELS: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
 
-/// The series that an expression names: what is left without its selectors, ranges, functions and lists of labels.
+/// Returns the series names in an expression, skipping selectors, ranges, functions and label
+/// lists.
 fn series(expression: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut rest = expression;
@@ -25,7 +27,7 @@ fn series(expression: &str) -> BTreeSet<String> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == ':';
         let end = match first {
             '"' => rest[1..].find('"').map_or(rest.len(), |at| at + 2),
-            // Values of labels hold no brackets of these kinds.
+            // Assumes that label values contain no closing bracket of the same kind.
             '{' => rest.find('}').map_or(rest.len(), |at| at + 1),
             '[' => rest.find(']').map_or(rest.len(), |at| at + 1),
             c if is_part(c) => rest.find(|c| !is_part(c)).unwrap_or(rest.len()),
@@ -46,7 +48,7 @@ fn series(expression: &str) -> BTreeSet<String> {
     found
 }
 
-/// Everything that a dashboard asks Prometheus for.
+/// Collects every query in a dashboard.
 fn asked(value: &Value, expressions: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
@@ -79,7 +81,7 @@ fn dashboards() -> Vec<(String, Value)> {
     files.map(|file| (file.path, serde_json::from_str(&file.text).expect("JSON"))).collect()
 }
 
-/// The values of a key in a file of rules, each on a line of its own.
+/// Returns the values of `key` in a rules file. Each must be on one line.
 fn values<'a>(rules: &'a File, key: &'a str) -> impl Iterator<Item = &'a str> {
     let lines = rules.text.lines().map(|line| line.trim_start().trim_start_matches("- "));
     lines.filter_map(move |line| line.strip_prefix(key)?.strip_prefix(": "))
@@ -95,7 +97,8 @@ fn page(path: &str) -> String {
     pages.pop().expect("the page exists").text
 }
 
-/// The series that `docs/metrics.md` lists, which a test of the broker compares with what it serves.
+/// Returns the series listed in `docs/metrics.md`. A broker test compares that list with the
+/// metrics served.
 fn documented() -> BTreeSet<String> {
     let mut known: BTreeSet<String> = OF_PROMETHEUS.map(ToOwned::to_owned).into();
     for row in page("docs/metrics.md").lines().filter_map(|line| line.strip_prefix("| `")) {

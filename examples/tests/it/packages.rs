@@ -1,10 +1,8 @@
-//! What a package needs beside its code, so that another project can build on it.
-//!
-//! Owns: rules over the manifests of the crates that others may use. Never: the directions between crates (`architecture` has those).
+//! Checks that the reusable crates have the manifest entries and files needed to publish them.
 
 use std::path::{Path, PathBuf};
 
-/// Crates that make sense outside of this repository.
+/// The crates that other projects may depend on.
 const PACKAGES: [&str; 7] =
     ["proto", "storage", "broker", "client", "client/derive", "client/testing", "cli"];
 
@@ -23,7 +21,8 @@ fn no_package_waits_for_what_only_its_tests_need() {
         let manifest = manifest(name);
         let tests = manifest.get("dev-dependencies").and_then(toml::Value::as_table);
         for (dependency, how) in tests.into_iter().flatten() {
-            // One with a version must be published first, and some of them need this very package.
+            // A dev-dependency with a version must be published first, and some of them depend on
+            // this package.
             let is_by_path = how.get("path").is_some() && how.get("version").is_none();
             assert!(is_by_path || !dependency.starts_with("highwater-"), "{name}: {dependency}");
         }

@@ -1,14 +1,15 @@
-//! Writes `proto/src/generated/` from `proto/protos/`: `cargo run --manifest-path proto/generate/Cargo.toml`.
+//! Generates `proto/src/generated/` from `proto/protos/`. Run it with
+//! `cargo run --manifest-path proto/generate/Cargo.toml`.
 //!
-//! With `--check` it writes nothing and fails if what is committed is not what it would write. protox compiles the files, so no protoc
-//! is needed.
+//! With `--check` it writes nothing, and fails if the committed files are out of date. It compiles
+//! with protox, so protoc is not needed.
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use prost::Message;
 
-/// What stands above generated code, so that nobody edits it.
+/// The header of each generated Rust file.
 const HEADER: &str = "\
 // Generated from `proto/protos/` by `proto/generate`: change those files, then run that program.
 ";
@@ -34,9 +35,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// Answers whether the committed files are what they should be now.
+/// Returns whether the committed files are up to date after the run.
 fn run(is_check: bool) -> Outcome<bool> {
-    // Asked for when it runs: a program that was built elsewhere must not write there.
+    // Read at run time, so that a binary built in another checkout does not write there.
     let here = std::env::var("CARGO_MANIFEST_DIR")?;
     let proto = Path::new(&here).parent().ok_or("this program lies in proto/")?;
     let committed = proto.join("src/generated");
@@ -58,7 +59,7 @@ fn run(is_check: bool) -> Outcome<bool> {
     Ok(is_current)
 }
 
-/// Every file by its name.
+/// Returns the name and contents of each generated file.
 fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut sources = Vec::new();
     for package in ["highwater/v1", "highwater/internal/v1"] {
@@ -69,11 +70,11 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     sources.retain(|source| source.ends_with(".proto"));
     sources.sort();
     let descriptors = protox::compile(&sources, [protos])?;
-    // Served by the brokers' reflection: only what clients may call, plus what it imports.
+    // For gRPC reflection: only the public API and its imports.
     let mut public = descriptors.clone();
     public.file.retain(|file| file.package() != "highwater.internal.v1");
     let mut files = vec![
-        // What nodes of different versions rely on: held by tests/it/wire.rs.
+        // The full protocol, which tests/it/wire.rs checks for compatibility between versions.
         ("descriptors.bin".to_owned(), descriptors.encode_to_vec()),
         ("public_descriptors.bin".to_owned(), public.encode_to_vec()),
     ];
@@ -94,8 +95,8 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     Ok(files)
 }
 
-/// A line for each file that was read or made, by which `proto/tests/it/generated.rs` sees without this program that they belong
-/// together.
+/// Returns a checksum line for each input and output file. `proto/tests/it/generated.rs` uses them
+/// to detect stale code without running the generator.
 fn checksums(protos: &Path, sources: &[String], made: &[(String, Vec<u8>)]) -> Outcome<String> {
     let mut lines = String::new();
     for source in sources {

@@ -1,6 +1,7 @@
-//! The record-batch codec from outside: against another implementation, and against hostile bytes.
+//! Black-box tests of the record batch codec, against another implementation and against malformed
+//! input.
 //!
-//! Owns the generators of records that both share. Never looks inside the codec.
+//! This file has the record generators that the submodules share.
 
 #![expect(
     clippy::unwrap_used,
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, Compression, HEADER_BYTES};
 use proptest::prelude::*;
 
-/// A record as a test writes it down.
+/// A record as plain test data.
 #[derive(Clone, Debug, PartialEq)]
 struct Plain {
     timestamp_ms: i64,
@@ -26,12 +27,12 @@ struct Plain {
     headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-/// Who produced a batch: id, epoch, base sequence.
+/// A producer ID, epoch and base sequence.
 type Producer = (i64, i16, i32);
 
 const NOBODY: Producer = (-1, -1, -1);
 
-/// Bytes that compress well or not at all, down to none, or null.
+/// Generates null, empty, incompressible and highly compressible payloads.
 fn payloads(bytes_max: usize) -> impl Strategy<Value = Option<Vec<u8>>> {
     prop_oneof![
         1 => Just(None),
@@ -41,7 +42,8 @@ fn payloads(bytes_max: usize) -> impl Strategy<Value = Option<Vec<u8>>> {
     ]
 }
 
-/// Records whose timestamps go up and down, by less than the 31 bits that the other implementation can write.
+/// Generates records with unordered timestamps, whose deltas fit the 31 bits that the other
+/// implementation can write.
 fn records() -> impl Strategy<Value = Vec<Plain>> {
     let headers = prop::collection::btree_map("[a-zäß☃]{0,6}", payloads(40), 0..4);
     let record = (-1_000_000_000_i64..1_000_000_000, payloads(300), payloads(3000), headers);
@@ -64,7 +66,7 @@ fn compressions() -> impl Strategy<Value = Compression> {
     prop::sample::select(&Compression::ALL[..])
 }
 
-/// The batch that the codec builds of `records`.
+/// Encodes `records` with the codec under test.
 fn build(compression: Compression, (id, epoch, sequence): Producer, records: &[Plain]) -> Bytes {
     let mut builder = BatchBuilder::new(compression);
     builder.set_producer(id, epoch, sequence);
@@ -78,7 +80,7 @@ fn build(compression: Compression, (id, epoch, sequence): Producer, records: &[P
     builder.build().unwrap()
 }
 
-/// Makes length and checksum of a batch, however damaged, say what its bytes are.
+/// Rewrites a batch's length and checksum to match its bytes, however corrupt they are.
 fn reseal(batch: &mut [u8]) {
     let length = u32::try_from(batch.len() - 12).unwrap();
     batch[8..12].copy_from_slice(&length.to_be_bytes());
@@ -86,7 +88,8 @@ fn reseal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// A batch of `count` records whose encoded (and compressed) records are `body`, whatever that is. All timestamps are 0.
+/// Wraps an arbitrary `body`, already encoded and compressed, in a batch header that declares
+/// `count` records. All timestamps are 0.
 fn batch_around(compression: Compression, count: u32, body: &[u8]) -> Vec<u8> {
     let mut batch = vec![0; HEADER_BYTES];
     batch[16] = 2;

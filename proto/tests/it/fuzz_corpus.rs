@@ -1,4 +1,4 @@
-//! Replays the corpus of the batch codec's fuzz target (`fuzz/`), so that it needs no nightly compiler.
+//! Replays the corpus of the batch codec's fuzz target (`fuzz/`) on the stable compiler.
 
 #[path = "../../../fuzz/batch.rs"]
 mod batch;
@@ -9,7 +9,7 @@ fn the_kept_inputs_of_batch_decode_pass() {
     let mut inputs = 0;
     for entry in std::fs::read_dir(dir).expect("the corpus is kept") {
         let path = entry.expect("the corpus can be read").path();
-        // Named before it runs, so that a panic says which input it was.
+        // Print the path first, so that a panic identifies its input.
         println!("{}", path.display());
         batch::decode(&std::fs::read(path).expect("an input"));
         inputs += 1;

@@ -1,4 +1,4 @@
-//! The generated code belongs to the `.proto` files beside it.
+//! Checks that the generated code is up to date with the `.proto` files.
 
 use std::path::Path;
 

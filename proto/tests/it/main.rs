@@ -1,4 +1,5 @@
-//! The wire contract from outside, in one binary: the batch codec, the messages, and what fuzzing has found worth keeping.
+//! Integration tests of the wire protocol, in one binary: the batch codec, the messages and the
+//! fuzz corpus.
 
 mod batch;
 mod fuzz_corpus;

@@ -1,8 +1,12 @@
-//! What the first release says on the wire and keeps on disk, held for ever: a node of another version must understand it.
+//! Checks that the wire and disk formats stay compatible with the first release.
 //!
-//! `fixtures/wire-1.txt` has every field of every message by number and kind: lines may be added, none may change or go.
-//! `fixtures/messages-1.txt` has messages as bytes: they decode to what `samples` says, and encode to the same bytes.
-//! Neither is written again for what it has; `write_the_fixtures`, which is ignored, says how they were made.
+//! - `fixtures/wire-1.txt` lists every field of every message with its number and type. Lines may
+//!   be added, but never changed or removed.
+//! - `fixtures/messages-1.txt` holds encoded messages. Each must decode to its value in `samples`
+//!   and encode to the same bytes.
+//!
+//! Never regenerate existing entries. The ignored test `write_the_fixtures` shows how they were
+//! created.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
 
@@ -21,7 +25,7 @@ fn fixture(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
 }
 
-/// One line for each field, call and value of an enumeration.
+/// Returns one line for each field, RPC and enum value.
 fn contract() -> BTreeSet<String> {
     let bytes = include_bytes!("../../src/generated/descriptors.bin");
     let descriptors = FileDescriptorSet::decode(&bytes[..]).unwrap();
@@ -102,7 +106,7 @@ fn members() -> RaftConfState {
     }
 }
 
-/// Commands of the metadata group, as they are in its log.
+/// Commands of the metadata group, as stored in its log.
 fn commands() -> Vec<(&'static str, MetadataCommand)> {
     let placement = PartitionPlacement { nodes: vec![1, 2, 3] };
     let config = BTreeMap::from([("retention.ms".to_owned(), "1000".to_owned())]);
@@ -218,7 +222,7 @@ fn instance() -> v1::ServiceInstance {
     }
 }
 
-/// What came with feature level 2: commands, and the image that they lead to.
+/// The commands added in feature level 2, and the resulting snapshot.
 fn level_two() -> Vec<Sample> {
     let grant = GrantLease { instance: Some(instance()) };
     let ended = EndedLease { service: "pricing".into(), id: "5ca1ab1e".into(), granted_index: 78 };
@@ -270,7 +274,8 @@ fn batch() -> PeerBatch {
     }
 }
 
-/// What groups that sleep add: a leader's question, a follower's word, a leader that goes, and the beat that stands in for heartbeats.
+/// The messages for quiescing Raft groups: the leader's request, a follower's agreement, the
+/// leader's departure, and the node-level beat that replaces heartbeats.
 fn sleeping() -> PeerBatch {
     let quiesce = |kind: QuiesceKind, round| Quiesce {
         group_id: 5,
@@ -289,7 +294,7 @@ fn sleeping() -> PeerBatch {
     PeerBatch { quiesces, beat: 7, ..PeerBatch::default() }
 }
 
-/// What came with feature level 3.
+/// The messages added in feature level 3.
 fn level_three() -> Vec<Sample> {
     let replace = ReplaceMetadataReplica { node_id: 3, incarnation: "b7f3".into(), replica_id: 8 };
     let join = JoinClusterRequest { node: Some(member()), replaces_metadata_replica_id: 8 };
@@ -299,7 +304,7 @@ fn level_three() -> Vec<Sample> {
     ]
 }
 
-/// What came with feature level 4: users and rights.
+/// The messages added in feature level 4: users and permissions.
 fn level_four() -> Vec<Sample> {
     let scram = ScramImage {
         bits: 256,
@@ -359,7 +364,8 @@ fn level_four() -> Vec<Sample> {
     ]
 }
 
-/// What a replica keeps beside its log and sends as a snapshot, and the payloads of its own entries.
+/// The state that a replica stores next to its log and sends as a snapshot, and the payloads of its
+/// internal entries.
 fn replicas() -> Vec<Sample> {
     let produced = ProducedBatch {
         first_sequence: 3,
@@ -419,14 +425,14 @@ fn replicas() -> Vec<Sample> {
     ]
 }
 
-/// From bytes to a message and back to bytes.
+/// Decodes bytes and encodes the result again.
 type Again = Box<dyn Fn(&[u8]) -> Vec<u8>>;
 
-/// A message as bytes, and the way there and back.
+/// An encoded message and its round-trip function.
 struct Sample {
     name: String,
     bytes: Vec<u8>,
-    /// Decodes bytes and encodes the outcome, if that is what the sample says.
+    /// Decodes bytes, asserts that they equal the sample's message, and encodes the result.
     again: Again,
 }
 
@@ -568,13 +574,13 @@ fn messages_of_the_first_release_decode_to_what_they_meant_and_encode_to_the_sam
 
 #[test]
 fn what_a_newer_version_adds_is_passed_over() {
-    // Field 1000, a number, behind everything else.
+    // An unknown varint field, number 1000, appended after the known ones.
     let unknown = [0xc0, 0x3e, 0x01];
     for sample in samples() {
         let newer = [&sample.bytes[..], &unknown].concat();
         assert_eq!(hex(&(sample.again)(&newer)), hex(&sample.bytes), "{}", sample.name);
     }
-    // A command that this version does not know is none, and never half of another one.
+    // An unknown command decodes as `None`, never as part of another command.
     let newer = MetadataCommand::decode(&[0x08, 0x01, 0xc2, 0x3e, 0x01, 0x00][..]).unwrap();
     assert_eq!(newer, MetadataCommand { version: 1, command: None, ..Default::default() });
 }

@@ -1,4 +1,4 @@
-//! Questions to services, wherever asker and instances are connected, and whatever goes away meanwhile.
+//! Tests request-reply across nodes, including when instances and nodes fail.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 type Said = Result<String, ServiceError>;
 
-/// An instance that says its name and what it was asked.
+/// Starts an instance that replies with its name and the request.
 async fn named(client: &Client, name: &'static str) -> Responder {
     let answer = move |asked: String| async move { Said::Ok(format!("{name}: {asked}")) };
     soon("answering", client.service("pricing").answer(answer)).await.expect("it is announced")
@@ -109,7 +109,7 @@ async fn a_question_ends_in_time_and_says_whether_somebody_has_it() {
     let client = broker.client().await;
     let (handled, withdrawn) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
     let (count, gone) = (Arc::clone(&handled), Arc::clone(&withdrawn));
-    /// Tells that its handler is dropped.
+    /// Notifies the test when the handler is dropped.
     struct Told(Arc<Notify>);
     impl Drop for Told {
         fn drop(&mut self) {
@@ -133,7 +133,7 @@ async fn a_question_ends_in_time_and_says_whether_somebody_has_it() {
         let hasty = client.service("pricing").timeout(Duration::from_millis(300));
         hasty.ask::<String>("milk").await.expect_err("there is no room")
     };
-    // Who does not wait any more has withdrawn his question.
+    // Dropping the first request's future cancels the request.
     let busy = tokio::select! {
         _ = first => panic!("nobody answers"),
         busy = second => busy,
@@ -172,7 +172,7 @@ async fn errors_and_other_forms_come_through_as_they_are() {
     assert_eq!(error, ServiceError::new("OUT_OF_STOCK", "no tea"));
     let failed = pricing.ask_raw("panic").await.expect_err("it panics");
     assert_eq!(failed.reason(), "FAILED");
-    // It goes on, and as many questions fit as before.
+    // The responder survives the panic with its capacity intact.
     let twenty = futures::future::join_all((0..40).map(|_| pricing.ask_raw("tea"))).await;
     assert!(twenty.iter().all(Result::is_ok));
     let large = pricing.ask_raw(vec![7; 2 << 20]).await.expect_err("it is too large");

@@ -1,4 +1,4 @@
-//! What the derive makes.
+//! Tests `#[derive(Event)]`.
 
 use highwater_client::event::{Event, Format, Json};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,6 @@
-//! Services as their authors write and test them, in one binary. `memory` has one of its own, for its allocator counts everything.
+//! Tests that use the client and the testing crate as an application would.
+//!
+//! `memory` is a separate binary, because its allocator counts every allocation in the process.
 
 mod ask;
 mod derive;

@@ -1,4 +1,4 @@
-//! The README's service and its test, word for word: they run here, and the README is held to them.
+//! Runs the README's service and test, and checks that the README contains them verbatim.
 
 use highwater_client::event::Event;
 use highwater_client::worker::{Context, Worker};

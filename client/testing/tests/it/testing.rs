@@ -1,4 +1,4 @@
-//! What the crate for tests promises: real brokers, faults that are felt, time that passes.
+//! Tests the testing crate: real brokers, injected faults and the controllable clock.
 
 use std::time::Duration;
 
@@ -207,7 +207,8 @@ async fn what_is_refused_for_now_arrives_once_it_is_allowed() {
         broker.inject_error(FaultPoint::Publish, TOPIC, refusal);
         let hurried = client.producer(TOPIC).delivery_timeout(Duration::from_millis(300)).build();
         let is_unknown = refusal == Refusal::OutcomeUnknown;
-        // Where the time ends while an attempt is under way nobody can know: not every time.
+        // If the timeout expires while an attempt is in flight, the outcome is unknown whatever the
+        // injected error. Retry until it expires between attempts.
         until("an error that knows what happened", || async {
             let error = hurried.send("lost").await.unwrap().await.unwrap_err();
             error.may_have_been_written() == is_unknown

@@ -1,4 +1,5 @@
-//! Traces as the service's own collector gets them: one goes from whoever publishes to whatever follows from that.
+//! Tests the spans that an application's collector receives: one trace covers a publish and
+//! everything that it causes.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -12,7 +13,7 @@ use opentelemetry::{Value, global};
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use serde::{Deserialize, Serialize};
 
-/// The provider is the process's, so that spans of other tests come here too: topics tell them apart.
+/// The tracer provider is global, so this also collects other tests' spans. Filter them by topic.
 static COLLECTED: LazyLock<InMemorySpanExporter> = LazyLock::new(|| {
     let exporter = InMemorySpanExporter::default();
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
@@ -32,7 +33,7 @@ struct Billed {
     id: String,
 }
 
-/// Fails once with every parcel, and for ever with a lost one.
+/// Fails the first attempt for every parcel, and dead-letters a lost parcel.
 async fn bill(sent: Sent, context: Context<Producer>) -> Outcome {
     match (&*sent.id, context.attempt) {
         (_, 1) => Outcome::Retry("not yet".into()),

@@ -1,5 +1,5 @@
-//! The tutorial's program, word for word: it runs here, and docs/start.md is held to it, piece by piece. What the page has typed into a
-//! terminal is run by `scripts/tutorial`.
+//! Runs the tutorial's program, and checks that docs/start.md contains each piece verbatim.
+//! `scripts/tutorial` runs the page's shell commands.
 #![expect(dead_code, reason = "`main` is the program's, and here the tests run the rest")]
 
 // piece: events
@@ -122,12 +122,12 @@ async fn an_order_that_is_taken_by_one_process_is_paid_by_another() {
     let client = broker.client().await;
     let with = |words: &str| words.split(' ').map(str::to_owned).collect::<Vec<_>>();
     run(&client, &with("order o-1 1250")).await.unwrap();
-    // From here on the signal does not end this process, whoever waits for it.
+    // With a handler registered, SIGTERM no longer terminates the test process.
     let _heard = signal(SignalKind::terminate()).unwrap();
     let asking = async {
         let paid: PaymentSucceeded = broker.expect_published().await;
         assert_eq!(paid.order_id, "o-1");
-        // As Docker asks it, until the service has begun to wait for it.
+        // Send SIGTERM, as Docker would, and repeat until the service has registered its handler.
         let pid = std::process::id().to_string();
         loop {
             let asked = std::process::Command::new("kill").args(["-TERM", &pid]).status();

@@ -1,4 +1,4 @@
-//! Consumer groups: who is given what, what comes again, and what a group remembers.
+//! Tests consumer groups: assignment, redelivery and committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn number_of(event: &Event) -> u32 {
     event.value_str().unwrap().parse().unwrap()
 }
 
-/// Takes so many events; answers with their numbers.
+/// Reads `count` events and returns their numbers.
 async fn take(events: &mut GroupEvents, count: usize) -> BTreeSet<u32> {
     let mut numbers = BTreeSet::new();
     for _ in 0..count {
@@ -51,7 +51,7 @@ async fn take(events: &mut GroupEvents, count: usize) -> BTreeSet<u32> {
     numbers
 }
 
-/// Takes events that come within a moment.
+/// Reads events until none arrives for 300 ms.
 async fn drain(events: &mut GroupEvents) -> BTreeSet<u32> {
     let mut numbers = BTreeSet::new();
     let moment = Duration::from_millis(300);
@@ -61,7 +61,8 @@ async fn drain(events: &mut GroupEvents) -> BTreeSet<u32> {
     numbers
 }
 
-/// Waits until a member is given so many partitions. Both are polled: a member that is asked for nothing does nothing.
+/// Waits until the two members have `counts` partitions. Polls both, because a member makes
+/// progress only while polled.
 async fn until_shared(one: &mut GroupEvents, other: &mut GroupEvents, counts: (usize, usize)) {
     soon(async {
         while (one.partitions().len(), other.partitions().len()) != counts {
@@ -114,7 +115,8 @@ async fn a_batch_is_done_when_the_next_is_asked_for_and_not_before() {
         last = batch.events().iter().map(number_of).collect();
         assert!(last.is_disjoint(&done), "{last:?} came twice");
     }
-    // It commits and leaves, and nobody asked for more than the last batch.
+    // Dropping commits and leaves. The last batch is not committed, because no later one was
+    // requested.
     drop(events);
     let mut again = join(member(&client)).await;
     assert_eq!(take(&mut again, last.len()).await, last);
@@ -156,7 +158,7 @@ async fn with_explicit_acks_progress_stops_at_what_is_not_acknowledged() {
     for _ in 0..10 {
         taken.push(next(&mut events).await);
     }
-    // All but 4, backwards.
+    // Acknowledge all but 4, in reverse order.
     for event in taken.into_iter().rev() {
         match number(&event) {
             4 => drop(event),
@@ -204,14 +206,14 @@ async fn a_partition_is_not_handed_over_while_somebody_is_handling_an_event_of_i
     soon(producer.flush()).await.unwrap();
     let mut a = join(member(&client).static_id("z").explicit_acks()).await;
     let event = next(&mut a).await;
-    // Only one of two can have it, and it stays where it is.
+    // There is only one partition, and it stays with its current owner.
     let mut b = join(member(&client)).await;
     assert_eq!(drain(&mut b).await, BTreeSet::new());
     assert_eq!((a.partitions(), b.partitions()), (vec![0], vec![]));
     event.ack();
     soon(a.commit()).await.unwrap();
     soon(a.close()).await;
-    // A static member does not leave; when its session is over, the other one has it.
+    // A static member does not leave. The other member gets the partition once the session expires.
     soon(async {
         while b.partitions().is_empty() {
             assert_eq!(drain(&mut b).await, BTreeSet::new(), "it is done");
@@ -233,7 +235,7 @@ async fn a_crashed_member_is_replaced_and_nothing_that_was_not_done_is_lost() {
     let crashing = runtime.spawn(async move {
         let client = Client::builder().servers(servers).connect().await.unwrap();
         let events = member(&client).subscribe().await.unwrap();
-        // It lives until it is killed.
+        // Keep both alive until the runtime is shut down.
         (client, events)
     });
     let (_client, mut b) = soon(crashing).await.unwrap();
@@ -274,7 +276,7 @@ async fn a_coordinator_that_is_killed_interrupts_nobody_and_moves_nothing() {
     let (of_a, of_b) = (take(&mut a, 30).await, take(&mut b, 30).await);
     assert_eq!(of_a.len() + of_b.len(), 60);
     assert_eq!((a.partitions(), b.partitions()), before);
-    // Stored by the new coordinator, which was told the same epochs.
+    // The new coordinator accepts the commits, because it has the same epochs.
     let committed = async {
         while a.commit().await.is_err() || b.commit().await.is_err() {
             drain(&mut a).await;
@@ -303,7 +305,7 @@ async fn every_node_restarts_in_turn_twenty_times_and_members_never_need_to() {
             let mut events = join(member(&client)).await;
             let mut read: BTreeMap<u32, Vec<i64>> = BTreeMap::new();
             let mut quiet = 0;
-            // When publishing is over, until nothing has come for a while.
+            // Stop once publishing has finished and nothing has arrived for a while.
             while quiet < 40 {
                 match tokio::time::timeout(Duration::from_millis(100), events.next()).await {
                     Ok(Some(Ok(event))) => {
@@ -335,7 +337,8 @@ async fn every_node_restarts_in_turn_twenty_times_and_members_never_need_to() {
     let published: usize = histories.values().map(Vec::len).sum();
     assert!(published > 100, "{published} is no load");
     for (partition, history) in histories {
-        // Every event was acknowledged and given to some member; there is nothing else in the log.
+        // Every event was acknowledged and delivered to some member, and the log contains nothing
+        // else.
         let mut acknowledged = BTreeSet::new();
         for (value, outcome) in history {
             let ack = outcome.unwrap_or_else(|error| panic!("{partition}: {value}: {error}"));

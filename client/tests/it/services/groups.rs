@@ -1,4 +1,5 @@
-//! Members of groups over brokers that come back empty, topics that are made anew, and services that commit by themselves.
+//! Tests group members when a broker loses its data, a topic is recreated, or the application
+//! commits manually.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ async fn join(client: &Client) -> GroupEvents {
     soon("joining", member.subscribe()).await.unwrap()
 }
 
-/// What the group has committed in partition 0.
+/// Returns the group's committed offset for partition 0.
 async fn committed(client: &Client) -> Option<i64> {
     let offsets = soon("progress", client.admin().group_offsets("billing")).await.unwrap();
     offsets.iter().find(|it| it.partition == 0).map(|it| it.offset)
@@ -29,14 +30,14 @@ async fn publish(client: &Client, of: &str, count: usize) {
     }
 }
 
-/// Reads on and on; answers with what it was given so far.
+/// Consumes in a background task. Returns the task and the set of values received so far.
 fn read_on(mut events: GroupEvents) -> (tokio::task::JoinHandle<()>, Arc<Mutex<BTreeSet<String>>>) {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let noted = Arc::clone(&seen);
     #[expect(clippy::disallowed_methods, reason = "the service under test is a task")]
     let task = tokio::spawn(async move {
         while let Some(event) = events.next().await {
-            // Whatever happens meanwhile is worth another try.
+            // Ignore errors; the consumer retries.
             if let Ok(event) = event {
                 noted.lock().insert(event.value_str().unwrap().to_owned());
             }
@@ -84,7 +85,7 @@ async fn a_commit_includes_the_event_that_was_just_handled() {
         soon("committing", events.commit()).await.unwrap();
         assert_eq!(committed(&client).await, Some(done));
     }
-    // A service that dies now has done all that it was given.
+    // Simulate a crash. Every event delivered so far is committed.
     drop(events);
     let mut events = join(&client).await;
     assert_eq!(soon("an event", events.next()).await.unwrap().unwrap().offset, 5);

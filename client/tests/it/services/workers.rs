@@ -1,4 +1,5 @@
-//! Workers whose handlers take long, hang, panic or fail for ever, and dead letters that have no easy way to their topic.
+//! Tests workers whose handlers are slow, hang, panic or always fail, and dead letters that are
+//! hard to write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +20,7 @@ use super::{TOPIC, one_broker, recreate};
 
 const DEAD: &str = "billing.dead-letter";
 const DRAIN: Duration = Duration::from_secs(30);
-/// The largest record that brokers take.
+/// The largest record that brokers accept.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
@@ -33,13 +34,13 @@ fn placed(order: &str) -> Placed {
     Placed { order: order.to_owned(), text: String::new() }
 }
 
-/// What handlers share.
+/// State shared by the handlers.
 struct Shop {
     /// Calls so far.
     calls: AtomicU32,
-    /// Orders that were done.
+    /// Orders handled successfully.
     done: Mutex<Vec<String>>,
-    /// Handlers that take long wait for this.
+    /// Slow handlers wait for a permit.
     gate: Semaphore,
 }
 
@@ -74,14 +75,14 @@ async fn committed(client: &Client) -> i64 {
     offsets.iter().filter(|it| it.topic == TOPIC).map(|it| it.offset).sum()
 }
 
-/// Takes as long as the test wants.
+/// Blocks until the test adds a permit to `gate`.
 async fn take_long(event: Placed, context: Context<Shop>) {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     context.state.gate.acquire().await.unwrap().forget();
     context.state.done.lock().push(event.order);
 }
 
-/// Orders called "bad" can never be done.
+/// Dead-letters the order "bad", always retries "failing" orders, and completes the rest.
 async fn judge(event: Placed, context: Context<Shop>) -> Outcome {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     match event.order.as_str() {
@@ -121,7 +122,7 @@ async fn an_event_that_comes_again_while_it_is_handled_is_not_handled_twice() {
     let _worker = start(builder(&client, &shop).on(take_long)).await;
     until("the handler", async || shop.calls() == 1).await;
     for _ in 0..2 {
-        // The group takes the member for dead, and it joins again.
+        // The coordinator expires the member's session, and the member rejoins.
         let epoch = async || client.admin().describe_group("billing").await.map(|it| it.epoch);
         let before = epoch().await.unwrap();
         broker.advance(Duration::from_secs(3_600));
@@ -131,7 +132,7 @@ async fn an_event_that_comes_again_while_it_is_handled_is_not_handled_twice() {
     until("both events", async || shop.calls() == 2).await;
     shop.gate.add_permits(2);
     until("progress", async || committed(&client).await == 2).await;
-    // The two handlers go on at the same time: either may be the first to say so.
+    // The two handlers resume concurrently and may finish in either order.
     shop.done.lock().sort();
     assert_eq!((shop.calls(), shop.done.lock().clone()), (2, vec!["job".into(), "next".into()]));
 }
@@ -146,14 +147,15 @@ async fn events_that_wait_while_their_partition_goes_are_not_handled_here_any_mo
     let worker = start(builder(&client, &shop).concurrency(2).on(take_long)).await;
     until("two handlers", async || shop.calls() == 2 && worker.stats().at_hand == 4).await;
     recreate(&broker, &client, 1).await;
-    // Nobody handles this one, so that it need not wait: with it, the new topic is read.
+    // This event has no handler and needs no free slot. Once it is skipped, the worker is reading
+    // the new topic.
     let producer = client.producer(TOPIC).build();
     soon("publishing", producer.send("of no type")).await.unwrap().await.unwrap();
     until("the new topic", async || worker.stats().skipped == 1).await;
     publish(&client, &placed("new")).await;
     shop.gate.add_permits(4);
     until("progress", async || committed(&client).await == 2).await;
-    // Two of the old topic were being handled, whichever came first.
+    // Only the two events of the old topic whose handlers had started were completed.
     let done = shop.done.lock().clone();
     assert!(done.len() == 3 && done.contains(&"new".to_owned()), "{done:?}");
     assert_eq!(shop.calls(), 3);
@@ -217,7 +219,7 @@ async fn dead_letters_go_on_when_their_topic_is_emptied() {
     publish(&client, &placed("bad")).await;
     publish(&client, &placed("good")).await;
     until("the second", async || worker.stats().dead_lettered == 2).await;
-    // Deleted, and not made again by anybody else.
+    // This time the worker must recreate the topic itself.
     soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
     publish(&client, &placed("bad")).await;
     until("the third", async || worker.stats().dead_lettered == 3).await;
@@ -225,7 +227,7 @@ async fn dead_letters_go_on_when_their_topic_is_emptied() {
     assert_eq!(broker.records(DEAD).await.len(), 1);
 }
 
-/// An event whose record leaves so much room below the limit.
+/// Returns a record that is `room` bytes below the size limit.
 fn large(order: &str, room: usize) -> Record {
     let record = |text: usize| {
         let event = Placed { order: order.to_owned(), text: "x".repeat(text) };
@@ -272,7 +274,7 @@ async fn a_worker_whose_dead_letter_can_never_be_written_ends_and_says_so() {
     assert_eq!(committed(&client).await, 0, "the event stays undone");
 }
 
-/// An inbox that panics at first.
+/// An inbox whose first calls panic.
 struct Shaky(AtomicU32);
 
 impl Inbox for Shaky {
@@ -364,7 +366,7 @@ async fn a_trace_goes_whole_through_a_chain_of_handlers() {
     }
     let last = broker.expect_record("third", |_| true).await;
     let middle = broker.records("second").await;
-    // Nobody has recorded a step in the first handler, so its event comes after the one that was received.
+    // The first handler recorded no span, so its event keeps the trace context that it received.
     assert_eq!(middle[0].trace().map(|it| it.to_string()).as_deref(), Some(TRACE));
     assert_eq!(last.trace().map(|it| (it.trace_id(), it.parent_id())), {
         let trace: TraceContext = TRACE.parse().unwrap();

@@ -1,4 +1,4 @@
-//! Compressed data that lies about its size, or tells the truth about far too much of it.
+//! Tests decompression bombs and compressed data that declares a false size.
 
 use std::io::Write;
 
@@ -12,7 +12,8 @@ use super::batch_around;
 
 const XERIAL_HEADER: &[u8] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
-/// Validates and reads a batch around `body`; both must refuse it alike.
+/// Wraps `body` in a batch, and asserts that validating and reading it fail with the same kind of
+/// error.
 fn refusal(compression: Compression, body: &[u8]) -> BatchError {
     let batch = batch_around(compression, 1, body);
     assert!(batch.len() <= BATCH_BYTES_MAX, "the bomb must pass the limit on encoded bytes");
@@ -54,7 +55,7 @@ fn more_than_the_limit_is_refused_by_every_codec_and_the_limit_itself_is_not() {
             matches!(error, BatchError::DecompressedTooLarge { bytes_max: DECOMPRESSED_BYTES_MAX }),
             "{compression}: {error:?}"
         );
-        // Zero bytes as records have length zero: read, and found wanting.
+        // Exactly at the limit, the data decompresses, and then fails as a zero-length record.
         let batch = batch_around(compression, 1, &compress(compression, &zeros[1..]));
         let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
         assert!(matches!(refused, Err(BatchError::InvalidRecord { .. })), "{compression}");
@@ -89,7 +90,7 @@ fn concatenated_frames_do_not_get_around_the_limit() {
 
 #[test]
 fn sizes_that_compressed_data_merely_states_are_not_believed() {
-    // A raw snappy block that says 4 GiB - 1, one that says 1 MiB, and a framed one.
+    // Raw snappy blocks that declare 4 GiB - 1 and 1 MiB, and framed variants.
     let four_gib: &[u8] = &[0xff, 0xff, 0xff, 0xff, 0x0f, 0];
     let one_mib: &[u8] = &[0x80, 0x80, 0x40, 0];
     let framed = [XERIAL_HEADER, &[0, 0, 0, 4], one_mib].concat();
@@ -103,13 +104,13 @@ fn sizes_that_compressed_data_merely_states_are_not_believed() {
     ];
     for (body, expected) in cases {
         match refusal(Compression::Snappy, body) {
-            // The text tells that the refusal came before the allocation.
+            // The message shows that the block was rejected before allocating.
             BatchError::Decompress { source, .. } => assert_eq!(source.to_string(), expected),
             other => panic!("{expected}: {other:?}"),
         }
     }
-    // A zstd frame with a content size of 2^56 bytes and then one raw block of one byte; the same with a window of
-    // more than a TiB instead.
+    // A zstd frame with a content size of 2^56 bytes and then one raw block of one byte; the same
+    // with a window of more than a TiB instead.
     let magic: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
     let block: &[u8] = &[9, 0, 0, 7];
     let content_size = [magic, &[0xe0], &[0, 0, 0, 0, 0, 0, 0, 1], block].concat();

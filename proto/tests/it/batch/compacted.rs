@@ -1,4 +1,5 @@
-//! What compaction makes of batches: read by both implementations, refused from clients.
+//! Tests that both implementations can read compacted batches, and that clients cannot publish
+//! them.
 
 use bytes::Bytes;
 use highwater_proto::batch::{
@@ -67,7 +68,7 @@ proptest! {
             h.producer_id, h.producer_epoch, h.base_sequence);
         prop_assert_eq!(fixed(&new), fixed(&old));
         prop_assert_eq!(Some(new.max_timestamp_ms), expected.iter().map(|r| r.timestamp_ms).max());
-        // And once more: a horizon that is there stays, and so does what needs no change.
+        // Compacting again keeps an existing delete horizon and changes nothing else.
         let again = view(&rebuilt).compact(|_| true, Some(7)).unwrap();
         let stamps_now = has_tombstone && new.delete_horizon_ms().is_none();
         prop_assert_eq!(again == Compacted::Unchanged, !stamps_now);

@@ -1,4 +1,4 @@
-//! Damaged and lying batches: every answer is an error or right, and none is a panic.
+//! Tests that corrupt and malicious batches yield an error or a correct result, never a panic.
 
 use bytes::Bytes;
 use highwater_proto::batch::{
@@ -13,7 +13,8 @@ fn check(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     validate(batch, ValidateDepth::Structure, &BatchLimits::default())
 }
 
-/// A small batch with one of everything; compressible, so that each codec is used.
+/// Builds a small batch that uses every feature. It is compressible, so that the codec is really
+/// applied.
 fn small(compression: Compression) -> Bytes {
     let record = |timestamp_ms, key: Option<&[u8]>, value: Option<&[u8]>| Plain {
         timestamp_ms,
@@ -31,7 +32,8 @@ fn small(compression: Compression) -> Bytes {
     batch
 }
 
-/// What every reader must be able to rely on: a validated batch is readable to its end, and any other bytes give errors.
+/// Runs every entry point on `bytes`: none may panic, and a batch that validates must be readable
+/// to its end.
 fn run_all(bytes: &[u8]) {
     let validated = check(bytes);
     let _ = validate(bytes, ValidateDepth::Header, &BatchLimits::default());
@@ -77,7 +79,8 @@ fn every_truncation_with_a_matching_length_and_checksum_is_an_error() {
             let mut cut = batch[..end].to_vec();
             reseal(&mut cut);
             run_all(&cut);
-            // The end mark of an lz4 frame adds nothing to the records; all other cuts lose some.
+            // Truncating only the end mark of an lz4 frame loses no records; every other truncation
+            // does.
             if compression != Compression::Lz4 || end < batch.len() - 4 {
                 assert!(check(&cut).is_err(), "{compression} {end}");
             }
@@ -120,7 +123,7 @@ proptest! {
     fn arbitrary_bytes_are_errors(mut bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         run_all(&bytes);
         prop_assert!(check(&bytes).is_err());
-        // With everything before the records in order, the records are reached.
+        // Fix up the header, so that parsing reaches the records.
         if bytes.len() > HEADER_BYTES {
             bytes[16] = 2;
             bytes[21..23].fill(0);
@@ -155,7 +158,7 @@ proptest! {
     }
 }
 
-/// The varint of `value`, the plain way.
+/// A naive reference encoder for zigzag varints.
 fn varint(value: i64) -> Vec<u8> {
     let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
     let mut bytes = Vec::new();
@@ -170,7 +173,7 @@ fn varint(value: i64) -> Vec<u8> {
     }
 }
 
-/// A record of the given parts behind a true length.
+/// Concatenates `parts` after a correct length prefix.
 fn record(parts: &[&[u8]]) -> Vec<u8> {
     let body = parts.concat();
     [varint(i64::try_from(body.len()).unwrap()), body].concat()

@@ -1,4 +1,5 @@
-//! Properties against the `kafka-protocol` crate: what either implementation writes, the other reads as it was meant.
+//! Property tests against the `kafka-protocol` crate: each implementation must read what the other
+//! writes.
 
 use bytes::{Bytes, BytesMut};
 use highwater_proto::batch::{
@@ -66,7 +67,7 @@ fn decode_theirs(batch: &Bytes) -> RecordSet {
     set
 }
 
-/// What our reader makes of a batch, checked to be at `base_offset` and on.
+/// Decodes a batch with our reader, checking that its offsets are consecutive from `base_offset`.
 fn read_ours(batch: &Bytes, base_offset: i64) -> Vec<Plain> {
     let view = BatchView::parse(batch.clone()).unwrap();
     let mut plain = Vec::new();
@@ -102,7 +103,8 @@ proptest! {
         prop_assert_eq!(header.is_idempotent(), producer.0 >= 0);
         let set = decode_theirs(&batch);
         prop_assert_eq!(set.compression, theirs(header.compression().unwrap()));
-        // Where they count sequences on from "none", we do not look.
+        // Without a producer, their decoder still counts sequences up from -1; `their_records` does
+        // the same.
         prop_assert_eq!(set.records, their_records(producer, &plain));
         prop_assert_eq!(read_ours(&batch, 0), plain);
     }
@@ -126,7 +128,7 @@ proptest! {
         producer in producers(),
         mut plain in records(),
     ) {
-        // They take the smallest timestamp as the base, we the first.
+        // Their base timestamp is the smallest one, ours the first.
         plain.sort_by_key(|record| record.timestamp_ms);
         let ours = build(Compression::None, producer, &plain);
         prop_assert_eq!(ours, encode_theirs(Compression::None, &their_records(producer, &plain)));

@@ -25,7 +25,7 @@ fn check(data: &[u8]) {
     let shallow = validate(data, ValidateDepth::Header, &limits);
     let deep = validate(data, ValidateDepth::Structure, &limits);
     if let Ok(header) = &deep {
-        let shallow = shallow.expect("what is valid in depth is valid on the surface");
+        let shallow = shallow.expect("a fully valid batch has a valid header");
         assert_eq!(shallow.record_count, header.record_count);
     }
     let Ok(view) = BatchView::parse(Bytes::copy_from_slice(data)) else {

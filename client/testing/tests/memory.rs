@@ -32,8 +32,8 @@ fn mib(bytes: usize) -> f64 {
 async fn send_until_held_up(producer: &Producer, record: &[u8]) -> Vec<Ticket> {
     let mut tickets = Vec::new();
     while let Ok(sent) = tokio::time::timeout(STANDSTILL, producer.send(record.to_vec())).await {
-        tickets.push(sent.expect("it waits rather than refuse"));
-        assert!(tickets.len() * RECORD_BYTES <= 64 * BOUND, "nothing holds it up");
+        tickets.push(sent.expect("send must block rather than fail"));
+        assert!(tickets.len() * RECORD_BYTES <= 64 * BOUND, "send never blocked");
     }
     tickets
 }

@@ -13,10 +13,7 @@
 //! `HIGHWATER_SERVICES_SECONDS` sets the total duration (default 8) and `HIGHWATER_SERVICES_SEED`
 //! the first round's seed (default 1). A seed reproduces the random choices, not the thread
 //! schedule.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "services are tasks, and their time is the machine's"
-)]
+#![expect(clippy::disallowed_methods, reason = "the simulated services use real tasks and time")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -393,7 +390,7 @@ impl World {
             "slow network",
             "unreachable",
             "broker hangs",
-            "answers lost",
+            "responses lost",
             "publishing refused",
             "commits refused",
             "reading refused",
@@ -401,7 +398,7 @@ impl World {
             "kill",
             "clock jumps",
             "partitions added",
-            "topic made anew",
+            "topic recreated",
             "broker came back empty",
         ];
         self.count(NAMES[usize::try_from(what).expect("it is small")]);
@@ -427,7 +424,7 @@ impl World {
     async fn committed_too_much(&self, group: usize, name: &str) -> Option<String> {
         // Read the offsets first, so that every event committed by then is already in `handled`.
         let admin = self.client.admin();
-        let offsets = ends("progress", admin.group_offsets(name)).await.ok()?;
+        let offsets = ends("committed offsets", admin.group_offsets(name)).await.ok()?;
         let handled = self.book.handled[group].lock().clone();
         let acked = self.book.acked.lock();
         for it in offsets.iter().filter(|it| it.topic == TOPIC) {
@@ -519,7 +516,7 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
     world.is_over.store(true, Ordering::SeqCst);
     drop(closed);
     for task in join_all(publishers.into_iter().chain(tasks)).await {
-        task.expect("a service must not end by itself");
+        task.expect("a service must not panic unexpectedly");
     }
     let happened = world.happened.lock().clone();
     (count, happened)
@@ -527,7 +524,7 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
 
 fn setting(name: &str, default: u64) -> u64 {
     let text = std::env::var(name).ok();
-    text.map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number")))
+    text.map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

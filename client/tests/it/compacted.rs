@@ -172,7 +172,7 @@ async fn what_a_compacted_topic_cannot_do_is_refused_with_the_reason() {
     assert!(error.to_string().contains("no key"), "{error}");
     assert!(!error.may_have_been_written() && !error.is_retriable(), "{error}");
     let offset = publish_one(&client, Record::new("v").with_key("k")).await;
-    assert_eq!(offset, 0, "the refused one has left no trace");
+    assert_eq!(offset, 0, "the rejected record must not use an offset");
     let error = soon(client.admin().trim(TOPIC, 0, Start::Latest)).await.unwrap_err();
     assert!(error.to_string().contains("tombstones"), "{error}");
     soon(broker.stop()).await;

@@ -123,7 +123,7 @@ async fn every_fault_of_a_stream_leaves_no_gap_and_no_repeat() {
                 taken.iter().filter(|event| event.partition == partition).cloned().collect();
             check(&of, 0..40);
         }
-        assert!(fake.world.lock().consume_faults.is_empty(), "{fault:?} was met");
+        assert!(fake.world.lock().consume_faults.is_empty(), "{fault:?} was not injected");
     }
 }
 

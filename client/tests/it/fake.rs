@@ -3,7 +3,7 @@
 //!
 //! This file has the model and the unary RPCs; `fake_streams` has the streaming ones. All nodes
 //! share one state, so replication and durability are not modelled.
-#![expect(clippy::disallowed_methods, reason = "the fake is the outside that seams lead to")]
+#![expect(clippy::disallowed_methods, reason = "the fake cluster uses real tasks and time")]
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
 //! The fake cluster's produce and subscribe streams, including their injected faults.
-#![expect(clippy::disallowed_methods, reason = "the fake is the outside that seams lead to")]
+#![expect(clippy::disallowed_methods, reason = "the fake cluster uses real tasks and time")]
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,7 @@ fn check(values: &[String], history: &History) {
             }
         }
     }
-    assert!(places.is_empty(), "values from nowhere: {places:?}");
+    assert!(places.is_empty(), "values that were never sent: {places:?}");
 }
 
 async fn outcomes(sent: Vec<(String, Ticket)>) -> History {
@@ -83,8 +83,8 @@ async fn events_are_acknowledged_at_their_offsets_and_keys_keep_to_their_partiti
             let ack = ticket.await.unwrap();
             assert_eq!(ack.reached, Acks::Quorum);
             let (partition, offset) = *by_key.entry(key).or_insert((ack.partition, -1));
-            assert_eq!(partition, ack.partition, "a key stays where it is");
-            assert!(ack.offset > offset, "later events of a key come behind earlier ones");
+            assert_eq!(partition, ack.partition, "a key must stay in one partition");
+            assert!(ack.offset > offset, "a key's events must stay in order");
             by_key.insert(key, (partition, ack.offset));
         }
     }
@@ -433,7 +433,7 @@ async fn events_without_keys_avoid_a_partition_that_does_not_answer() {
     })
     .await;
     let answered = fake.world.lock().arrivals.iter().any(|(to, _)| *to == (next + 1) % 3);
-    assert!(answered, "the third partition is well");
+    assert!(answered, "the healthy partition must receive events");
     fake.world.lock().held = None;
 }
 

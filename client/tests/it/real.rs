@@ -237,7 +237,7 @@ async fn under_load<T>(client: &Client, partitions: u32, trouble: impl Future<Ou
         let published: usize = histories.values().map(Vec::len).sum();
         let failed = histories.values().flatten().filter(|(_, outcome)| outcome.is_err()).count();
         assert_eq!(failed, 0, "of {published}");
-        assert!(published > 100, "{published} is no load");
+        assert!(published > 100, "only {published} events were published");
         let all_read = async {
             while read.lock().len() < published {
                 tokio::time::sleep(Duration::from_millis(20)).await;

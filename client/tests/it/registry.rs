@@ -1,5 +1,5 @@
 //! Tests the service registry against real brokers: registration, lease expiry and leader failover.
-#![expect(clippy::disallowed_methods, reason = "a task of the test's own")]
+#![expect(clippy::disallowed_methods, reason = "the tests spawn real tasks")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,7 @@ async fn instances_are_seen_from_announcement_to_farewell() {
     assert!(seen.current().is_empty() && seen.pick().is_none());
     let first = announce(&here, "h1").await;
     assert!(first.is_held());
-    let found = soon("somebody", seen.wait_for_any()).await.unwrap();
+    let found = soon("an instance", seen.wait_for_any()).await.unwrap();
     assert_eq!((found.id.as_str(), found.address.as_str(), found.lease), (first.id(), "h1", LEASE));
     assert_eq!(found.attribute("requests"), Some("pricing.requests"));
     // If dropping did not deregister it, this lease would outlast the test.
@@ -155,8 +155,10 @@ async fn nobody_is_taken_for_dead_because_a_leader_died() {
     // The watchers have reconnected to live nodes.
     let second = announce(&client, "h2").await;
     for lists in &recorded {
-        until("the news", || async { lists.lock().last().is_some_and(|list| list.len() == 2) })
-            .await;
+        until("the second instance", || async {
+            lists.lock().last().is_some_and(|list| list.len() == 2)
+        })
+        .await;
     }
     drop((registration, second));
     cluster.stop().await;
@@ -175,7 +177,7 @@ async fn an_instance_that_was_taken_out_announces_itself_again() {
     let (service, id) = (SERVICE.to_owned(), registration.id().to_owned());
     let request = v1::RegistryServiceDeregisterRequest { service, id };
     raw.deregister(request).await.unwrap();
-    let next = soon("news", seen.changed()).await.unwrap();
+    let next = soon("a change", seen.changed()).await.unwrap();
     if !next.is_empty() {
         // A slow watcher may see the removal and the re-registration as one change.
         assert_eq!(addresses(&next), ["h1"]);

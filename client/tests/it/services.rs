@@ -139,7 +139,7 @@ async fn a_reader_says_that_its_topic_was_made_anew_and_a_seek_reads_the_new_one
     soon("the old event", events.next()).await.unwrap().unwrap();
     broker.start_empty().await;
     broker.create_topic(TOPIC, 1).await;
-    let error = soon("being told", events.next()).await.unwrap().unwrap_err();
+    let error = soon("an error", events.next()).await.unwrap().unwrap_err();
     assert!(["TOPIC_ID_MISMATCH", "UNKNOWN_TOPIC"].contains(&error.reason()), "{error}");
     assert!(soon("the end", events.next()).await.is_none());
     send(&client.producer(TOPIC).build(), "new").await.unwrap();
@@ -200,7 +200,7 @@ async fn a_time_without_end_means_never() {
     soon("an event", events.next()).await.unwrap().unwrap();
     soon("committing", events.commit()).await.unwrap();
     soon("leaving", events.close()).await;
-    let offsets = soon("progress", client.admin().group_offsets("billing")).await.unwrap();
+    let offsets = soon("committed offsets", client.admin().group_offsets("billing")).await.unwrap();
     assert_eq!(offsets[0].offset, 1);
 }
 
@@ -231,10 +231,10 @@ fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
     drop(first);
     second.block_on(async {
         // Streams created on the old runtime return an error and end.
-        let error = soon("a word", plain.next()).await.unwrap().unwrap_err();
+        let error = soon("an error", plain.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), "STOPPED", "{error}");
         assert!(soon("the end", plain.next()).await.is_none());
-        let error = soon("a word", member.next()).await.unwrap().unwrap_err();
+        let error = soon("an error", member.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), "STOPPED", "{error}");
         assert!(soon("the rest", member.collect::<Vec<_>>()).await.len() <= 1);
         // New calls work.
@@ -252,7 +252,7 @@ fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
         }
         let instance = highwater_client::NewInstance::at("here:1");
         let _announced = client.registry().announce("pricing", instance).await.unwrap();
-        let found = soon("somebody", pricing.wait_for_any()).await.unwrap();
+        let found = soon("an instance", pricing.wait_for_any()).await.unwrap();
         assert_eq!(found.address, "here:1");
     });
 }
@@ -271,7 +271,7 @@ async fn who_only_tries_to_send_is_served_too() {
     .await;
     assert_eq!(broker.records(TOPIC).await.len(), 1);
     let nowhere = client.producer("nowhere").build();
-    until("being told", async || match nowhere.try_send("x").unwrap_err() {
+    until("an error", async || match nowhere.try_send("x").unwrap_err() {
         SendError::Full => false,
         error => error.reason() == "UNKNOWN_TOPIC",
     })

@@ -1,6 +1,6 @@
 //! Tests how the client handles proxy responses and HTTP/2 errors, using a minimal scripted HTTP/2
 //! peer.
-#![expect(clippy::disallowed_methods, reason = "the proxy is the outside that seams lead to")]
+#![expect(clippy::disallowed_methods, reason = "the test proxy spawns real tasks")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;

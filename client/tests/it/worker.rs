@@ -256,7 +256,7 @@ async fn a_fatal_outcome_ends_the_worker_and_the_event_comes_again() {
 
     let worker = start(case.builder().on(note)).await;
     case.handled(3).await;
-    assert_eq!(case.log.of("a"), [0, 1, 2], "what was done does not come again");
+    assert_eq!(case.log.of("a"), [0, 1, 2], "completed events must not be redelivered");
     soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
 }
 

@@ -141,7 +141,7 @@ fn circles(sources: &[(&str, &str)]) -> Vec<String> {
     };
     let circles: BTreeSet<BTreeSet<String>> = modules.keys().map(circle).collect();
     let too_large = circles.iter().filter(|circle| circle.len() > CIRCLE_MAX);
-    too_large.map(|circle| format!("these import each other in a circle: {circle:?}")).collect()
+    too_large.map(|circle| format!("import cycle: {circle:?}")).collect()
 }
 
 fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
@@ -169,7 +169,7 @@ fn a_circle_is_found_through_names_that_are_handed_on() {
         ("c.rs", "//! C.\nuse crate::d::D;\n"),
         ("d.rs", "//! D.\n\nuse super::a::A;\n"),
     ];
-    assert_eq!(circles(&circle).len(), 0, "three are no circle yet: a, c and d");
+    assert_eq!(circles(&circle).len(), 0, "the cycle of a, c and d is within the limit");
     let mut larger = circle;
     larger[4].1 = "//! C.\nuse crate::{B, d::D};\n";
     let found = circles(&larger);

@@ -120,7 +120,7 @@ fn rules_and_dashboards_ask_for_series_that_exist() {
     for (path, dashboard) in dashboards() {
         let mut found = Vec::new();
         asked(&dashboard, &mut found);
-        assert!(!found.is_empty(), "{path} asks for nothing");
+        assert!(!found.is_empty(), "{path} has no queries");
         expressions.extend(found.into_iter().map(|it| (path.clone(), it)));
     }
     let known = documented();
@@ -140,7 +140,7 @@ fn each_alert_has_a_paragraph_that_says_what_to_do() {
     let mut problems = Vec::new();
     for alert in values(&rules, "alert") {
         if !page.contains(&format!("\n**{alert}.**")) {
-            problems.push(format!("docs/operations.md says nothing of {alert}"));
+            problems.push(format!("docs/operations.md has no entry for {alert}"));
         }
     }
     for action in values(&rules, "action") {

@@ -40,5 +40,5 @@ fn every_package_brings_its_licence_and_a_readme() {
     }
     let shared = &manifest("")["workspace"]["package"];
     assert!(root().join(shared["readme"].as_str().expect("a path")).is_file());
-    assert!(shared.get("repository").is_none(), "there is no address that is ours");
+    assert!(shared.get("repository").is_none(), "the project has no repository URL");
 }

@@ -21,7 +21,7 @@ fn main() -> ExitCode {
         None => false,
         Some("--check") => true,
         Some(other) => {
-            eprintln!("'{other}' is not an option; there is only --check");
+            eprintln!("unknown option '{other}'; the only option is --check");
             return ExitCode::from(2);
         }
     };
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
 fn run(is_check: bool) -> Outcome<bool> {
     // Read at run time, so that a binary built in another checkout does not write there.
     let here = std::env::var("CARGO_MANIFEST_DIR")?;
-    let proto = Path::new(&here).parent().ok_or("this program lies in proto/")?;
+    let proto = Path::new(&here).parent().ok_or("CARGO_MANIFEST_DIR must be proto/generate")?;
     let committed = proto.join("src/generated");
     let mut is_current = true;
     for (name, contents) in generate(&proto.join("protos"))? {

@@ -8,7 +8,7 @@
 //! Never regenerate existing entries. The ignored test `write_the_fixtures` shows how they were
 //! created.
 
-#![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

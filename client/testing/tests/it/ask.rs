@@ -26,7 +26,7 @@ async fn ask(client: &Client, question: &str) -> Result<String, AskError> {
 async fn a_question_finds_an_instance_for_as_long_as_there_is_one() {
     let cluster = Cluster::start(3).await;
     let (shop, stock) = (cluster.client().await, cluster.client().await);
-    let refused = ask(&shop, "tea").await.expect_err("nobody is there");
+    let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
     assert_eq!(refused.reason(), reason::NO_RESPONDERS);
     assert!(!refused.may_have_been_handled());
     let first = named(&stock, "first").await;
@@ -42,7 +42,7 @@ async fn a_question_finds_an_instance_for_as_long_as_there_is_one() {
     })
     .await;
     second.close().await.expect("it closes");
-    let refused = ask(&shop, "tea").await.expect_err("nobody is there");
+    let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
     assert_eq!(refused.reason(), reason::NO_RESPONDERS);
     cluster.stop().await;
 }
@@ -96,7 +96,7 @@ async fn an_instance_that_dies_with_a_question_is_told_of_and_another_one_asked_
         survivor.close().await.expect("it closes");
         answer
     };
-    let lost = dies(false).await.expect_err("the one that had it is gone");
+    let lost = dies(false).await.expect_err("the instance died with the request");
     assert_eq!(lost.reason(), reason::RESPONDER_LOST);
     assert!(lost.may_have_been_handled() && lost.is_retriable());
     assert_eq!(dies(true).await.expect("another one answers"), "survivor: tea");
@@ -131,18 +131,18 @@ async fn a_question_ends_in_time_and_says_whether_somebody_has_it() {
     let second = async {
         until("the first question", async || handled.load(Ordering::Relaxed) == 1).await;
         let hasty = client.service("pricing").timeout(Duration::from_millis(300));
-        hasty.ask::<String>("milk").await.expect_err("there is no room")
+        hasty.ask::<String>("milk").await.expect_err("the instance is at its concurrency limit")
     };
     // Dropping the first request's future cancels the request.
     let busy = tokio::select! {
-        _ = first => panic!("nobody answers"),
+        _ = first => panic!("the handler never replies"),
         busy = second => busy,
     };
     assert_eq!(busy.reason(), reason::BUSY);
     assert!(!busy.may_have_been_handled());
     soon("the handler's end", withdrawn.notified()).await;
     let hasty = client.service("pricing").timeout(Duration::from_millis(300));
-    let late = hasty.ask::<String>("salt").await.expect_err("nobody answers");
+    let late = hasty.ask::<String>("salt").await.expect_err("the handler never replies");
     assert_eq!(late.reason(), reason::DEADLINE_EXCEEDED);
     assert!(late.may_have_been_handled());
     until("the question", async || handled.load(Ordering::Relaxed) == 2).await;
@@ -167,7 +167,7 @@ async fn errors_and_other_forms_come_through_as_they_are() {
     let answer = pricing.ask_raw(question).await.expect("an answer");
     assert_eq!((&answer.value[..], answer.headers), (&b"\xff\x00"[..], headers));
     let Err(AskError::Service(error)) = pricing.ask_raw("fail").await else {
-        panic!("no error of the service's")
+        panic!("expected a service error")
     };
     assert_eq!(error, ServiceError::new("OUT_OF_STOCK", "no tea"));
     let failed = pricing.ask_raw("panic").await.expect_err("it panics");

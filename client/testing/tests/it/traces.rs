@@ -111,7 +111,7 @@ async fn a_trace_goes_from_the_publisher_over_a_retry_to_what_follows() {
     let event = &broker.records("bills").await[0];
     let trace = event.trace().unwrap();
     let step = billed.span_context.span_id().to_bytes();
-    assert_eq!(trace.parent_id(), u64::from_be_bytes(step), "who reads it comes after that");
+    assert_eq!(trace.parent_id(), u64::from_be_bytes(step), "the publish span is the parent");
 
     let buried = &spans("publish billing.dead-letter")[0];
     assert_eq!(buried.span_context.trace_id(), caller.trace_id());

@@ -87,7 +87,7 @@ async fn a_group_goes_on_where_it_was_and_another_one_begins_at_the_start() {
     cluster.restart(0).await;
     let mut events = join(member(&client)).await;
     let rest = take(&mut events, 35).await;
-    assert!(first.is_disjoint(&rest), "what was done does not come again");
+    assert!(first.is_disjoint(&rest), "completed events must not be redelivered");
     assert_eq!(drain(&mut events).await, BTreeSet::new());
     publish(&client, 60..66).await;
     assert_eq!(take(&mut events, 6).await, (60..66).collect());
@@ -335,7 +335,7 @@ async fn every_node_restarts_in_turn_twenty_times_and_members_never_need_to() {
         }
     }
     let published: usize = histories.values().map(Vec::len).sum();
-    assert!(published > 100, "{published} is no load");
+    assert!(published > 100, "only {published} events were published");
     for (partition, history) in histories {
         // Every event was acknowledged and delivered to some member, and the log contains nothing
         // else.

@@ -19,7 +19,7 @@ async fn join(client: &Client) -> GroupEvents {
 
 /// Returns the group's committed offset for partition 0.
 async fn committed(client: &Client) -> Option<i64> {
-    let offsets = soon("progress", client.admin().group_offsets("billing")).await.unwrap();
+    let offsets = soon("committed offsets", client.admin().group_offsets("billing")).await.unwrap();
     offsets.iter().find(|it| it.partition == 0).map(|it| it.offset)
 }
 
@@ -52,14 +52,14 @@ async fn a_running_member_begins_anew_when_its_broker_comes_back_empty() {
     publish(&client, "old", 50).await;
     let (task, seen) = read_on(join(&client).await);
     until("the old events", async || seen.lock().len() == 50).await;
-    until("progress", async || committed(&client).await == Some(50)).await;
+    until("committed offsets", async || committed(&client).await == Some(50)).await;
     broker.start_empty().await;
     broker.create_topic(TOPIC, 1).await;
     let fresh = broker.client().await;
     publish(&fresh, "new", 80).await;
     let count = || seen.lock().iter().filter(|it| it.starts_with("new")).count();
     until("the new events", async || count() == 80).await;
-    until("progress", async || committed(&fresh).await == Some(80)).await;
+    until("committed offsets", async || committed(&fresh).await == Some(80)).await;
     task.abort();
 }
 

@@ -71,7 +71,7 @@ async fn publish(client: &Client, event: &Placed) {
 }
 
 async fn committed(client: &Client) -> i64 {
-    let offsets = soon("progress", client.admin().group_offsets("billing")).await.unwrap();
+    let offsets = soon("committed offsets", client.admin().group_offsets("billing")).await.unwrap();
     offsets.iter().filter(|it| it.topic == TOPIC).map(|it| it.offset).sum()
 }
 
@@ -110,7 +110,7 @@ async fn a_handler_may_take_longer_than_the_progress_timeout_and_runs_once() {
     tokio::time::sleep(timeout * 4).await;
     shop.gate.add_permits(1);
     until("the end", async || workers.iter().map(|it| it.stats().done).sum::<u64>() == 1).await;
-    until("progress", async || committed(&client).await == 1).await;
+    until("committed offsets", async || committed(&client).await == 1).await;
     assert_eq!(shop.calls(), 1);
 }
 
@@ -131,7 +131,7 @@ async fn an_event_that_comes_again_while_it_is_handled_is_not_handled_twice() {
     publish(&client, &placed("next")).await;
     until("both events", async || shop.calls() == 2).await;
     shop.gate.add_permits(2);
-    until("progress", async || committed(&client).await == 2).await;
+    until("committed offsets", async || committed(&client).await == 2).await;
     // The two handlers resume concurrently and may finish in either order.
     shop.done.lock().sort();
     assert_eq!((shop.calls(), shop.done.lock().clone()), (2, vec!["job".into(), "next".into()]));
@@ -154,7 +154,7 @@ async fn events_that_wait_while_their_partition_goes_are_not_handled_here_any_mo
     until("the new topic", async || worker.stats().skipped == 1).await;
     publish(&client, &placed("new")).await;
     shop.gate.add_permits(4);
-    until("progress", async || committed(&client).await == 2).await;
+    until("committed offsets", async || committed(&client).await == 2).await;
     // Only the two events of the old topic whose handlers had started were completed.
     let done = shop.done.lock().clone();
     assert!(done.len() == 3 && done.contains(&"new".to_owned()), "{done:?}");
@@ -180,7 +180,7 @@ async fn one_event_that_always_fails_is_no_outage_and_becomes_a_dead_letter_by_i
     let worker = start(builder(&client, &shop).on(judge)).await;
     let breaker = worker.breaker().unwrap();
     until("the dead letter", async || worker.stats().dead_lettered == 1).await;
-    assert_eq!(shop.calls(), 10, "as often as failures_max says");
+    assert_eq!(shop.calls(), 10, "the default of failures_max");
     for order in ["a", "failing", "b", "c"] {
         publish(&client, &placed(order)).await;
     }
@@ -223,7 +223,7 @@ async fn dead_letters_go_on_when_their_topic_is_emptied() {
     soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
     publish(&client, &placed("bad")).await;
     until("the third", async || worker.stats().dead_lettered == 3).await;
-    until("progress", async || committed(&client).await == 4).await;
+    until("committed offsets", async || committed(&client).await == 4).await;
     assert_eq!(broker.records(DEAD).await.len(), 1);
 }
 
@@ -253,7 +253,7 @@ async fn an_event_near_the_size_limit_becomes_a_dead_letter_with_fewer_headers()
     let shop = Shop::new();
     let worker = start(builder(&client, &shop).on(judge)).await;
     until("all", async || worker.stats().dead_lettered == rooms.len() as u64).await;
-    until("progress", async || committed(&client).await == rooms.len() as i64 + 1).await;
+    until("committed offsets", async || committed(&client).await == rooms.len() as i64 + 1).await;
     let dead = broker.records(DEAD).await;
     assert_eq!(dead[0].header_str(DEAD_LETTER_OFFSET), None, "there is room for the event only");
     assert_eq!(dead[4].header_str(DEAD_LETTER_OFFSET), Some("4"));
@@ -271,7 +271,7 @@ async fn a_worker_whose_dead_letter_can_never_be_written_ends_and_says_so() {
     let error = soon("failing", worker.run_until(never, DRAIN)).await.unwrap_err();
     assert!(matches!(error, WorkerError::NotBuried { .. }), "{error}");
     assert!(error.to_string().contains("max.message.bytes"), "{error}");
-    assert_eq!(committed(&client).await, 0, "the event stays undone");
+    assert_eq!(committed(&client).await, 0, "the event must not be committed");
 }
 
 /// An inbox whose first calls panic.

@@ -15,15 +15,15 @@ const FIELDS: usize = 12;
 /// Decodes in the classic and flexible encodings. A list must not have more items than the input
 /// has bytes.
 pub(crate) fn read(data: &[u8]) {
-    let Some((form, body)) = data.split_at_checked(FIELDS) else { return };
+    let Some((schema, body)) = data.split_at_checked(FIELDS) else { return };
     for is_flexible in [false, true] {
         let mut reader = Reader::new(Bytes::copy_from_slice(body), is_flexible);
-        let _ = fields(&mut reader, form, body.len());
+        let _ = fields(&mut reader, schema, body.len());
     }
 }
 
-fn fields(reader: &mut Reader, form: &[u8], bytes: usize) -> Result<(), Malformed> {
-    for (at, kind) in form.iter().enumerate() {
+fn fields(reader: &mut Reader, schema: &[u8], bytes: usize) -> Result<(), Malformed> {
+    for (at, kind) in schema.iter().enumerate() {
         match kind % 10 {
             0 => drop(reader.i8()?),
             1 => drop(reader.i16()?),
@@ -35,7 +35,7 @@ fn fields(reader: &mut Reader, form: &[u8], bytes: usize) -> Result<(), Malforme
             7 => drop(reader.nullable_bytes()?),
             8 => reader.tags()?,
             _ => {
-                let rest = &form[at + 1..];
+                let rest = &schema[at + 1..];
                 // In real requests every list item takes at least one byte.
                 let item = |reader: &mut Reader| reader.i8().and_then(|_| fields(reader, rest, bytes));
                 assert!(reader.list(item)?.len() <= bytes);

@@ -37,7 +37,7 @@ const ROUND: Duration = Duration::from_secs(20);
 /// The time limit for any client call. The client's longest deadline is 30 s.
 const CALL_MAX: Duration = Duration::from_secs(90);
 /// How long the broker may still report the committed offsets of a deleted topic.
-const ECHO: Duration = Duration::from_secs(3);
+const STALE_OFFSETS_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
 #[event(name = "order.placed", key = "order")]
@@ -48,9 +48,9 @@ struct Placed {
 
 /// A seeded random number generator (splitmix64).
 #[derive(Clone)]
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -76,7 +76,7 @@ impl Dice {
 
 /// The events acknowledged and handled. Event numbers stay unique when the topic is recreated.
 #[derive(Default)]
-struct Book {
+struct Ledger {
     /// The current topic's acknowledged events, by partition and offset.
     acked: parking::Mutex<BTreeMap<(u32, i64), u64>>,
     handled: [parking::Mutex<BTreeSet<u64>>; 3],
@@ -97,7 +97,7 @@ mod parking {
 struct World {
     broker: Broker,
     client: Client,
-    book: Book,
+    ledger: Ledger,
     /// Publishers hold the read lock and topic deletion takes the write lock, so that each event
     /// belongs to a known incarnation of the topic.
     gate: RwLock<()>,
@@ -107,7 +107,7 @@ struct World {
 }
 
 /// Awaits a call and panics if it exceeds `CALL_MAX`.
-async fn ends<F: Future>(what: impl Display, call: F) -> F::Output {
+async fn bounded<F: Future>(what: impl Display, call: F) -> F::Output {
     match tokio::time::timeout(CALL_MAX, call).await {
         Ok(output) => output,
         Err(_late) => panic!("{what} did not end within {CALL_MAX:?}"),
@@ -124,13 +124,13 @@ impl World {
     }
 
     /// Retries a call that injected faults may fail for a while.
-    async fn insist<T, E: Display, F>(&self, what: &str, call: impl Fn() -> F) -> T
+    async fn retry_until_ok<T, E: Display, F>(&self, what: &str, call: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, E>>,
     {
         let began = Instant::now();
         loop {
-            match ends(what, call()).await {
+            match bounded(what, call()).await {
                 Ok(value) => return value,
                 Err(error) => assert!(began.elapsed() < CALL_MAX, "{what}: {error}"),
             }
@@ -139,70 +139,70 @@ impl World {
     }
 
     /// Returns either a new client or the shared one.
-    async fn client(&self, dice: &mut Dice) -> Client {
-        match dice.one_in(3) {
+    async fn client(&self, rng: &mut Rng) -> Client {
+        match rng.one_in(3) {
             true => {
                 let servers = self.broker.servers();
-                self.insist("connecting", || Client::connect(&servers)).await
+                self.retry_until_ok("connecting", || Client::connect(&servers)).await
             }
             false => self.client.clone(),
         }
     }
 
-    async fn publish(self: Arc<Self>, producer: Producer, mut dice: Dice) {
+    async fn publish(self: Arc<Self>, producer: Producer, mut rng: Rng) {
         let mut producer = producer;
         while !self.is_over() {
             let open = self.gate.read().await;
             let mut tickets = Vec::new();
-            for _ in 0..=dice.below(20) {
+            for _ in 0..=rng.below(20) {
                 let number = self.numbers.fetch_add(1, Ordering::SeqCst);
-                let event = Placed { order: format!("o-{}", dice.below(40)), number };
-                match ends("publishing", producer.publish(&event)).await {
+                let event = Placed { order: format!("o-{}", rng.below(40)), number };
+                match bounded("publishing", producer.publish(&event)).await {
                     Ok(ticket) => tickets.push((number, ticket)),
                     Err(error) => self.count(format_args!("not admitted: {}", error.reason())),
                 }
             }
-            if dice.one_in(4) {
-                _ = ends("flushing", producer.flush()).await;
+            if rng.one_in(4) {
+                _ = bounded("flushing", producer.flush()).await;
             }
             for (number, ticket) in tickets {
-                match ends("an acknowledgement", ticket).await {
+                match bounded("an acknowledgement", ticket).await {
                     Ok(ack) => {
                         let before =
-                            self.book.acked.lock().insert((ack.partition, ack.offset), number);
+                            self.ledger.acked.lock().insert((ack.partition, ack.offset), number);
                         assert!(before.is_none(), "{ack:?} was {before:?} and is {number}");
                     }
                     Err(error) => self.count(format_args!("not written: {}", error.reason())),
                 }
             }
             drop(open);
-            if dice.one_in(30) {
+            if rng.one_in(30) {
                 // Simulate a new process, and a caller that cancels a publish.
-                let builder = self.client(&mut dice).await.producer(TOPIC);
+                let builder = self.client(&mut rng).await.producer(TOPIC);
                 producer = builder.delivery_timeout(Duration::from_secs(4)).build();
                 let event = Placed { order: "given up".to_owned(), number: u64::MAX };
                 _ = tokio::time::timeout(Duration::from_micros(50), producer.publish(&event)).await;
             }
-            dice.sleep(20).await;
+            rng.sleep(20).await;
         }
-        _ = ends("closing", producer.close()).await;
+        _ = bounded("closing", producer.close()).await;
     }
 
     fn handled(&self, group: usize, event: &highwater_client::Event) {
         let placed: Placed = event.decode().expect("nothing else is published");
-        self.book.handled[group].lock().insert(placed.number);
+        self.ledger.handled[group].lock().insert(placed.number);
     }
 
     /// Consumes sequentially: polling for the next event acknowledges the previous one.
-    async fn read_one_by_one(self: Arc<Self>, client: Client, mut dice: Dice) {
+    async fn read_one_by_one(self: Arc<Self>, client: Client, mut rng: Rng) {
         let member = client.consumer(TOPIC).group(GROUPS[0]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20));
-        let Ok(mut events) = ends("joining", member.subscribe()).await else { return };
-        for _ in 0..dice.below(3_000) {
-            let mut patience = dice.fork();
+        let Ok(mut events) = bounded("joining", member.subscribe()).await else { return };
+        for _ in 0..rng.below(3_000) {
+            let mut timer = rng.fork();
             let next = tokio::select! {
                 next = events.next() => next,
-                () = patience.sleep(50) => {
+                () = timer.sleep(50) => {
                     if self.is_over() {
                         break;
                     }
@@ -211,43 +211,43 @@ impl World {
             };
             let Some(event) = next else { return self.count("the stream of a member ended") };
             let Ok(event) = event else { continue };
-            if dice.one_in(500) {
+            if rng.one_in(500) {
                 panic!("a handler's bug");
             }
-            if dice.one_in(100) {
-                dice.sleep(20).await;
+            if rng.one_in(100) {
+                rng.sleep(20).await;
             }
             self.handled(0, &event);
-            if dice.one_in(100) {
-                _ = ends("committing", events.commit()).await;
+            if rng.one_in(100) {
+                _ = bounded("committing", events.commit()).await;
             }
         }
-        if dice.one_in(2) {
-            ends("leaving", events.close()).await;
+        if rng.one_in(2) {
+            bounded("leaving", events.close()).await;
         }
     }
 
     /// Consumes many events at a time, acknowledging them in random order and dropping some.
-    async fn read_many(self: Arc<Self>, client: Client, mut dice: Dice) {
+    async fn read_many(self: Arc<Self>, client: Client, mut rng: Rng) {
         let member = client.consumer(TOPIC).group(GROUPS[1]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20)).explicit_acks();
-        let Ok(mut events) = ends("joining", member.unacked_events_max(200).subscribe()).await
+        let Ok(mut events) = bounded("joining", member.unacked_events_max(200).subscribe()).await
         else {
             return;
         };
-        let mut hands: Vec<Delivery> = Vec::new();
+        let mut unacked: Vec<Delivery> = Vec::new();
         let began = Instant::now();
-        let life = Duration::from_millis(dice.below(4_000));
+        let life = Duration::from_millis(rng.below(4_000));
         while began.elapsed() < life && !self.is_over() {
             match tokio::time::timeout(Duration::from_millis(20), events.next()).await {
-                Ok(Some(Ok(event))) => hands.push(event),
+                Ok(Some(Ok(event))) => unacked.push(event),
                 Ok(None) => return self.count("the stream of a member ended"),
                 Ok(Some(Err(_))) | Err(_) => {}
             }
-            while hands.len() > 20 || (!hands.is_empty() && dice.one_in(3)) {
-                let chosen = usize::try_from(dice.below(hands.len() as u64)).expect("it is small");
-                let event = hands.swap_remove(chosen);
-                if dice.one_in(1_000) {
+            while unacked.len() > 20 || (!unacked.is_empty() && rng.one_in(3)) {
+                let chosen = usize::try_from(rng.below(unacked.len() as u64)).expect("it is small");
+                let event = unacked.swap_remove(chosen);
+                if rng.one_in(1_000) {
                     // Never acknowledged: it is redelivered after this member leaves.
                     continue;
                 }
@@ -255,23 +255,23 @@ impl World {
                 event.ack();
             }
         }
-        if dice.one_in(2) {
-            ends("leaving", events.close()).await;
+        if rng.one_in(2) {
+            bounded("leaving", events.close()).await;
         }
     }
 
-    async fn work(self: Arc<Self>, client: Client, mut dice: Dice) {
-        let seed = dice.below(1 << 32);
+    async fn work(self: Arc<Self>, client: Client, mut rng: Rng) {
+        let seed = rng.below(1 << 32);
         let handler = move |placed: Placed, context: Context<Self>| async move {
-            let mut dice = Dice(seed ^ placed.number);
-            if context.attempt <= 2 && dice.one_in(40) {
+            let mut rng = Rng(seed ^ placed.number);
+            if context.attempt <= 2 && rng.one_in(40) {
                 panic!("a handler's bug");
             }
-            if context.attempt <= 3 && dice.one_in(20) {
+            if context.attempt <= 3 && rng.one_in(20) {
                 return Err("not now");
             }
-            if dice.one_in(50) {
-                dice.sleep(100).await;
+            if rng.one_in(50) {
+                rng.sleep(100).await;
             }
             context.state.handled(2, &context.event);
             Ok(())
@@ -281,39 +281,39 @@ impl World {
             backoff_max: Duration::from_millis(50),
         };
         let worker = client.worker(GROUPS[2], Arc::clone(&self)).topic(TOPIC).on(handler);
-        let Ok(worker) = ends("starting a worker", worker.retry(retry).start()).await else {
+        let Ok(worker) = bounded("starting a worker", worker.retry(retry).start()).await else {
             return;
         };
-        let life = Duration::from_millis(dice.below(6_000));
+        let life = Duration::from_millis(rng.below(6_000));
         let end = async {
             let began = Instant::now();
             while began.elapsed() < life && !self.is_over() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        if dice.one_in(3) {
+        if rng.one_in(3) {
             end.await;
             return drop(worker);
         }
-        let drain = Duration::from_millis(dice.below(1_000));
-        if let Err(error) = ends("a worker's end", worker.run_until(end, drain)).await {
+        let drain = Duration::from_millis(rng.below(1_000));
+        if let Err(error) = bounded("a worker's end", worker.run_until(end, drain)).await {
             self.count(format_args!("a worker ended: {error}"));
         }
     }
 
     /// Restarts a service whenever it exits, like a process supervisor.
-    async fn keep<F: Future<Output = ()> + Send + 'static>(
+    async fn supervise<F: Future<Output = ()> + Send + 'static>(
         self: Arc<Self>,
-        mut dice: Dice,
-        service: impl Fn(Arc<Self>, Client, Dice) -> F,
+        mut rng: Rng,
+        service: impl Fn(Arc<Self>, Client, Rng) -> F,
     ) {
         while !self.is_over() {
-            let client = self.client(&mut dice).await;
-            let task = tokio::spawn(service(Arc::clone(&self), client, dice.fork())).await;
+            let client = self.client(&mut rng).await;
+            let task = tokio::spawn(service(Arc::clone(&self), client, rng.fork())).await;
             if let Err(error) = task {
                 let panic = error.into_panic();
-                let is_meant = panic.downcast_ref::<&str>() == Some(&"a handler's bug");
-                if !is_meant {
+                let is_injected = panic.downcast_ref::<&str>() == Some(&"a handler's bug");
+                if !is_injected {
                     std::panic::resume_unwind(panic);
                 }
                 self.count("a service panicked");
@@ -321,10 +321,10 @@ impl World {
         }
     }
 
-    async fn create(&self, dice: &mut Dice) {
-        let partitions = u32::try_from(dice.below(5) + 1).expect("it is small");
+    async fn create(&self, rng: &mut Rng) {
+        let partitions = u32::try_from(rng.below(5) + 1).expect("it is small");
         let admin = self.broker.client().await.admin();
-        self.insist("creating the topic", || async {
+        self.retry_until_ok("creating the topic", || async {
             match admin.create_topic(NewTopic::new(TOPIC).partitions(partitions)).await {
                 Err(error) if error.reason() != "TOPIC_EXISTS" => Err(error),
                 _ => Ok(()),
@@ -334,12 +334,12 @@ impl World {
     }
 
     /// Injects a random fault, then clears it.
-    async fn disturb(&self, dice: &mut Dice) {
+    async fn inject_fault(&self, rng: &mut Rng) {
         let (broker, faults) = (&self.broker, self.broker.faults());
-        let what = dice.below(14);
+        let what = rng.below(14);
         match what {
             0 => faults.cut(),
-            1 => faults.delay(Duration::from_millis(dice.below(100))),
+            1 => faults.delay(Duration::from_millis(rng.below(100))),
             2 => faults.refuse(),
             3 => faults.stall(),
             4 => faults.lose_answers(),
@@ -350,27 +350,27 @@ impl World {
                     _ => FaultPoint::Read,
                 };
                 let refusals = [Refusal::DiskFull, Refusal::Overloaded, Refusal::OutcomeUnknown];
-                let refusal = refusals[usize::try_from(dice.below(3)).expect("it is small")];
+                let refusal = refusals[usize::try_from(rng.below(3)).expect("it is small")];
                 broker.inject_error(call, TOPIC, refusal);
             }
             8 => broker.restart().await,
             9 => {
                 broker.kill(0).await;
-                dice.sleep(1_500).await;
+                rng.sleep(1_500).await;
                 broker.start_node(0).await;
             }
-            10 => broker.advance(Duration::from_secs(dice.below(30))),
+            10 => broker.advance(Duration::from_secs(rng.below(30))),
             11 => {
                 let admin = self.client.admin();
-                let partitions = u32::try_from(dice.below(6) + 2).expect("it is small");
+                let partitions = u32::try_from(rng.below(6) + 2).expect("it is small");
                 // Fails if the topic already has that many partitions.
-                _ = ends("adding partitions", admin.add_partitions(TOPIC, partitions)).await;
+                _ = bounded("adding partitions", admin.add_partitions(TOPIC, partitions)).await;
             }
             _ => {
-                let _nobody_publishes = self.gate.write().await;
+                let _publishers_paused = self.gate.write().await;
                 if what == 12 {
                     let admin = broker.client().await.admin();
-                    self.insist("deleting the topic", || async {
+                    self.retry_until_ok("deleting the topic", || async {
                         match admin.delete_topic(TOPIC).await {
                             Err(error) if error.reason() != "UNKNOWN_TOPIC" => Err(error),
                             _ => Ok(()),
@@ -380,9 +380,9 @@ impl World {
                 } else {
                     broker.start_empty().await;
                 }
-                self.book.acked.lock().clear();
-                dice.sleep(500).await;
-                self.create(dice).await;
+                self.ledger.acked.lock().clear();
+                rng.sleep(500).await;
+                self.create(rng).await;
             }
         }
         const NAMES: [&str; 14] = [
@@ -402,19 +402,19 @@ impl World {
             "broker came back empty",
         ];
         self.count(NAMES[usize::try_from(what).expect("it is small")]);
-        dice.sleep(1_000).await;
+        rng.sleep(1_000).await;
         faults.clear();
         broker.clear_errors();
     }
 
     /// Checks that each group has handled everything it committed. The caller must hold `gate`.
-    async fn check_progress(&self) {
+    async fn check_committed_offsets(&self) {
         for (group, name) in GROUPS.iter().enumerate() {
             let mut suspected = None;
             while let Some(beyond) = self.committed_too_much(group, name).await {
                 let since = suspected.get_or_insert_with(Instant::now);
-                let is_echo = since.elapsed() < ECHO;
-                assert!(is_echo, "{name} never handled {beyond}, and has committed more");
+                let may_be_stale = since.elapsed() < STALE_OFFSETS_MAX;
+                assert!(may_be_stale, "{name} never handled {beyond}, and has committed more");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
@@ -424,9 +424,9 @@ impl World {
     async fn committed_too_much(&self, group: usize, name: &str) -> Option<String> {
         // Read the offsets first, so that every event committed by then is already in `handled`.
         let admin = self.client.admin();
-        let offsets = ends("committed offsets", admin.group_offsets(name)).await.ok()?;
-        let handled = self.book.handled[group].lock().clone();
-        let acked = self.book.acked.lock();
+        let offsets = bounded("committed offsets", admin.group_offsets(name)).await.ok()?;
+        let handled = self.ledger.handled[group].lock().clone();
+        let acked = self.ledger.acked.lock();
         for it in offsets.iter().filter(|it| it.topic == TOPIC) {
             let mut before = acked.range((it.partition, 0)..(it.partition, it.offset));
             if let Some((place, _)) = before.find(|(_, number)| !handled.contains(number)) {
@@ -438,18 +438,18 @@ impl World {
 
     /// Waits, with all faults cleared, until every group has handled every acknowledged event.
     async fn settle(&self) -> usize {
-        let acked: BTreeSet<u64> = self.book.acked.lock().values().copied().collect();
+        let acked: BTreeSet<u64> = self.ledger.acked.lock().values().copied().collect();
         for (group, name) in GROUPS.iter().enumerate() {
             let began = Instant::now();
             loop {
-                let handled = self.book.handled[group].lock().clone();
+                let handled = self.ledger.handled[group].lock().clone();
                 let missing: Vec<&u64> = acked.difference(&handled).collect();
                 if missing.is_empty() {
                     break;
                 }
                 if began.elapsed() > CALL_MAX {
                     let described = self.client.admin().describe_group(name).await;
-                    let places = self.book.acked.lock().clone();
+                    let places = self.ledger.acked.lock().clone();
                     let places: Vec<_> =
                         places.iter().filter(|(_, it)| missing.contains(it)).take(5).collect();
                     panic!(
@@ -466,45 +466,45 @@ impl World {
 }
 
 async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let broker = Broker::start().await;
     let client = broker.client().await;
     let world = Arc::new(World {
         broker,
         client,
-        book: Book::default(),
+        ledger: Ledger::default(),
         gate: RwLock::default(),
         numbers: AtomicU64::new(0),
         is_over: AtomicBool::new(false),
         happened: parking::Mutex::default(),
     });
-    world.create(&mut dice).await;
+    world.create(&mut rng).await;
     let producer = world.client.producer(TOPIC).delivery_timeout(Duration::from_secs(4)).build();
     let mut tasks = Vec::new();
     for _ in 0..3 {
-        let publishing = Arc::clone(&world).publish(producer.clone(), dice.fork());
+        let publishing = Arc::clone(&world).publish(producer.clone(), rng.fork());
         tasks.push(tokio::spawn(publishing));
     }
     drop(producer);
     for _ in 0..2 {
         let world = || Arc::clone(&world);
-        tasks.push(tokio::spawn(world().keep(dice.fork(), World::read_one_by_one)));
-        tasks.push(tokio::spawn(world().keep(dice.fork(), World::read_many)));
-        tasks.push(tokio::spawn(world().keep(dice.fork(), World::work)));
+        tasks.push(tokio::spawn(world().supervise(rng.fork(), World::read_one_by_one)));
+        tasks.push(tokio::spawn(world().supervise(rng.fork(), World::read_many)));
+        tasks.push(tokio::spawn(world().supervise(rng.fork(), World::work)));
     }
     let began = Instant::now();
     let checking = async {
         while began.elapsed() < time {
             let same_topic = world.gate.read().await;
-            world.check_progress().await;
+            world.check_committed_offsets().await;
             drop(same_topic);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     let disturbing = async {
         while began.elapsed() < time {
-            dice.sleep(800).await;
-            world.disturb(&mut dice).await;
+            rng.sleep(800).await;
+            world.inject_fault(&mut rng).await;
         }
     };
     futures::join!(checking, disturbing);
@@ -512,7 +512,7 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
     let publishers: Vec<_> = tasks.drain(..3).collect();
     let closed = world.gate.write().await;
     let count = world.settle().await;
-    world.check_progress().await;
+    world.check_committed_offsets().await;
     world.is_over.store(true, Ordering::SeqCst);
     drop(closed);
     for task in join_all(publishers.into_iter().chain(tasks)).await {
@@ -528,7 +528,7 @@ fn setting(name: &str, default: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn services_lose_nothing_and_never_wait_for_ever_whatever_happens() {
+async fn services_lose_nothing_and_never_hang_under_random_faults() {
     let time = Duration::from_secs(setting("HIGHWATER_SERVICES_SECONDS", 8));
     let first = setting("HIGHWATER_SERVICES_SEED", 1);
     let began = Instant::now();

@@ -79,14 +79,14 @@ fn text(bytes: Option<&str>) -> String {
 }
 
 /// Waits until only the live values remain, and checks that a subscription returns the same.
-async fn settles_to(client: &Client, live: &mut Live) {
+async fn wait_for_compaction(client: &Client, live: &mut Live) {
     let mut events = Vec::new();
-    for look in 0.. {
-        assert!(look < 600, "{} records are left of {} keys", events.len(), live.len());
-        if look % 60 == 0 {
+    for attempt in 0.. {
+        assert!(attempt < 600, "{} records are left of {} keys", events.len(), live.len());
+        if attempt % 60 == 0 {
             // Compaction starts once half of the log is dirty. A value larger than all the others
             // together triggers it.
-            let value = look.to_string().repeat(400_000);
+            let value = attempt.to_string().repeat(400_000);
             let offset = publish_one(client, Record::new(value.clone()).with_key("large")).await;
             live.insert("large".into(), (value, offset));
         }
@@ -138,29 +138,29 @@ async fn only_the_last_value_of_each_key_stays_through_restarts_and_with_every_c
             publish(&client, codec, generation, &mut live).await;
         }
         if generation == 1 {
-            settles_to(&client, &mut live).await;
+            wait_for_compaction(&client, &mut live).await;
         }
         drop(client);
         soon(broker.stop()).await;
         (broker, client) = start(&dir).await;
     }
-    settles_to(&client, &mut live).await;
+    wait_for_compaction(&client, &mut live).await;
     // Tombstones delete their keys and are later removed themselves.
     for number in 0..30_usize {
         let key = format!("{}-{number}", CODECS[number % 5]);
         publish_one(&client, Record::tombstone(key.clone())).await;
         live.remove(&key);
     }
-    settles_to(&client, &mut live).await;
+    wait_for_compaction(&client, &mut live).await;
     drop(client);
     soon(broker.stop()).await;
     let (broker, client) = start(&dir).await;
-    settles_to(&client, &mut live).await;
+    wait_for_compaction(&client, &mut live).await;
     soon(broker.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_compacted_topic_cannot_do_is_refused_with_the_reason() {
+async fn compacted_topic_rejects_keyless_records_and_trims() {
     let dir = tempfile::tempdir().unwrap();
     let (broker, client) = start(&dir).await;
     let topic = NewTopic::new(TOPIC).partitions(1).config("cleanup.policy", "compact");

@@ -37,7 +37,7 @@ fn check(events: &[Event], range: std::ops::Range<i64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_partitions_are_read_from_the_start_and_what_comes_later_too() {
+async fn all_partitions_are_read_from_the_start_and_then_followed() {
     let fake = Fake::start(2, 3).await;
     for partition in 0..3 {
         fake.fill(partition, numbers(0..50));
@@ -58,7 +58,7 @@ async fn all_partitions_are_read_from_the_start_and_what_comes_later_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_start_position_means_what_it_says() {
+async fn each_start_position_resolves_to_the_right_offset() {
     let fake = Fake::start(1, 1).await;
     fake.fill(0, numbers(0..10));
     let client = fake.client().await;
@@ -148,7 +148,7 @@ async fn a_moved_a_killed_and_a_restarted_leader_are_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_falls_silent_is_left_as_soon_as_another_leads() {
+async fn consumer_leaves_a_silent_leader_once_another_is_elected() {
     let fake = Fake::start(2, 1).await;
     fake.fill(0, numbers(0..20));
     fake.world.lock().consume_faults = [None, Some(ConsumeFault::FallSilent)].into();
@@ -187,7 +187,7 @@ async fn a_partition_without_a_leader_is_reported_and_read_when_it_has_one_again
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_that_is_gone_ends_the_partition_and_a_seek_revives_it() {
+async fn out_of_range_offset_ends_the_partition_until_a_seek() {
     let fake = Fake::start(1, 2).await;
     fake.fill(0, numbers(0..9));
     fake.fill(1, numbers(0..9));
@@ -220,7 +220,7 @@ async fn a_stream_ends_when_all_of_its_partitions_have() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seek_drops_what_waits_and_goes_on_from_the_new_place() {
+async fn seek_discards_buffered_events_and_resumes_at_the_new_offset() {
     let fake = Fake::start(1, 2).await;
     fake.fill(0, numbers(0..300));
     fake.fill(1, numbers(0..300));
@@ -238,7 +238,7 @@ async fn a_seek_drops_what_waits_and_goes_on_from_the_new_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waits_to_be_taken_stays_within_the_bound() {
+async fn buffered_bytes_stay_within_the_credit() {
     let fake = Fake::start(2, 2).await;
     let value = |n: u32| format!("{n:0>500}");
     for partition in 0..2 {

@@ -191,14 +191,14 @@ pub(crate) struct World {
 pub(crate) struct Fake {
     pub(crate) world: Arc<Mutex<World>>,
     pub(crate) changed: Arc<Notify>,
-    nodes: Arc<Mutex<Vec<Life>>>,
+    nodes: Arc<Mutex<Vec<NodeRuntime>>>,
 }
 
 /// A node's runtime. It owns the node's sockets, so shutting it down breaks every connection.
 #[derive(Debug, Default)]
-struct Life(Option<tokio::runtime::Runtime>);
+struct NodeRuntime(Option<tokio::runtime::Runtime>);
 
-impl Life {
+impl NodeRuntime {
     fn end(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -206,7 +206,7 @@ impl Life {
     }
 }
 
-impl Drop for Life {
+impl Drop for NodeRuntime {
     fn drop(&mut self) {
         self.end();
     }
@@ -249,7 +249,7 @@ impl Fake {
         for index in 0..nodes {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             fake.world.lock().addresses.push(listener.local_addr().unwrap());
-            fake.nodes.lock().push(Life::default());
+            fake.nodes.lock().push(NodeRuntime::default());
             fake.serve(index, listener);
         }
         fake
@@ -346,9 +346,9 @@ impl Fake {
 }
 
 /// Polls until the condition holds, for at most 30 s.
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-    while !is_so() {
+    while !condition() {
         assert!(tokio::time::Instant::now() < deadline, "never happened: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -8,10 +8,10 @@ use highwater_proto::v1;
 use highwater_proto::v1::consumer_service_server::ConsumerService;
 use highwater_proto::v1::position::At;
 use highwater_proto::v1::produce_stream_request::Message as ProduceMessage;
-use highwater_proto::v1::produce_stream_response::Message as ProduceAnswer;
+use highwater_proto::v1::produce_stream_response::Message as ProduceReply;
 use highwater_proto::v1::producer_service_server::ProducerService;
 use highwater_proto::v1::subscribe_request::Message as SubscribeMessage;
-use highwater_proto::v1::subscribe_response::Message as SubscribeAnswer;
+use highwater_proto::v1::subscribe_response::Message as SubscribeReply;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::fake::{ConsumeFault, Node, ProduceFault, detail};
 
-type Answers<T> = UnboundedReceiverStream<Result<T, Status>>;
+type ResponseStream<T> = UnboundedReceiverStream<Result<T, Status>>;
 
 #[tonic::async_trait]
 impl ProducerService for Node {
@@ -30,20 +30,20 @@ impl ProducerService for Node {
         Err(Status::unimplemented("not scripted"))
     }
 
-    type ProduceStreamStream = Answers<v1::ProduceStreamResponse>;
+    type ProduceStreamStream = ResponseStream<v1::ProduceStreamResponse>;
 
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let (answers, outbound) = mpsc::unbounded_channel();
+        let (responses, outbound) = mpsc::unbounded_channel();
         let node = self.clone();
         tokio::spawn(async move {
             node.fake.world.lock().open_publications += 1;
-            let ended = node.take_batches(request.into_inner(), &answers).await;
+            let ended = node.receive_batches(request.into_inner(), &responses).await;
             node.fake.world.lock().open_publications -= 1;
             if let Err(status) = ended {
-                _ = answers.send(Err(status));
+                _ = responses.send(Err(status));
             }
         });
         Ok(Response::new(UnboundedReceiverStream::new(outbound)))
@@ -51,13 +51,13 @@ impl ProducerService for Node {
 }
 
 impl Node {
-    async fn take_batches(
+    async fn receive_batches(
         &self,
         mut requests: Streaming<v1::ProduceStreamRequest>,
-        answers: &mpsc::UnboundedSender<Result<v1::ProduceStreamResponse, Status>>,
+        responses: &mpsc::UnboundedSender<Result<v1::ProduceStreamResponse, Status>>,
     ) -> Result<(), Status> {
-        let say = |answer| {
-            _ = answers.send(Ok(v1::ProduceStreamResponse { message: Some(answer) }));
+        let respond = |response| {
+            _ = responses.send(Ok(v1::ProduceStreamResponse { message: Some(response) }));
         };
         let mut later = None;
         while let Some(request) = requests.next().await {
@@ -72,7 +72,7 @@ impl Node {
                         producer_id = world.next_producer_id;
                         world.next_producer_id += 1;
                     }
-                    say(ProduceAnswer::Initialized(v1::ProduceInitialized {
+                    respond(ProduceReply::Initialized(v1::ProduceInitialized {
                         producer_id,
                         batch_bytes_max: 4 << 20,
                         ..Default::default()
@@ -80,19 +80,22 @@ impl Node {
                 }
                 Some(ProduceMessage::Batch(batch)) => {
                     let request_id = batch.request_id;
-                    let answer = self.take_batch(batch)?;
+                    let response = self.receive_batch(batch)?;
                     let first_later = later.take();
-                    match answer {
-                        Taken::Say(answer) => say(answer),
-                        Taken::Later(answer) => later = Some(answer),
-                        Taken::Nothing => {}
-                        Taken::Refuse(error) => {
+                    match response {
+                        BatchOutcome::Respond(response) => respond(response),
+                        BatchOutcome::Later(response) => later = Some(response),
+                        BatchOutcome::Nothing => {}
+                        BatchOutcome::Refuse(error) => {
                             let error = Some(error);
-                            say(ProduceAnswer::Failure(v1::ProduceFailure { request_id, error }));
+                            respond(ProduceReply::Failure(v1::ProduceFailure {
+                                request_id,
+                                error,
+                            }));
                         }
                     }
-                    if let Some(answer) = first_later {
-                        say(answer);
+                    if let Some(response) = first_later {
+                        respond(response);
                     }
                 }
                 None => {}
@@ -101,39 +104,39 @@ impl Node {
         Ok(())
     }
 
-    fn take_batch(&self, batch: v1::ProduceBatch) -> Result<Taken, Status> {
+    fn receive_batch(&self, batch: v1::ProduceBatch) -> Result<BatchOutcome, Status> {
         let mut world = self.fake.world.lock();
         let header = BatchHeader::read(&batch.batch).unwrap();
         world.arrivals.push((batch.partition, header.base_sequence));
         let partition = batch.partition as usize;
         if batch.topic_id != world.topic_id {
-            return Ok(Taken::Refuse(detail("TOPIC_ID_MISMATCH", false, false)));
+            return Ok(BatchOutcome::Refuse(detail("TOPIC_ID_MISMATCH", false, false)));
         }
         if world.logs[partition].leader != self.index {
-            return Ok(Taken::Refuse(world.not_leader(partition)));
+            return Ok(BatchOutcome::Refuse(world.not_leader(partition)));
         }
         let fault = world.produce_faults.pop_front().flatten();
         match fault {
             Some(ProduceFault::BreakBeforeWrite) => return Err(Status::unavailable("broken")),
             Some(ProduceFault::UnknownWithoutWrite) => {
-                return Ok(Taken::Refuse(detail("OUTCOME_UNKNOWN", true, true)));
+                return Ok(BatchOutcome::Refuse(detail("OUTCOME_UNKNOWN", true, true)));
             }
             Some(ProduceFault::Overloaded) => {
-                return Ok(Taken::Refuse(detail("OVERLOADED", true, false)));
+                return Ok(BatchOutcome::Refuse(detail("OVERLOADED", true, false)));
             }
             Some(ProduceFault::Invalid) => {
-                return Ok(Taken::Refuse(detail("INVALID_BATCH", false, false)));
+                return Ok(BatchOutcome::Refuse(detail("INVALID_BATCH", false, false)));
             }
             _ => {}
         }
         let epoch = world.logs[partition].epoch;
         let (base_offset, duplicate) = match world.logs[partition].append(&batch.batch) {
             Ok(appended) => appended,
-            Err(error) => return Ok(Taken::Refuse(error)),
+            Err(error) => return Ok(BatchOutcome::Refuse(error)),
         };
         drop(world);
         self.fake.changed.notify_waiters();
-        let ack = ProduceAnswer::Ack(v1::ProduceAck {
+        let ack = ProduceReply::Ack(v1::ProduceAck {
             request_id: batch.request_id,
             topic: batch.topic,
             partition: batch.partition,
@@ -148,19 +151,19 @@ impl Node {
         match fault {
             Some(ProduceFault::BreakAfterWrite) => Err(Status::unavailable("broken")),
             Some(ProduceFault::WriteThenUnknown) => {
-                Ok(Taken::Refuse(detail("OUTCOME_UNKNOWN", true, true)))
+                Ok(BatchOutcome::Refuse(detail("OUTCOME_UNKNOWN", true, true)))
             }
-            Some(ProduceFault::Swallow) => Ok(Taken::Nothing),
-            Some(ProduceFault::AnswerLater) => Ok(Taken::Later(ack)),
-            _ => Ok(Taken::Say(ack)),
+            Some(ProduceFault::Swallow) => Ok(BatchOutcome::Nothing),
+            Some(ProduceFault::AnswerLater) => Ok(BatchOutcome::Later(ack)),
+            _ => Ok(BatchOutcome::Respond(ack)),
         }
     }
 }
 
 /// How to respond to a batch.
-enum Taken {
-    Say(ProduceAnswer),
-    Later(ProduceAnswer),
+enum BatchOutcome {
+    Respond(ProduceReply),
+    Later(ProduceReply),
     Refuse(v1::ErrorDetail),
     Nothing,
 }
@@ -174,23 +177,23 @@ impl ConsumerService for Node {
         Err(Status::unimplemented("not scripted"))
     }
 
-    type SubscribeStream = Answers<v1::SubscribeResponse>;
+    type SubscribeStream = ResponseStream<v1::SubscribeResponse>;
 
     async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let (answers, outbound) = mpsc::unbounded_channel();
+        let (responses, outbound) = mpsc::unbounded_channel();
         let node = self.clone();
         tokio::spawn(async move {
             node.fake.world.lock().open_subscriptions += 1;
             let ended = tokio::select! {
-                ended = node.give_batches(request.into_inner(), &answers) => ended,
-                () = answers.closed() => Ok(()),
+                ended = node.send_batches(request.into_inner(), &responses) => ended,
+                () = responses.closed() => Ok(()),
             };
             node.fake.world.lock().open_subscriptions -= 1;
             if let Err(status) = ended {
-                _ = answers.send(Err(status));
+                _ = responses.send(Err(status));
             }
         });
         Ok(Response::new(UnboundedReceiverStream::new(outbound)))
@@ -198,13 +201,13 @@ impl ConsumerService for Node {
 }
 
 impl Node {
-    async fn give_batches(
+    async fn send_batches(
         &self,
         mut requests: Streaming<v1::SubscribeRequest>,
-        answers: &mpsc::UnboundedSender<Result<v1::SubscribeResponse, Status>>,
+        responses: &mpsc::UnboundedSender<Result<v1::SubscribeResponse, Status>>,
     ) -> Result<(), Status> {
-        let say = |answer| {
-            _ = answers.send(Ok(v1::SubscribeResponse { message: Some(answer) }));
+        let respond = |response| {
+            _ = responses.send(Ok(v1::SubscribeResponse { message: Some(response) }));
         };
         let mut credit = 0i64;
         let mut cursors: BTreeMap<usize, i64> = BTreeMap::new();
@@ -213,9 +216,9 @@ impl Node {
             let changed = self.fake.changed.notified();
             while credit > 0 {
                 match self.next_message(&mut cursors) {
-                    Next::Say(answer, bytes) => {
+                    Next::Respond(response, bytes) => {
                         credit -= bytes;
-                        say(answer);
+                        respond(response);
                     }
                     Next::Idle => break,
                     Next::Break => return Err(Status::unavailable("broken")),
@@ -228,20 +231,20 @@ impl Node {
                     Some(request) => match request?.message {
                         Some(SubscribeMessage::Init(init)) => {
                             credit += i64::try_from(init.credit.unwrap().bytes).unwrap();
-                            for asked in init.partitions {
-                                say(self.assign(&mut cursors, &asked));
+                            for requested in init.partitions {
+                                respond(self.assign(&mut cursors, &requested));
                             }
                         }
                         Some(SubscribeMessage::Credit(more)) => {
                             credit += i64::try_from(more.bytes).unwrap();
                         }
-                        Some(SubscribeMessage::Seek(asked)) => say(self.assign(&mut cursors, &asked)),
+                        Some(SubscribeMessage::Seek(requested)) => respond(self.assign(&mut cursors, &requested)),
                         _ => {}
                     },
                 },
                 () = changed => {}
                 () = tokio::time::sleep(heartbeat) => {
-                    say(SubscribeAnswer::Heartbeat(v1::Heartbeat {}));
+                    respond(SubscribeReply::Heartbeat(v1::Heartbeat {}));
                 }
             }
         }
@@ -250,20 +253,20 @@ impl Node {
     fn assign(
         &self,
         cursors: &mut BTreeMap<usize, i64>,
-        asked: &v1::SubscribePartition,
-    ) -> SubscribeAnswer {
+        requested: &v1::SubscribePartition,
+    ) -> SubscribeReply {
         let world = self.fake.world.lock();
-        let number = asked.partition as usize;
+        let number = requested.partition as usize;
         let log = &world.logs[number];
-        let (topic, partition) = (asked.topic.clone(), asked.partition);
-        if asked.topic_id != world.topic_id {
+        let (topic, partition) = (requested.topic.clone(), requested.partition);
+        if requested.topic_id != world.topic_id {
             let error = Some(detail("TOPIC_ID_MISMATCH", false, false));
-            return SubscribeAnswer::Revoked(v1::Revoked { topic, partition, error });
+            return SubscribeReply::Revoked(v1::Revoked { topic, partition, error });
         }
         if log.leader != self.index {
             let leader_node_id = log.leader as u64 + 1;
             let leader_address = world.addresses[log.leader].to_string();
-            return SubscribeAnswer::Redirect(v1::Redirect {
+            return SubscribeReply::Redirect(v1::Redirect {
                 topic,
                 partition,
                 leader_node_id,
@@ -271,7 +274,7 @@ impl Node {
                 to_replica: false,
             });
         }
-        let offset = match asked.position.unwrap().at.unwrap() {
+        let offset = match requested.position.unwrap().at.unwrap() {
             At::Offset(offset) => offset,
             At::Start(_) => log.start,
             At::End(_) => log.next,
@@ -279,10 +282,10 @@ impl Node {
         };
         if offset < log.start || offset > log.next {
             let error = Some(detail("OFFSET_OUT_OF_RANGE", false, false));
-            return SubscribeAnswer::Revoked(v1::Revoked { topic, partition, error });
+            return SubscribeReply::Revoked(v1::Revoked { topic, partition, error });
         }
         cursors.insert(number, offset);
-        SubscribeAnswer::Assigned(v1::Assigned {
+        SubscribeReply::Assigned(v1::Assigned {
             topic,
             partition,
             offset,
@@ -310,7 +313,7 @@ impl Node {
                     leader_address,
                     to_replica: false,
                 };
-                return Next::Say(SubscribeAnswer::Redirect(redirect), 0);
+                return Next::Respond(SubscribeReply::Redirect(redirect), 0);
             }
             let log = &world.logs[number];
             let Some((base, _)) = log.batches.range(..=cursor).next_back() else { continue };
@@ -330,13 +333,13 @@ impl Node {
                 Some(ConsumeFault::RedirectNowhere) => {
                     cursors.remove(&number);
                     let redirect = v1::Redirect { topic, partition, ..Default::default() };
-                    return Next::Say(SubscribeAnswer::Redirect(redirect), 0);
+                    return Next::Respond(SubscribeReply::Redirect(redirect), 0);
                 }
                 Some(ConsumeFault::RevokeForNow) => {
                     cursors.remove(&number);
                     let error = Some(detail("QUARANTINED", true, false));
                     let revoked = v1::Revoked { topic, partition, error };
-                    return Next::Say(SubscribeAnswer::Revoked(revoked), 0);
+                    return Next::Respond(SubscribeReply::Revoked(revoked), 0);
                 }
             }
             cursors.insert(number, next_offset);
@@ -350,7 +353,7 @@ impl Node {
                 high_watermark,
                 ..Default::default()
             };
-            return Next::Say(SubscribeAnswer::Batch(message), i64::try_from(bytes).unwrap());
+            return Next::Respond(SubscribeReply::Batch(message), i64::try_from(bytes).unwrap());
         }
         Next::Idle
     }
@@ -358,7 +361,7 @@ impl Node {
 
 /// The next action on a subscribe stream.
 enum Next {
-    Say(SubscribeAnswer, i64),
+    Respond(SubscribeReply, i64),
     Idle,
     Break,
     Silence,

@@ -17,13 +17,13 @@ type History = Vec<(String, Result<Ack, SendError>)>;
 /// Checks the log: acknowledged values appear once, in order and at their offsets, and others at
 /// most once.
 fn check(values: &[String], history: &History) {
-    let mut places: HashMap<&str, Vec<usize>> = HashMap::new();
+    let mut offsets: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, value) in values.iter().enumerate() {
-        places.entry(value).or_default().push(at);
+        offsets.entry(value).or_default().push(at);
     }
     let mut last = None;
     for (value, outcome) in history {
-        let found = places.remove(value.as_str()).unwrap_or_default();
+        let found = offsets.remove(value.as_str()).unwrap_or_default();
         match outcome {
             Ok(ack) => {
                 let offset = usize::try_from(ack.offset).unwrap();
@@ -38,7 +38,7 @@ fn check(values: &[String], history: &History) {
             }
         }
     }
-    assert!(places.is_empty(), "values that were never sent: {places:?}");
+    assert!(offsets.is_empty(), "values that were never sent: {offsets:?}");
 }
 
 async fn outcomes(sent: Vec<(String, Ticket)>) -> History {
@@ -113,7 +113,7 @@ async fn every_fault_of_a_stream_leaves_each_event_in_the_log_once_and_in_order(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_never_comes_is_asked_for_again_and_recognised() {
+async fn batch_without_a_response_is_retried_and_deduplicated() {
     let fake = Fake::start(1, 1).await;
     fake.world.lock().produce_faults = [None, Some(ProduceFault::Swallow)].into();
     let client = fake.client().await;
@@ -125,7 +125,7 @@ async fn an_answer_that_never_comes_is_asked_for_again_and_recognised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_refused_for_good_fails_alone_and_the_others_go_on_in_order() {
+async fn permanently_rejected_batch_fails_alone_and_order_is_kept() {
     let fake = Fake::start(1, 1).await;
     fake.world.lock().produce_faults = [None, None, Some(ProduceFault::Invalid)].into();
     let producer = producer_of_small_batches(&fake.client().await).build();
@@ -176,7 +176,7 @@ async fn a_killed_leader_is_replaced_and_a_restarted_one_is_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_falls_silent_is_left_as_soon_as_another_leads() {
+async fn producer_leaves_a_silent_leader_once_another_is_elected() {
     let fake = Fake::start(2, 1).await;
     let client = fake.client().await;
     let hour = Duration::from_secs(3600);
@@ -197,7 +197,7 @@ async fn a_leader_that_falls_silent_is_left_as_soon_as_another_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn send_waits_at_the_bound_and_goes_on_when_there_is_room() {
+async fn send_blocks_at_the_bound_and_resumes_when_there_is_room() {
     let fake = Fake::start(1, 1).await;
     let client = fake.client().await;
     let producer = producer_of_small_batches(&client).unacked_bytes_max(10_000).build();
@@ -228,11 +228,11 @@ async fn an_event_larger_than_the_bound_is_admitted_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_out_of_time_fail_with_the_truth_about_their_outcome_and_later_ones_go_on() {
+async fn timed_out_events_report_their_outcome_and_later_ones_succeed() {
     let fake = Fake::start(1, 1).await;
     let client = fake.client().await;
-    let patience = Duration::from_millis(300);
-    let producer = producer_of_small_batches(&client).delivery_timeout(patience).build();
+    let timeout = Duration::from_millis(300);
+    let producer = producer_of_small_batches(&client).delivery_timeout(timeout).build();
     let mut sent = send_numbered(&producer, 0..3).await;
     producer.flush().await.unwrap();
     fake.world.lock().held = Some(0);
@@ -241,12 +241,12 @@ async fn events_out_of_time_fail_with_the_truth_about_their_outcome_and_later_on
     let unknown = |outcome: &Result<Ack, SendError>| {
         outcome.as_ref().err().map(SendError::may_have_been_written)
     };
-    let truths: Vec<_> = history.iter().map(|(_, outcome)| unknown(outcome)).collect();
-    assert_eq!(truths[..3], [None; 3]);
+    let maybe_written: Vec<_> = history.iter().map(|(_, outcome)| unknown(outcome)).collect();
+    assert_eq!(maybe_written[..3], [None; 3]);
     // Five batches were in flight. The rest were never sent, unless they took a freed slot just
     // before their own timeout. The final log check verifies each reported outcome.
-    assert_eq!(truths[3..8], [Some(true); 5]);
-    assert!(truths[8..].iter().all(Option::is_some), "{truths:?}");
+    assert_eq!(maybe_written[3..8], [Some(true); 5]);
+    assert!(maybe_written[8..].iter().all(Option::is_some), "{maybe_written:?}");
     assert_eq!(history[3].1.as_ref().unwrap_err().reason(), "OUTCOME_UNKNOWN");
     fake.world.lock().held = None;
     until("what was in flight arrives late", || fake.world.lock().arrivals.len() >= 8).await;
@@ -256,7 +256,7 @@ async fn events_out_of_time_fail_with_the_truth_about_their_outcome_and_later_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forgotten_producer_goes_on_when_nothing_is_in_doubt() {
+async fn evicted_producer_continues_when_nothing_is_in_doubt() {
     let fake = Fake::start(1, 1).await;
     let producer = producer_of_small_batches(&fake.client().await).build();
     let mut sent = send_numbered(&producer, 0..10).await;
@@ -269,7 +269,7 @@ async fn a_forgotten_producer_goes_on_when_nothing_is_in_doubt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forgotten_producer_in_doubt_fails_rather_than_duplicates() {
+async fn evicted_producer_in_doubt_fails_rather_than_duplicates() {
     let fake = Fake::start(1, 1).await;
     let producer = producer_of_small_batches(&fake.client().await).build();
     let mut sent = send_numbered(&producer, 0..5).await;
@@ -309,7 +309,7 @@ async fn without_idempotence_an_unknown_outcome_is_an_error_and_order_is_kept() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_without_work_holds_no_stream_and_goes_on_when_there_is_some() {
+async fn idle_producer_closes_its_stream_and_reopens_it_on_demand() {
     let fake = Fake::start(1, 1).await;
     let producer = fake.client().await.producer(TOPIC).build();
     for value in ["a", "b"] {
@@ -322,7 +322,7 @@ async fn a_producer_without_work_holds_no_stream_and_goes_on_when_there_is_some(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_made_anew_is_another_topic() {
+async fn recreated_topic_fails_with_topic_id_mismatch() {
     let fake = Fake::start(1, 1).await;
     let producer = fake.client().await.producer(TOPIC).build();
     soon(producer.send("a").await.unwrap()).await.unwrap();
@@ -352,7 +352,7 @@ async fn a_deleted_topic_fails_what_is_sent_to_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_sent_is_said_at_once() {
+async fn invalid_sends_fail_immediately() {
     let fake = Fake::start(1, 1).await;
     let client = fake.client().await;
     let unknown = soon(client.producer("nowhere").build().send("a")).await.unwrap_err();
@@ -398,7 +398,7 @@ async fn events_without_keys_are_spread_over_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_without_keys_share_batches_while_others_are_under_way() {
+async fn keyless_events_share_batches_while_others_are_in_flight() {
     let fake = Fake::start(1, 64).await;
     let producer = fake.client().await.producer(TOPIC).build();
     soon(producer.send("first").await.unwrap()).await.unwrap();
@@ -416,7 +416,7 @@ async fn events_without_keys_share_batches_while_others_are_under_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_without_keys_avoid_a_partition_that_does_not_answer() {
+async fn keyless_events_avoid_an_unresponsive_partition() {
     let fake = Fake::start(3, 3).await;
     // The first batch never gets a response, so one is always in flight.
     fake.world.lock().produce_faults.push_back(Some(ProduceFault::Swallow));

@@ -269,7 +269,7 @@ async fn one_node_keeps_events_once_and_in_order_over_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_has_to_start_again_while_every_node_in_turn_does_twenty_times() {
+async fn clients_survive_twenty_rolling_restarts() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, 3).await;
@@ -283,7 +283,7 @@ async fn nobody_has_to_start_again_while_every_node_in_turn_does_twenty_times() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_to_a_broker_that_is_gone_fail_at_once_until_it_is_back() {
+async fn calls_to_a_stopped_broker_fail_fast_until_it_returns() {
     let mut cluster = Cluster::start(1).await;
     let builder = Client::builder()
         .servers(cluster.nodes[0].client_address.as_str())
@@ -403,7 +403,7 @@ async fn events_come_back_as_they_were_sent_with_every_codec_and_level_of_acks()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_start_position_means_what_it_says_on_a_real_log() {
+async fn each_start_position_resolves_to_the_right_offset_on_a_real_log() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, 1).await;
@@ -430,8 +430,8 @@ async fn every_start_position_means_what_it_says_on_a_real_log() {
         let event = soon(events.next()).await.unwrap().unwrap();
         assert_eq!(event.offset, 3, "{start:?}");
     }
-    let behind = client.consumer(TOPIC).start(Start::Offset(500));
-    let mut events = soon(behind.subscribe()).await.unwrap();
+    let past_the_end = client.consumer(TOPIC).start(Start::Offset(500));
+    let mut events = soon(past_the_end.subscribe()).await.unwrap();
     let error = soon(events.next()).await.unwrap().unwrap_err();
     assert_eq!(error.reason(), "OFFSET_OUT_OF_RANGE");
     assert!(soon(events.next()).await.is_none());
@@ -482,12 +482,12 @@ async fn topics_are_administered_and_read_once_from_any_node() {
     assert!(info.metadata_leader.is_some() && !info.broker.cluster_id.is_empty());
     let routing = soon(admin.metadata(&[TOPIC])).await.unwrap();
     assert_eq!(routing.topics[0].partitions.len(), 2);
-    let well = async {
+    let healthy = async {
         while !admin.health().await.unwrap().healthy {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    soon(well).await;
+    soon(healthy).await;
 
     let id = soon(admin.delete_topic(TOPIC)).await.unwrap();
     assert_eq!(id, created.id);

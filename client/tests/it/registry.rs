@@ -35,7 +35,7 @@ fn addresses(instances: &[Instance]) -> Vec<&str> {
 }
 
 /// Waits until the watcher lists exactly the `expected` addresses.
-async fn shows(instances: &mut Instances, expected: &[&str]) {
+async fn wait_for_addresses(instances: &mut Instances, expected: &[&str]) {
     let waiting = async {
         while addresses(&instances.current()) != expected {
             instances.changed().await.expect("the client's runtime lives");
@@ -45,7 +45,7 @@ async fn shows(instances: &mut Instances, expected: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_are_seen_from_announcement_to_farewell() {
+async fn instances_are_listed_from_registration_to_deregistration() {
     let broker = Broker::start().await;
     let (here, there) = (broker.client().await, broker.client().await);
     let mut seen = watch(&there).await;
@@ -58,7 +58,7 @@ async fn instances_are_seen_from_announcement_to_farewell() {
     // If dropping did not deregister it, this lease would outlast the test.
     let long = at("h2").lease(Duration::from_secs(3_600));
     let second = here.registry().announce(SERVICE, long).await.unwrap();
-    shows(&mut seen, &["h1", "h2"]).await;
+    wait_for_addresses(&mut seen, &["h1", "h2"]).await;
     // `pick` is round robin.
     assert_ne!(seen.pick().unwrap().address, seen.pick().unwrap().address);
     let other = here.registry().announce("billing", NewInstance::default()).await.unwrap();
@@ -72,15 +72,15 @@ async fn instances_are_seen_from_announcement_to_farewell() {
 
     soon("closing", first.close()).await.unwrap();
     assert_eq!(addresses(&listed(Some(SERVICE)).await), ["h2"]);
-    shows(&mut seen, &["h2"]).await;
+    wait_for_addresses(&mut seen, &["h2"]).await;
     drop(second);
-    shows(&mut seen, &[]).await;
+    wait_for_addresses(&mut seen, &[]).await;
     drop(other);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_that_dies_without_a_word_goes_when_its_lease_ends_and_others_stay() {
+async fn crashed_instance_is_removed_when_its_lease_expires() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let mut seen = watch(&client).await;
@@ -93,13 +93,13 @@ async fn an_instance_that_dies_without_a_word_goes_when_its_lease_ends_and_other
         client.registry().announce(SERVICE, at("victim")).await.unwrap()
     });
     let victim = soon("announcing", victim).await.unwrap();
-    shows(&mut seen, &["survivor", "victim"]).await;
+    wait_for_addresses(&mut seen, &["survivor", "victim"]).await;
     // Renewals keep it registered beyond its lease duration.
     tokio::time::sleep(LEASE + LEASE / 2).await;
     assert_eq!(addresses(&seen.current()), ["survivor", "victim"]);
     runtime.shutdown_background();
     drop(victim);
-    shows(&mut seen, &["survivor"]).await;
+    wait_for_addresses(&mut seen, &["survivor"]).await;
     until("the survivor's lease", || async { survivor.is_held() }).await;
     broker.stop().await;
 }
@@ -121,7 +121,7 @@ fn record(mut instances: Instances) -> Arc<Mutex<Vec<Vec<String>>>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_taken_for_dead_because_a_leader_died() {
+async fn leases_survive_a_metadata_leader_failure() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     let registration = announce(&client, "h1").await;
@@ -165,12 +165,12 @@ async fn nobody_is_taken_for_dead_because_a_leader_died() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_that_was_taken_out_announces_itself_again() {
+async fn removed_instance_registers_again() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let registration = announce(&client, "h1").await;
     let mut seen = watch(&client).await;
-    shows(&mut seen, &["h1"]).await;
+    wait_for_addresses(&mut seen, &["h1"]).await;
     // Deregister the instance, as if its lease had expired.
     let endpoint = Endpoint::from_shared(format!("http://{}", broker.servers())).unwrap();
     let mut raw = RegistryServiceClient::new(endpoint.connect_lazy());
@@ -182,7 +182,7 @@ async fn an_instance_that_was_taken_out_announces_itself_again() {
         // A slow watcher may see the removal and the re-registration as one change.
         assert_eq!(addresses(&next), ["h1"]);
     }
-    shows(&mut seen, &["h1"]).await;
+    wait_for_addresses(&mut seen, &["h1"]).await;
     assert_eq!(seen.current()[0].id, registration.id());
     // Watchers may see the registration before the instance gets its response.
     until("the lease being held", || async { registration.is_held() }).await;
@@ -190,7 +190,7 @@ async fn an_instance_that_was_taken_out_announces_itself_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_cut_off_knows_it_and_comes_back() {
+async fn disconnected_instance_detects_the_lost_lease_and_recovers() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let registration = announce(&client, "h1").await;
@@ -201,17 +201,17 @@ async fn who_is_cut_off_knows_it_and_comes_back() {
     assert_eq!(addresses(&seen.current()), ["h1"]);
     broker.faults().clear();
     until("the lease being held", || async { registration.is_held() }).await;
-    shows(&mut seen, &["h1"]).await;
+    wait_for_addresses(&mut seen, &["h1"]).await;
     // The watch resumes too.
     let second = announce(&client, "h2").await;
-    shows(&mut seen, &["h1", "h2"]).await;
+    wait_for_addresses(&mut seen, &["h1", "h2"]).await;
     soon("closing", second.close()).await.unwrap();
-    shows(&mut seen, &["h1"]).await;
+    wait_for_addresses(&mut seen, &["h1"]).await;
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_is_refused_and_what_cannot_be_reached_is_worth_another_try() {
+async fn invalid_arguments_are_permanent_errors_and_connection_failures_retriable() {
     let broker = Broker::start().await;
     let builder = Client::builder().servers(broker.servers());
     let client = builder.request_timeout(Duration::from_millis(300)).connect().await.unwrap();

@@ -41,7 +41,7 @@ fn texts(events: &[Event]) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_task_that_flushes_hears_of_what_failed_for_it() {
+async fn flush_reports_failures_to_every_task() {
     let (broker, client) = one_broker(2).await;
     let producer = client.producer(TOPIC).delivery_timeout(Duration::from_secs(2)).build();
     send(&producer, "there is room").await.unwrap();
@@ -76,7 +76,7 @@ async fn every_task_that_flushes_hears_of_what_failed_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_does_not_wait_for_room_hears_of_a_full_disk_at_once() {
+async fn full_disk_fails_immediately_without_wait_for_room() {
     let (broker, client) = one_broker(1).await;
     let producer = client.producer(TOPIC).delivery_timeout(Duration::MAX).wait_for_room(false);
     let producer = producer.build();
@@ -93,7 +93,7 @@ async fn whoever_does_not_wait_for_room_hears_of_a_full_disk_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_producer_goes_to_the_topic_that_there_is_now() {
+async fn new_producer_writes_to_the_recreated_topic() {
     let (broker, client) = one_broker(1).await;
     let prepared = client.producer(TOPIC).build();
     send(&client.producer(TOPIC).build(), "old").await.unwrap();
@@ -109,7 +109,7 @@ async fn a_new_producer_goes_to_the_topic_that_there_is_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_producer_says_once_that_its_topic_was_made_anew_and_goes_on_there() {
+async fn existing_producer_reports_a_recreated_topic_once_and_continues() {
     let (broker, client) = one_broker(1).await;
     let producer = client.producer(TOPIC).build();
     send(&producer, "old").await.unwrap();
@@ -131,7 +131,7 @@ async fn an_old_producer_says_once_that_its_topic_was_made_anew_and_goes_on_ther
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_says_that_its_topic_was_made_anew_and_a_seek_reads_the_new_one() {
+async fn consumer_reports_a_recreated_topic_and_reads_it_after_a_seek() {
     let (broker, client) = one_broker(1).await;
     let producer = client.producer(TOPIC).build();
     send(&producer, "old").await.unwrap();
@@ -173,7 +173,7 @@ async fn thousands_of_producers_and_consumers_share_a_client_with_everything_els
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_time_without_end_means_never() {
+async fn duration_max_disables_timeouts() {
     let (broker, _) = one_broker(1).await;
     const NEVER: Duration = Duration::MAX;
     let breaker = BreakerPolicy { open_for: NEVER, window: NEVER, ..BreakerPolicy::default() };
@@ -211,7 +211,7 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// This happens to a client in a static that several tests share.
 #[test]
-fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
+fn client_outlives_the_runtime_that_created_it() {
     let (brokers, first, second) = (runtime(), runtime(), runtime());
     let broker = brokers.block_on(async {
         let broker = Broker::start().await;
@@ -258,7 +258,7 @@ fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_only_tries_to_send_is_served_too() {
+async fn producer_works_with_only_try_send() {
     let (broker, client) = one_broker(3).await;
     let producer = client.producer(TOPIC).build();
     until("sending", async || match producer.try_send("x") {
@@ -279,7 +279,7 @@ async fn who_only_tries_to_send_is_served_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_starts_before_its_topic_may_wait_for_it() {
+async fn topic_wait_lets_clients_start_before_the_topic_exists() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let wait = Duration::from_secs(60);

@@ -74,7 +74,7 @@ impl Proxy {
                         // Either side may disconnect at any time.
                         _ = match script {
                             Script::Pass => pass(client, upstream).await,
-                            script => answer(client, script, &counts).await,
+                            script => respond(client, script, &counts).await,
                         };
                     };
                     tokio::select! {
@@ -119,7 +119,7 @@ fn headers(status: u16, is_page: bool) -> Vec<u8> {
     block
 }
 
-async fn answer(
+async fn respond(
     mut client: TcpStream,
     script: Script,
     (answered, pings): &(Arc<AtomicUsize>, Arc<AtomicUsize>),
@@ -176,7 +176,7 @@ async fn behind_a_proxy() -> (Fake, Proxy, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_a_proxy_says_is_told_apart_from_what_a_broker_does() {
+async fn proxy_responses_map_to_the_right_errors() {
     let (_fake, proxy, client) = behind_a_proxy().await;
     // The script, then the expected reason, `is_retriable` and `may_have_been_written`.
     let mut cases = vec![
@@ -202,15 +202,16 @@ async fn whatever_a_proxy_says_is_told_apart_from_what_a_broker_does() {
             let Err(AdminError::Refused(refusal)) = created else { panic!("{created:?}") };
             let is_answer =
                 script == Script::Hang || proxy.answered.load(Ordering::SeqCst) > before;
-            let said = (refusal.reason(), refusal.is_retriable(), refusal.may_have_been_written());
-            is_answer && said == (reason, retriable, may_have_been_written)
+            let actual =
+                (refusal.reason(), refusal.is_retriable(), refusal.may_have_been_written());
+            is_answer && actual == (reason, retriable, may_have_been_written)
         })
         .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_and_events_go_on_when_a_proxy_is_back() {
+async fn calls_and_events_resume_when_the_proxy_recovers() {
     let (fake, proxy, client) = behind_a_proxy().await;
     let producer = client.producer(TOPIC).build();
     let admin = client.admin();
@@ -238,7 +239,7 @@ async fn calls_and_events_go_on_when_a_proxy_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_connection_is_left_alone() {
+async fn idle_connection_sends_no_pings() {
     let (_fake, proxy, client) = behind_a_proxy().await;
     proxy.play(Script::Bare(503));
     let before = proxy.answered.load(Ordering::SeqCst);
@@ -253,7 +254,7 @@ async fn an_idle_connection_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_reads_no_batches_holds_up_nothing_else() {
+async fn stalled_produce_streams_do_not_block_other_calls() {
     let fake = Fake::start(1, 1).await;
     fake.fill(0, (0..3).map(|number| number.to_string()));
     let client = fake.client().await;

@@ -136,7 +136,7 @@ async fn events_with_a_key_are_handled_in_order_and_others_do_not_wait_for_them(
 }
 
 #[tokio::test]
-async fn no_more_handlers_run_at_once_than_allowed() {
+async fn handlers_stay_within_the_concurrency_limit() {
     let case = Case::start().await;
     let orders: Vec<String> = (0..60).map(|number| format!("o-{number}")).collect();
     let orders: Vec<&str> = orders.iter().map(String::as_str).collect();
@@ -159,7 +159,7 @@ async fn no_more_handlers_run_at_once_than_allowed() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_handled_goes_to_the_dead_letter_topic_with_the_reason() {
+async fn failed_events_are_dead_lettered_with_the_reason() {
     let case = Case::start().await;
     case.publish(&["refused", "failing", "fine", "panicking", "foreign"], 7..8).await;
     // One event with no handler, and one whose payload does not match its declared type.
@@ -220,7 +220,7 @@ async fn what_cannot_be_handled_goes_to_the_dead_letter_topic_with_the_reason() 
 }
 
 #[tokio::test]
-async fn an_event_that_is_put_back_is_for_the_group_that_had_given_it_up() {
+async fn returned_dead_letter_is_handled_only_by_its_original_group() {
     let case = Case::start().await;
     let placed = Placed { order: "a".into(), number: 7 };
     let record = Record::of(&placed, &Attributes::new("1", "/t")).unwrap();
@@ -238,7 +238,7 @@ async fn an_event_that_is_put_back_is_for_the_group_that_had_given_it_up() {
 }
 
 #[tokio::test]
-async fn a_fatal_outcome_ends_the_worker_and_the_event_comes_again() {
+async fn fatal_outcome_stops_the_worker_and_the_event_is_redelivered() {
     let case = Case::start().await;
     case.publish(&["a"], 0..3).await;
     let handler = |event: Placed, context: Context<Log>| async move {
@@ -318,7 +318,7 @@ async fn a_worker_that_is_shut_down_finishes_what_it_has_and_leaves_the_rest() {
 }
 
 #[tokio::test]
-async fn a_handler_that_does_not_end_is_given_up_at_the_deadline_and_its_event_comes_again() {
+async fn hung_handler_is_cancelled_at_shutdown_and_its_event_redelivered() {
     let case = Case::start().await;
     case.publish(&["stuck", "fine"], 0..1).await;
     let handler = |event: Placed, context: Context<Log>| async move {
@@ -337,7 +337,7 @@ async fn a_handler_that_does_not_end_is_given_up_at_the_deadline_and_its_event_c
 }
 
 #[tokio::test]
-async fn a_database_that_is_down_costs_no_event() {
+async fn database_outage_loses_no_events() {
     let case = Case::start().await;
     case.log.is_down.store(true, Ordering::SeqCst);
     case.publish(&["a", "b", "c", "d", "e"], 0..20).await;
@@ -373,7 +373,7 @@ async fn a_database_that_is_down_costs_no_event() {
 }
 
 #[tokio::test]
-async fn a_trace_goes_on_in_what_a_handler_publishes() {
+async fn trace_propagates_to_events_that_a_handler_publishes() {
     let case = Case::start().await;
     case.broker.create_topic("bills", 1).await;
     let mut attributes = Attributes::new("e-1", "/shop");
@@ -401,7 +401,7 @@ async fn a_trace_goes_on_in_what_a_handler_publishes() {
 }
 
 #[tokio::test]
-async fn what_a_worker_is_told_must_make_sense() {
+async fn invalid_worker_configuration_is_rejected() {
     let case = Case::start().await;
     let misconfigured = async |builder: WorkerBuilder<Log>| {
         let error = soon("refusing", builder.start()).await.unwrap_err();

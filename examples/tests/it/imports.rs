@@ -12,7 +12,7 @@ use crate::architecture::{File, files, none};
 const CRATES: [&str; 4] = ["broker", "client", "storage", "bench"];
 
 /// The largest cycle allowed: a few small modules may form one unit.
-const CIRCLE_MAX: usize = 3;
+const CYCLE_MAX: usize = 3;
 
 /// The path of a module or item, relative to the crate root.
 type Path = Vec<String>;
@@ -21,11 +21,11 @@ type Path = Vec<String>;
 struct Module {
     imports: Vec<Path>,
     /// The module's re-exports, with their source paths.
-    handed_on: BTreeMap<String, Path>,
+    reexports: BTreeMap<String, Path>,
 }
 
 /// Expands a `use` tree into each imported path and its local name.
-fn names(tree: &str, above: &[String], found: &mut Vec<(Path, String)>) {
+fn expand_use_tree(tree: &str, above: &[String], found: &mut Vec<(Path, String)>) {
     let (path, inner) = match tree.split_once('{') {
         Some((path, rest)) => (path, rest.strip_suffix('}')),
         None => (tree, None),
@@ -47,7 +47,7 @@ fn names(tree: &str, above: &[String], found: &mut Vec<(Path, String)>) {
             ',' if depth == 0 => {
                 let part = inner[from..at].trim();
                 if !part.is_empty() {
-                    names(part, &whole, found);
+                    expand_use_tree(part, &whole, found);
                 }
                 from = at + 1;
             }
@@ -84,15 +84,15 @@ fn modules(sources: &[(&str, &str)]) -> BTreeMap<Path, Module> {
         for statement in code.split(';') {
             let Some(at) = statement.rfind(" use ").map(|at| at + 5) else { continue };
             let before = statement[..at - 5].trim_end();
-            let is_handed_on = before.ends_with("pub") || before.ends_with(')');
+            let is_reexport = before.ends_with("pub") || before.ends_with(')');
             let mut found = Vec::new();
-            names(&statement[at..].replace("self::", ""), &[], &mut found);
+            expand_use_tree(&statement[at..].replace("self::", ""), &[], &mut found);
             for (path, name) in found.into_iter().filter(|(path, _)| !path.is_empty()) {
                 if let Some(path) = from_crate(&own, path, &known) {
                     // A re-export also counts as an import.
                     module.imports.push(path.clone());
-                    if is_handed_on {
-                        module.handed_on.insert(name, path);
+                    if is_reexport {
+                        module.reexports.insert(name, path);
                     }
                 }
             }
@@ -103,13 +103,13 @@ fn modules(sources: &[(&str, &str)]) -> BTreeMap<Path, Module> {
 }
 
 /// Returns the module that defines `path`, following re-exports.
-fn home(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
+fn defining_module(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
     let mut path = path.to_vec();
     // Chains of re-exports are short.
     for _ in 0..9 {
         let deepest = (0..=path.len()).rev().find(|end| modules.contains_key(&path[..*end]));
         let end = deepest.unwrap_or_default();
-        let next = path.get(end).and_then(|name| modules.get(&path[..end])?.handed_on.get(name));
+        let next = path.get(end).and_then(|name| modules.get(&path[..end])?.reexports.get(name));
         match next {
             Some(next) => path = [&next[..], &path[end + 1..]].concat(),
             None => return path[..end].to_vec(),
@@ -119,10 +119,10 @@ fn home(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
 }
 
 /// Reports each import cycle of more than `CYCLE_MAX` modules.
-fn circles(sources: &[(&str, &str)]) -> Vec<String> {
+fn cycles(sources: &[(&str, &str)]) -> Vec<String> {
     let modules = modules(sources);
     let needs = |module: &Path| -> BTreeSet<Path> {
-        let homes = modules[module].imports.iter().map(|path| home(path, &modules));
+        let homes = modules[module].imports.iter().map(|path| defining_module(path, &modules));
         homes.filter(|to| !to.starts_with(module) && !module.starts_with(to)).collect()
     };
     let needs: BTreeMap<&Path, BTreeSet<Path>> = modules.keys().map(|it| (it, needs(it))).collect();
@@ -135,13 +135,13 @@ fn circles(sources: &[(&str, &str)]) -> Vec<String> {
     };
     let reached: BTreeMap<&Path, BTreeSet<Path>> =
         modules.keys().map(|it| (it, reached(it))).collect();
-    let circle = |module: &Path| -> BTreeSet<String> {
+    let cycle = |module: &Path| -> BTreeSet<String> {
         let both = reached[module].iter().filter(|other| reached[other].contains(module));
         both.map(|other| other.join("::")).collect()
     };
-    let circles: BTreeSet<BTreeSet<String>> = modules.keys().map(circle).collect();
-    let too_large = circles.iter().filter(|circle| circle.len() > CIRCLE_MAX);
-    too_large.map(|circle| format!("import cycle: {circle:?}")).collect()
+    let cycles: BTreeSet<BTreeSet<String>> = modules.keys().map(cycle).collect();
+    let too_large = cycles.iter().filter(|cycle| cycle.len() > CYCLE_MAX);
+    too_large.map(|cycle| format!("import cycle: {cycle:?}")).collect()
 }
 
 fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
@@ -156,12 +156,12 @@ fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
 #[test]
 fn modules_import_in_one_direction() {
     let files = files(&[".rs"]);
-    none(CRATES.iter().flat_map(|name| circles(&sources(&files, name))).collect());
+    none(CRATES.iter().flat_map(|name| cycles(&sources(&files, name))).collect());
 }
 
 #[test]
-fn a_circle_is_found_through_names_that_are_handed_on() {
-    let circle = [
+fn cycle_is_detected_through_reexports() {
+    let cycle = [
         ("lib.rs", "//! A.\nmod a;\npub use b::{B, inner::C as D};\n"),
         ("a.rs", "//! A.\nuse crate::c::{C};\n"),
         ("b/mod.rs", "//! B.\nuse super::c::C;\nmod inner;\n"),
@@ -169,9 +169,9 @@ fn a_circle_is_found_through_names_that_are_handed_on() {
         ("c.rs", "//! C.\nuse crate::d::D;\n"),
         ("d.rs", "//! D.\n\nuse super::a::A;\n"),
     ];
-    assert_eq!(circles(&circle).len(), 0, "the cycle of a, c and d is within the limit");
-    let mut larger = circle;
+    assert_eq!(cycles(&cycle).len(), 0, "the cycle of a, c and d is within the limit");
+    let mut larger = cycle;
     larger[4].1 = "//! C.\nuse crate::{B, d::D};\n";
-    let found = circles(&larger);
+    let found = cycles(&larger);
     assert!(found.len() == 1 && found[0].contains(r#"{"a", "b", "c", "d"}"#), "{found:?}");
 }

@@ -10,10 +10,10 @@ use serde_json::Value;
 use crate::architecture::{File, files, none};
 
 /// Series that Prometheus itself provides.
-const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
+const BUILT_IN_SERIES: [&str; 2] = ["up", "ALERTS"];
 
 /// PromQL keywords that could be mistaken for series names.
-const WORDS: [&str; 5] = ["and", "or", "unless", "offset", "bool"];
+const KEYWORDS: [&str; 5] = ["and", "or", "unless", "offset", "bool"];
 
 /// Keywords that are followed by a label list.
 const BEFORE_LABELS: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
@@ -35,7 +35,7 @@ fn series(expression: &str) -> BTreeSet<String> {
         };
         let (word, after) = rest.split_at(end);
         rest = after;
-        if !is_part(first) || first.is_ascii_digit() || WORDS.contains(&word) {
+        if !is_part(first) || first.is_ascii_digit() || KEYWORDS.contains(&word) {
             continue;
         }
         if BEFORE_LABELS.contains(&word) {
@@ -49,7 +49,7 @@ fn series(expression: &str) -> BTreeSet<String> {
 }
 
 /// Collects every query in a dashboard.
-fn asked(value: &Value, expressions: &mut Vec<String>) {
+fn collect_queries(value: &Value, expressions: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
@@ -60,11 +60,11 @@ fn asked(value: &Value, expressions: &mut Vec<String>) {
                         let inner = inner.rsplit_once(',').map_or(inner, |(series, _)| series);
                         expressions.push(inner.to_owned());
                     }
-                    _ => asked(value, expressions),
+                    _ => collect_queries(value, expressions),
                 }
             }
         }
-        Value::Array(values) => values.iter().for_each(|value| asked(value, expressions)),
+        Value::Array(values) => values.iter().for_each(|value| collect_queries(value, expressions)),
         _ => {}
     }
 }
@@ -100,7 +100,7 @@ fn page(path: &str) -> String {
 /// Returns the series listed in `docs/metrics.md`. A broker test compares that list with the
 /// metrics served.
 fn documented() -> BTreeSet<String> {
-    let mut known: BTreeSet<String> = OF_PROMETHEUS.map(ToOwned::to_owned).into();
+    let mut known: BTreeSet<String> = BUILT_IN_SERIES.map(ToOwned::to_owned).into();
     for row in page("docs/metrics.md").lines().filter_map(|line| line.strip_prefix("| `")) {
         let name = row.split(['`', '{']).next().unwrap_or_default();
         match row.contains("| histogram |") {
@@ -112,14 +112,14 @@ fn documented() -> BTreeSet<String> {
 }
 
 #[test]
-fn rules_and_dashboards_ask_for_series_that_exist() {
+fn rules_and_dashboards_query_existing_series() {
     let rules = rules();
     let mut expressions: Vec<(String, String)> =
         values(&rules, "expr").map(|it| (rules.path.clone(), it.to_owned())).collect();
     assert!(!expressions.is_empty(), "no rules were found");
     for (path, dashboard) in dashboards() {
         let mut found = Vec::new();
-        asked(&dashboard, &mut found);
+        collect_queries(&dashboard, &mut found);
         assert!(!found.is_empty(), "{path} has no queries");
         expressions.extend(found.into_iter().map(|it| (path.clone(), it)));
     }
@@ -135,7 +135,7 @@ fn rules_and_dashboards_ask_for_series_that_exist() {
 }
 
 #[test]
-fn each_alert_has_a_paragraph_that_says_what_to_do() {
+fn each_alert_has_a_runbook_entry() {
     let (rules, page) = (rules(), page("docs/operations.md"));
     let mut problems = Vec::new();
     for alert in values(&rules, "alert") {
@@ -154,7 +154,7 @@ fn each_alert_has_a_paragraph_that_says_what_to_do() {
 }
 
 #[test]
-fn a_dashboard_needs_to_be_told_the_job_and_nothing_else() {
+fn job_is_the_only_required_dashboard_variable() {
     for (path, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().expect("a list");
         let asks = variables.iter().filter(|it| it["type"] == "query" && it["includeAll"] != true);

@@ -16,7 +16,7 @@ fn manifest(name: &str) -> toml::Table {
 }
 
 #[test]
-fn no_package_waits_for_what_only_its_tests_need() {
+fn internal_dev_dependencies_are_path_only() {
     for name in PACKAGES {
         let manifest = manifest(name);
         let tests = manifest.get("dev-dependencies").and_then(toml::Value::as_table);
@@ -30,7 +30,7 @@ fn no_package_waits_for_what_only_its_tests_need() {
 }
 
 #[test]
-fn every_package_brings_its_licence_and_a_readme() {
+fn every_package_includes_its_licence_and_a_readme() {
     let licence = std::fs::read_to_string(root().join("LICENSE")).expect("a licence");
     for name in PACKAGES {
         let brought = std::fs::read_to_string(root().join(name).join("LICENSE"));

@@ -30,7 +30,7 @@ struct Plain {
 /// A producer ID, epoch and base sequence.
 type Producer = (i64, i16, i32);
 
-const NOBODY: Producer = (-1, -1, -1);
+const NO_PRODUCER: Producer = (-1, -1, -1);
 
 /// Generates null, empty, incompressible and highly compressible payloads.
 fn payloads(bytes_max: usize) -> impl Strategy<Value = Option<Vec<u8>>> {
@@ -59,7 +59,7 @@ fn records() -> impl Strategy<Value = Vec<Plain>> {
 }
 
 fn producers() -> impl Strategy<Value = Producer> {
-    prop_oneof![Just(NOBODY), (0..i64::MAX, 0..i16::MAX, 0..i32::MAX - 100)]
+    prop_oneof![Just(NO_PRODUCER), (0..i64::MAX, 0..i16::MAX, 0..i32::MAX - 100)]
 }
 
 fn compressions() -> impl Strategy<Value = Compression> {

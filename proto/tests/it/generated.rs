@@ -3,7 +3,7 @@
 use std::path::Path;
 
 #[test]
-fn the_generated_code_is_that_of_the_proto_files() {
+fn generated_code_is_up_to_date() {
     let proto = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = Vec::new();
     for line in include_str!("../../src/generated/checksums.txt").lines() {

@@ -276,7 +276,7 @@ fn batch() -> PeerBatch {
 
 /// The messages for quiescing Raft groups: the leader's request, a follower's agreement, the
 /// leader's departure, and the node-level beat that replaces heartbeats.
-fn sleeping() -> PeerBatch {
+fn quiesce_batch() -> PeerBatch {
     let quiesce = |kind: QuiesceKind, round| Quiesce {
         group_id: 5,
         from_replica: 10,
@@ -426,14 +426,14 @@ fn replicas() -> Vec<Sample> {
 }
 
 /// Decodes bytes and encodes the result again.
-type Again = Box<dyn Fn(&[u8]) -> Vec<u8>>;
+type RoundTrip = Box<dyn Fn(&[u8]) -> Vec<u8>>;
 
 /// An encoded message and its round-trip function.
 struct Sample {
     name: String,
     bytes: Vec<u8>,
     /// Decodes bytes, asserts that they equal the sample's message, and encodes the result.
-    again: Again,
+    round_trip: RoundTrip,
 }
 
 fn sample<M: Message + Default + PartialEq + std::fmt::Debug + 'static>(
@@ -441,12 +441,12 @@ fn sample<M: Message + Default + PartialEq + std::fmt::Debug + 'static>(
     message: M,
 ) -> Sample {
     let bytes = message.encode_to_vec();
-    let again = move |bytes: &[u8]| {
+    let round_trip = move |bytes: &[u8]| {
         let decoded = M::decode(bytes).unwrap();
         assert_eq!(decoded, message);
         decoded.encode_to_vec()
     };
-    Sample { name: name.to_owned(), bytes, again: Box::new(again) }
+    Sample { name: name.to_owned(), bytes, round_trip: Box::new(round_trip) }
 }
 
 fn samples() -> Vec<Sample> {
@@ -526,7 +526,7 @@ fn samples() -> Vec<Sample> {
     all.push(sample("group_value", value.clone()));
     all.push(sample("group_value_of_kafkas", OffsetValue { leader_epoch: Some(6), ..value }));
     all.extend(level_two());
-    all.push(sample("sleeping", exchange(exchange_request::Message::Batch(sleeping()))));
+    all.push(sample("sleeping", exchange(exchange_request::Message::Batch(quiesce_batch()))));
     all.extend(level_three());
     all.extend(level_four());
     all.extend(replicas());
@@ -548,7 +548,7 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn nothing_that_the_first_release_says_has_changed_its_number_or_kind() {
+fn fields_of_the_first_release_keep_their_number_and_type() {
     let now = contract();
     let text = std::fs::read_to_string(fixture("wire-1.txt")).unwrap();
     let gone: Vec<&str> = text.lines().filter(|line| !now.contains(*line)).collect();
@@ -568,17 +568,17 @@ fn messages_of_the_first_release_decode_to_what_they_meant_and_encode_to_the_sam
     assert_eq!(kept.len(), samples.len(), "every line is looked at");
     for sample in samples {
         let kept = unhex(kept[sample.name.as_str()]);
-        assert_eq!(hex(&(sample.again)(&kept)), hex(&kept), "{}", sample.name);
+        assert_eq!(hex(&(sample.round_trip)(&kept)), hex(&kept), "{}", sample.name);
     }
 }
 
 #[test]
-fn what_a_newer_version_adds_is_passed_over() {
+fn unknown_fields_from_newer_versions_are_ignored() {
     // An unknown varint field, number 1000, appended after the known ones.
     let unknown = [0xc0, 0x3e, 0x01];
     for sample in samples() {
         let newer = [&sample.bytes[..], &unknown].concat();
-        assert_eq!(hex(&(sample.again)(&newer)), hex(&sample.bytes), "{}", sample.name);
+        assert_eq!(hex(&(sample.round_trip)(&newer)), hex(&sample.bytes), "{}", sample.name);
     }
     // An unknown command decodes as `None`, never as part of another command.
     let newer = MetadataCommand::decode(&[0x08, 0x01, 0xc2, 0x3e, 0x01, 0x00][..]).unwrap();

@@ -10,11 +10,11 @@ use highwater_client::{Client, Header, reason};
 use highwater_testing::{Broker, Cluster, soon, until};
 use tokio::sync::Notify;
 
-type Said = Result<String, ServiceError>;
+type Reply = Result<String, ServiceError>;
 
 /// Starts an instance that replies with its name and the request.
-async fn named(client: &Client, name: &'static str) -> Responder {
-    let answer = move |asked: String| async move { Said::Ok(format!("{name}: {asked}")) };
+async fn start_instance(client: &Client, name: &'static str) -> Responder {
+    let answer = move |request: String| async move { Reply::Ok(format!("{name}: {request}")) };
     soon("answering", client.service("pricing").answer(answer)).await.expect("it is announced")
 }
 
@@ -23,18 +23,18 @@ async fn ask(client: &Client, question: &str) -> Result<String, AskError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_finds_an_instance_for_as_long_as_there_is_one() {
+async fn request_reaches_an_instance_while_one_is_registered() {
     let cluster = Cluster::start(3).await;
     let (shop, stock) = (cluster.client().await, cluster.client().await);
     let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
     assert_eq!(refused.reason(), reason::NO_RESPONDERS);
     assert!(!refused.may_have_been_handled());
-    let first = named(&stock, "first").await;
+    let first = start_instance(&stock, "first").await;
     until("the instance being known everywhere", async || {
         ask(&shop, "tea").await.is_ok_and(|answer| answer == "first: tea")
     })
     .await;
-    let second = named(&stock, "second").await;
+    let second = start_instance(&stock, "second").await;
     assert!(first.is_answering() && second.is_answering());
     first.close().await.expect("it closes");
     until("the second one being known", async || {
@@ -48,12 +48,12 @@ async fn a_question_finds_an_instance_for_as_long_as_there_is_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_are_asked_and_who_is_silent_is_named() {
+async fn ask_all_reports_instances_that_do_not_reply() {
     let cluster = Cluster::start(3).await;
     let (one, two) = (cluster.client().await, cluster.client().await);
-    let _first = named(&one, "first").await;
-    let _second = named(&two, "second").await;
-    let hangs = |_: String| std::future::pending::<Said>();
+    let _first = start_instance(&one, "first").await;
+    let _second = start_instance(&two, "second").await;
+    let hangs = |_: String| std::future::pending::<Reply>();
     let silent = two.service("pricing").answer(hangs).await.expect("it is announced");
     until("all three being known", async || {
         one.registry().list(Some("pricing")).await.is_ok_and(|all| all.len() == 3)
@@ -61,19 +61,18 @@ async fn all_are_asked_and_who_is_silent_is_named() {
     .await;
     let pricing = one.service("pricing").timeout(Duration::from_secs(5));
     let mut answers = pricing.ask_all::<String>("tea").await.expect("they are there");
-    let mut heard = Vec::new();
+    let mut replies = Vec::new();
     while let Some(answer) = soon("an answer", answers.next()).await {
-        heard.push(answer.expect("an answer"));
+        replies.push(answer.expect("an answer"));
     }
-    heard.sort();
-    assert_eq!(heard, ["first: tea", "second: tea"]);
+    replies.sort();
+    assert_eq!(replies, ["first: tea", "second: tea"]);
     assert_eq!(answers.silent(), [silent.id()]);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_that_dies_with_a_question_is_told_of_and_another_one_asked_only_if_that_does_no_harm()
- {
+async fn request_to_a_dying_instance_is_retried_only_if_idempotent() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let dies = async |is_idempotent: bool| {
@@ -81,14 +80,14 @@ async fn an_instance_that_dies_with_a_question_is_told_of_and_another_one_asked_
         let begun = Arc::clone(&has_begun);
         let hangs = move |_: String| {
             begun.notify_one();
-            std::future::pending::<Said>()
+            std::future::pending::<Reply>()
         };
         let victim = client.service("pricing").answer(hangs).await.expect("it is announced");
         let asker = client.service("pricing");
         let asker = if is_idempotent { asker.idempotent() } else { asker };
         let dying = async {
             soon("the question", has_begun.notified()).await;
-            let survivor = named(&client, "survivor").await;
+            let survivor = start_instance(&client, "survivor").await;
             drop(victim);
             survivor
         };
@@ -104,24 +103,24 @@ async fn an_instance_that_dies_with_a_question_is_told_of_and_another_one_asked_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_ends_in_time_and_says_whether_somebody_has_it() {
+async fn timed_out_request_reports_whether_it_may_have_been_handled() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let (handled, withdrawn) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
     let (count, gone) = (Arc::clone(&handled), Arc::clone(&withdrawn));
     /// Notifies the test when the handler is dropped.
-    struct Told(Arc<Notify>);
-    impl Drop for Told {
+    struct NotifyOnDrop(Arc<Notify>);
+    impl Drop for NotifyOnDrop {
         fn drop(&mut self) {
             self.0.notify_one();
         }
     }
     let hangs = move |_: String| {
         count.fetch_add(1, Ordering::Relaxed);
-        let told = Told(Arc::clone(&gone));
+        let guard = NotifyOnDrop(Arc::clone(&gone));
         async move {
-            let _told = told;
-            std::future::pending::<Said>().await
+            let _guard = guard;
+            std::future::pending::<Reply>().await
         }
     };
     let alone = client.service("pricing").concurrency(1);
@@ -150,14 +149,14 @@ async fn a_question_ends_in_time_and_says_whether_somebody_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_and_other_forms_come_through_as_they_are() {
+async fn errors_and_raw_payloads_pass_through_unchanged() {
     let broker = Broker::start().await;
     let client = broker.client().await;
-    let answer = |asked: Payload| async move {
-        match &asked.value[..] {
+    let answer = |request: Payload| async move {
+        match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no tea")),
             b"panic" => panic!("as a handler may"),
-            _ => Ok(Payload { headers: asked.headers, ..Payload::from(&b"\xff\x00"[..]) }),
+            _ => Ok(Payload { headers: request.headers, ..Payload::from(&b"\xff\x00"[..]) }),
         }
     };
     let _answering = client.service("pricing").answer_raw(answer).await.expect("it is announced");
@@ -173,18 +172,18 @@ async fn errors_and_other_forms_come_through_as_they_are() {
     let failed = pricing.ask_raw("panic").await.expect_err("it panics");
     assert_eq!(failed.reason(), "FAILED");
     // The responder survives the panic with its capacity intact.
-    let twenty = futures::future::join_all((0..40).map(|_| pricing.ask_raw("tea"))).await;
-    assert!(twenty.iter().all(Result::is_ok));
+    let results = futures::future::join_all((0..40).map(|_| pricing.ask_raw("tea"))).await;
+    assert!(results.iter().all(Result::is_ok));
     let large = pricing.ask_raw(vec![7; 2 << 20]).await.expect_err("it is too large");
     assert_eq!(large.reason(), reason::TOO_LARGE);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_goes_on_answering_when_its_node_dies() {
+async fn instance_keeps_replying_after_its_node_dies() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
-    let answering = named(&client, "survivor").await;
+    let answering = start_instance(&client, "survivor").await;
     let list = client.registry().list(Some("pricing")).await.expect("a list");
     let node = list[0].attribute("highwater.node").expect("an instance that answers has a node");
     let node: usize = node.parse().expect("a number");

@@ -20,7 +20,7 @@ enum Ticked {
 struct Moved(String, String);
 
 #[test]
-fn name_version_and_key_are_what_the_attribute_says() {
+fn attribute_sets_name_version_and_key() {
     assert_eq!((OrderPlaced::NAME, OrderPlaced::VERSION), ("order.placed", 2));
     assert_eq!(OrderPlaced { order_id: 17 }.key().as_deref(), Some(&b"17"[..]));
     assert_eq!(Ticked::event_type(), "clock.ticked.v1");

@@ -53,8 +53,8 @@ async fn a_killed_broker_refuses_until_it_is_started_again() {
     let client = broker.client().await;
     publish(&client, "a").await.unwrap();
     broker.kill(0).await;
-    let patience = Duration::from_millis(200);
-    let producer = client.producer(TOPIC).delivery_timeout(patience).build();
+    let timeout = Duration::from_millis(200);
+    let producer = client.producer(TOPIC).delivery_timeout(timeout).build();
     let error = async { producer.send("lost").await?.await };
     assert!(soon("giving up", error).await.is_err());
     broker.start_node(0).await;
@@ -63,7 +63,7 @@ async fn a_killed_broker_refuses_until_it_is_started_again() {
 }
 
 #[tokio::test]
-async fn what_was_written_and_not_answered_is_known_to_be_uncertain() {
+async fn lost_response_is_reported_as_possibly_written() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -94,7 +94,7 @@ async fn a_producer_outlives_connections_that_are_cut() {
 }
 
 #[tokio::test]
-async fn a_network_that_refuses_is_well_again_when_cleared() {
+async fn connections_succeed_after_the_refuse_fault_is_cleared() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -125,7 +125,7 @@ async fn events_published_again_are_equal_to_the_first() {
 }
 
 #[tokio::test]
-async fn time_that_is_put_forward_passes_for_retention() {
+async fn advancing_the_clock_triggers_retention() {
     let broker = Broker::start_with(|config| config.topics.retention_check_ms = 10).await;
     let topic = NewTopic::new(TOPIC).partitions(1).config("retention.ms", "3600000");
     broker.create(topic.config("segment.bytes", "1048576")).await;
@@ -141,7 +141,7 @@ async fn time_that_is_put_forward_passes_for_retention() {
 }
 
 #[tokio::test]
-async fn leaders_move_and_fail_while_a_reader_goes_on() {
+async fn consumer_survives_leader_changes_and_failures() {
     let cluster = Cluster::start(3).await;
     cluster.create_topic(TOPIC, 1).await;
     let client = cluster.client().await;
@@ -163,7 +163,7 @@ async fn leaders_move_and_fail_while_a_reader_goes_on() {
 }
 
 #[tokio::test]
-async fn typed_events_are_found_in_whatever_topic_one_after_the_other() {
+async fn expect_published_returns_each_event_once_from_any_topic() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 3).await;
     broker.create_topic("payments", 1).await;
@@ -199,7 +199,7 @@ async fn typed_events_are_found_in_whatever_topic_one_after_the_other() {
 }
 
 #[tokio::test]
-async fn what_is_refused_for_now_arrives_once_it_is_allowed() {
+async fn publish_succeeds_after_retriable_errors() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -222,7 +222,7 @@ async fn what_is_refused_for_now_arrives_once_it_is_allowed() {
 }
 
 #[tokio::test]
-async fn what_is_refused_for_good_is_told_at_once() {
+async fn permanent_error_is_returned_immediately() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -238,7 +238,7 @@ async fn what_is_refused_for_good_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_reader_that_is_refused_goes_on_where_it_was() {
+async fn consumer_resumes_at_its_position_after_read_errors() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -266,7 +266,7 @@ async fn a_reader_that_is_refused_goes_on_where_it_was() {
 }
 
 #[tokio::test]
-async fn progress_that_is_refused_is_stored_once_it_is_allowed() {
+async fn rejected_commit_is_stored_once_the_error_clears() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -292,7 +292,7 @@ async fn progress_that_is_refused_is_stored_once_it_is_allowed() {
 }
 
 #[tokio::test]
-async fn a_broker_that_hangs_holds_up_and_loses_nothing() {
+async fn stalled_broker_delays_events_but_loses_none() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let producer = broker.client().await.producer(TOPIC).build();
@@ -306,7 +306,7 @@ async fn a_broker_that_hangs_holds_up_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_members_that_join_at_once_get_a_partition_each() {
+async fn two_hundred_members_joining_concurrently_get_one_partition_each() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 200).await;
     let client = broker.client().await;

@@ -52,12 +52,12 @@ fn spans(name: &str) -> Vec<SpanData> {
     all.into_iter().filter(|span| span.name == name).collect()
 }
 
-fn said(span: &SpanData) -> HashMap<&str, &Value> {
+fn attributes_of(span: &SpanData) -> HashMap<&str, &Value> {
     span.attributes.iter().map(|it| (it.key.as_str(), &it.value)).collect()
 }
 
 #[tokio::test]
-async fn a_trace_goes_from_the_publisher_over_a_retry_to_what_follows() {
+async fn trace_covers_publish_retry_and_downstream_events() {
     LazyLock::force(&COLLECTED);
     let broker = Broker::start().await;
     for topic in ["parcels", "bills"] {
@@ -88,11 +88,12 @@ async fn a_trace_goes_from_the_publisher_over_a_retry_to_what_follows() {
     for span in &published {
         assert_eq!(span.span_context.trace_id(), caller.trace_id());
         assert_eq!(span.parent_span_id, caller.span_id());
-        let said = said(span);
-        assert_eq!(said["messaging.system"].as_str(), "highwater");
-        assert_eq!(said["messaging.destination.partition.id"].as_str(), "0");
+        let attributes = attributes_of(span);
+        assert_eq!(attributes["messaging.system"].as_str(), "highwater");
+        assert_eq!(attributes["messaging.destination.partition.id"].as_str(), "0");
     }
-    let offsets = published.iter().map(|it| said(it)["messaging.highwater.offset"].as_str());
+    let offsets =
+        published.iter().map(|it| attributes_of(it)["messaging.highwater.offset"].as_str());
     assert_eq!(offsets.collect::<Vec<_>>(), ["0", "1"]);
 
     let handled = spans("process parcels");
@@ -100,19 +101,19 @@ async fn a_trace_goes_from_the_publisher_over_a_retry_to_what_follows() {
     for span in &handled {
         let parents: Vec<_> = published.iter().map(|it| it.span_context.span_id()).collect();
         assert!(parents.contains(&span.parent_span_id), "{span:?}");
-        assert_eq!(said(span)["messaging.consumer.group.name"].as_str(), "billing");
+        assert_eq!(attributes_of(span)["messaging.consumer.group.name"].as_str(), "billing");
     }
     let failed = handled.iter().filter(|span| matches!(span.status, Status::Error { .. }));
     assert_eq!(failed.count(), 3);
 
-    let well = handled.iter().find(|span| span.status == Status::Unset).unwrap();
+    let succeeded = handled.iter().find(|span| span.status == Status::Unset).unwrap();
     let billed = &spans("publish bills")[0];
-    assert_eq!(billed.parent_span_id, well.span_context.span_id());
+    assert_eq!(billed.parent_span_id, succeeded.span_context.span_id());
     let event = &broker.records("bills").await[0];
     let trace = event.trace().unwrap();
     let step = billed.span_context.span_id().to_bytes();
     assert_eq!(trace.parent_id(), u64::from_be_bytes(step), "the publish span is the parent");
 
-    let buried = &spans("publish billing.dead-letter")[0];
-    assert_eq!(buried.span_context.trace_id(), caller.trace_id());
+    let dead_letter = &spans("publish billing.dead-letter")[0];
+    assert_eq!(dead_letter.span_context.trace_id(), caller.trace_id());
 }

@@ -74,7 +74,7 @@ async fn until_shared(one: &mut GroupEvents, other: &mut GroupEvents, counts: (u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_goes_on_where_it_was_and_another_one_begins_at_the_start() {
+async fn group_resumes_at_its_committed_offsets_and_a_new_group_at_the_start() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
@@ -101,7 +101,7 @@ async fn a_group_goes_on_where_it_was_and_another_one_begins_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_is_done_when_the_next_is_asked_for_and_not_before() {
+async fn batch_is_acknowledged_only_when_the_next_is_requested() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
@@ -143,7 +143,7 @@ async fn members_share_and_a_member_that_leaves_hands_over_without_repetition() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_explicit_acks_progress_stops_at_what_is_not_acknowledged() {
+async fn explicit_acks_commit_up_to_the_first_unacknowledged_event() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
@@ -173,31 +173,31 @@ async fn with_explicit_acks_progress_stops_at_what_is_not_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_acknowledges_nothing_is_given_no_more_than_it_may_have() {
+async fn member_receives_at_most_unacked_events_max() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
     publish(&client, 0..60).await;
     let mut events = join(member(&client).explicit_acks().unacked_events_max(10)).await;
-    let mut in_hand = Vec::new();
+    let mut unacked = Vec::new();
     for _ in 0..10 {
-        in_hand.push(next(&mut events).await);
+        unacked.push(next(&mut events).await);
     }
     assert_eq!(drain(&mut events).await, BTreeSet::new());
     let mut seen = BTreeSet::new();
     while seen.len() < 50 {
-        let event = in_hand.remove(0);
+        let event = unacked.remove(0);
         seen.insert(number(&event));
         event.ack();
-        in_hand.push(next(&mut events).await);
+        unacked.push(next(&mut events).await);
     }
-    seen.extend(in_hand.iter().map(number));
+    seen.extend(unacked.iter().map(number));
     assert_eq!(seen, (0..60).collect());
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_is_not_handed_over_while_somebody_is_handling_an_event_of_it() {
+async fn partition_is_not_reassigned_while_its_event_is_being_handled() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, 1).await;
@@ -258,7 +258,7 @@ async fn a_crashed_member_is_replaced_and_nothing_that_was_not_done_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_is_killed_interrupts_nobody_and_moves_nothing() {
+async fn coordinator_failure_causes_no_rebalance() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
@@ -290,7 +290,7 @@ async fn a_coordinator_that_is_killed_interrupts_nobody_and_moves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_restarts_in_turn_twenty_times_and_members_never_need_to() {
+async fn members_survive_twenty_rolling_restarts() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
@@ -350,7 +350,7 @@ async fn every_node_restarts_in_turn_twenty_times_and_members_never_need_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_made_again_is_read_from_its_start() {
+async fn recreated_topic_is_read_from_its_start() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;

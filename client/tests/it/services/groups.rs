@@ -31,7 +31,9 @@ async fn publish(client: &Client, of: &str, count: usize) {
 }
 
 /// Consumes in a background task. Returns the task and the set of values received so far.
-fn read_on(mut events: GroupEvents) -> (tokio::task::JoinHandle<()>, Arc<Mutex<BTreeSet<String>>>) {
+fn spawn_reader(
+    mut events: GroupEvents,
+) -> (tokio::task::JoinHandle<()>, Arc<Mutex<BTreeSet<String>>>) {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let noted = Arc::clone(&seen);
     #[expect(clippy::disallowed_methods, reason = "the service under test is a task")]
@@ -47,10 +49,10 @@ fn read_on(mut events: GroupEvents) -> (tokio::task::JoinHandle<()>, Arc<Mutex<B
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_member_begins_anew_when_its_broker_comes_back_empty() {
+async fn running_member_starts_over_when_the_broker_loses_its_data() {
     let (broker, client) = one_broker(1).await;
     publish(&client, "old", 50).await;
-    let (task, seen) = read_on(join(&client).await);
+    let (task, seen) = spawn_reader(join(&client).await);
     until("the old events", async || seen.lock().len() == 50).await;
     until("committed offsets", async || committed(&client).await == Some(50)).await;
     broker.start_empty().await;
@@ -64,10 +66,10 @@ async fn a_running_member_begins_anew_when_its_broker_comes_back_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_member_reads_a_topic_that_is_made_anew_from_its_beginning() {
+async fn running_member_reads_a_recreated_topic_from_its_start() {
     let (broker, client) = one_broker(1).await;
     publish(&client, "old", 50).await;
-    let (task, seen) = read_on(join(&client).await);
+    let (task, seen) = spawn_reader(join(&client).await);
     until("the old events", async || seen.lock().len() == 50).await;
     recreate(&broker, &client, 1).await;
     publish(&client, "new", 20).await;

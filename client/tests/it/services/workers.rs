@@ -76,14 +76,14 @@ async fn committed(client: &Client) -> i64 {
 }
 
 /// Blocks until the test adds a permit to `gate`.
-async fn take_long(event: Placed, context: Context<Shop>) {
+async fn slow_handler(event: Placed, context: Context<Shop>) {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     context.state.gate.acquire().await.unwrap().forget();
     context.state.done.lock().push(event.order);
 }
 
 /// Dead-letters the order "bad", always retries "failing" orders, and completes the rest.
-async fn judge(event: Placed, context: Context<Shop>) -> Outcome {
+async fn handle_order(event: Placed, context: Context<Shop>) -> Outcome {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     match event.order.as_str() {
         "bad" => Outcome::DeadLetter("no".into()),
@@ -103,7 +103,7 @@ async fn a_handler_may_take_longer_than_the_progress_timeout_and_runs_once() {
     let timeout = Duration::from_secs(1);
     let mut workers = Vec::new();
     for _ in 0..2 {
-        let builder = builder(&client, &shop).on(take_long);
+        let builder = builder(&client, &shop).on(slow_handler);
         workers.push(start(builder.membership(move |it| it.progress_timeout(timeout))).await);
     }
     until("the handler", async || shop.calls() == 1).await;
@@ -115,11 +115,11 @@ async fn a_handler_may_take_longer_than_the_progress_timeout_and_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_that_comes_again_while_it_is_handled_is_not_handled_twice() {
+async fn event_redelivered_while_being_handled_is_not_handled_twice() {
     let (broker, client) = one_broker(1).await;
     publish(&client, &placed("job")).await;
     let shop = Shop::new();
-    let _worker = start(builder(&client, &shop).on(take_long)).await;
+    let _worker = start(builder(&client, &shop).on(slow_handler)).await;
     until("the handler", async || shop.calls() == 1).await;
     for _ in 0..2 {
         // The coordinator expires the member's session, and the member rejoins.
@@ -138,13 +138,13 @@ async fn an_event_that_comes_again_while_it_is_handled_is_not_handled_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_that_wait_while_their_partition_goes_are_not_handled_here_any_more() {
+async fn queued_events_are_dropped_when_their_partition_is_revoked() {
     let (broker, client) = one_broker(1).await;
     for order in ["one", "two", "three"] {
         publish(&client, &placed(order)).await;
     }
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).concurrency(2).on(take_long)).await;
+    let worker = start(builder(&client, &shop).concurrency(2).on(slow_handler)).await;
     until("two handlers", async || shop.calls() == 2 && worker.stats().at_hand == 4).await;
     recreate(&broker, &client, 1).await;
     // This event has no handler and needs no free slot. Once it is skipped, the worker is reading
@@ -162,22 +162,22 @@ async fn events_that_wait_while_their_partition_goes_are_not_handled_here_any_mo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_hangs_is_given_up_after_the_time_that_the_service_says() {
+async fn hung_handler_is_cancelled_after_handling_max() {
     let (_broker, client) = one_broker(1).await;
     publish(&client, &placed("stuck")).await;
     let shop = Shop::new();
-    let builder = builder(&client, &shop).on(take_long).handling_max(Duration::from_millis(20));
+    let builder = builder(&client, &shop).on(slow_handler).handling_max(Duration::from_millis(20));
     let worker = start(builder.without_breaker().failures_max(2)).await;
     until("the dead letter", async || worker.stats().dead_lettered == 1).await;
     assert_eq!(shop.calls(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_event_that_always_fails_is_no_outage_and_becomes_a_dead_letter_by_itself() {
+async fn single_failing_event_is_dead_lettered_without_opening_the_breaker() {
     let (broker, client) = one_broker(1).await;
     let shop = Shop::new();
     publish(&client, &placed("failing")).await;
-    let worker = start(builder(&client, &shop).on(judge)).await;
+    let worker = start(builder(&client, &shop).on(handle_order)).await;
     let breaker = worker.breaker().unwrap();
     until("the dead letter", async || worker.stats().dead_lettered == 1).await;
     assert_eq!(shop.calls(), 10, "the default of failures_max");
@@ -192,14 +192,14 @@ async fn one_event_that_always_fails_is_no_outage_and_becomes_a_dead_letter_by_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_that_fail_together_are_given_up_when_another_is_handled_and_not_before() {
+async fn events_that_fail_together_are_dead_lettered_only_after_another_succeeds() {
     let (_broker, client) = one_broker(1).await;
     let shop = Shop::new();
     for order in ["failing 1", "failing 2", "failing 3"] {
         publish(&client, &placed(order)).await;
     }
     let policy = BreakerPolicy { open_for: Duration::from_millis(20), ..BreakerPolicy::default() };
-    let worker = start(builder(&client, &shop).on(judge).breaker(policy)).await;
+    let worker = start(builder(&client, &shop).on(handle_order).breaker(policy)).await;
     until("many tries", async || shop.calls() > 40).await;
     assert_eq!(worker.stats().dead_lettered, 0, "it may be an outage");
     publish(&client, &placed("good")).await;
@@ -208,10 +208,10 @@ async fn events_that_fail_together_are_given_up_when_another_is_handled_and_not_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_go_on_when_their_topic_is_emptied() {
+async fn dead_lettering_survives_deletion_of_its_topic() {
     let (broker, client) = one_broker(1).await;
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).on(judge)).await;
+    let worker = start(builder(&client, &shop).on(handle_order)).await;
     publish(&client, &placed("bad")).await;
     until("the first", async || worker.stats().dead_lettered == 1).await;
     soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
@@ -251,7 +251,7 @@ async fn an_event_near_the_size_limit_becomes_a_dead_letter_with_fewer_headers()
     }
     publish(&client, &placed("good")).await;
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).on(judge)).await;
+    let worker = start(builder(&client, &shop).on(handle_order)).await;
     until("all", async || worker.stats().dead_lettered == rooms.len() as u64).await;
     until("committed offsets", async || committed(&client).await == rooms.len() as i64 + 1).await;
     let dead = broker.records(DEAD).await;
@@ -261,12 +261,12 @@ async fn an_event_near_the_size_limit_becomes_a_dead_letter_with_fewer_headers()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_whose_dead_letter_can_never_be_written_ends_and_says_so() {
+async fn worker_fails_if_a_dead_letter_can_never_be_written() {
     let (broker, client) = one_broker(1).await;
     broker.create(NewTopic::new(DEAD).config("max.message.bytes", "2000")).await;
     let producer = client.producer(TOPIC).build();
     soon("publishing", producer.send(large("bad", 0))).await.unwrap().await.unwrap();
-    let worker = start(builder(&client, &Shop::new()).on(judge)).await;
+    let worker = start(builder(&client, &Shop::new()).on(handle_order)).await;
     let never = std::future::pending();
     let error = soon("failing", worker.run_until(never, DRAIN)).await.unwrap_err();
     assert!(matches!(error, WorkerError::NotBuried { .. }), "{error}");
@@ -275,9 +275,9 @@ async fn a_worker_whose_dead_letter_can_never_be_written_ends_and_says_so() {
 }
 
 /// An inbox whose first calls panic.
-struct Shaky(AtomicU32);
+struct PanickingInbox(AtomicU32);
 
-impl Inbox for Shaky {
+impl Inbox for PanickingInbox {
     fn contains<'a>(
         &'a self,
         _: &'a EventId,
@@ -302,7 +302,9 @@ async fn an_inbox_that_panics_stops_no_key() {
         publish(&client, &placed("a")).await;
     }
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).on(judge).inbox(Shaky(AtomicU32::new(0)))).await;
+    let worker =
+        start(builder(&client, &shop).on(handle_order).inbox(PanickingInbox(AtomicU32::new(0))))
+            .await;
     until("all", async || worker.stats().done == 3).await;
     assert_eq!(shop.done.lock().len(), 3);
 }
@@ -316,7 +318,7 @@ async fn a_worker_waits_for_its_topic_and_outlives_it() {
         tokio::time::sleep(Duration::from_millis(800)).await;
         broker.create_topic(TOPIC, 1).await;
     };
-    let (worker, ()) = futures::join!(start(builder(&client, &shop).on(judge)), later);
+    let (worker, ()) = futures::join!(start(builder(&client, &shop).on(handle_order)), later);
     publish(&client, &placed("a")).await;
     until("the first", async || worker.stats().done == 1).await;
     recreate(&broker, &client, 2).await;
@@ -335,7 +337,7 @@ async fn a_worker_waits_for_its_topic_and_outlives_it() {
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trace_goes_whole_through_a_chain_of_handlers() {
+async fn trace_context_propagates_through_a_chain_of_handlers() {
     let (broker, client) = one_broker(1).await;
     for topic in ["second", "third"] {
         broker.create_topic(topic, 1).await;
@@ -347,14 +349,14 @@ async fn a_trace_goes_whole_through_a_chain_of_handlers() {
     let producer = client.producer(TOPIC).build();
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
     let mut workers = Vec::new();
-    for (from, to, names_its_step) in [(TOPIC, "second", false), ("second", "third", true)] {
+    for (from, to, records_span) in [(TOPIC, "second", false), ("second", "third", true)] {
         let next = client.producer(to).build();
         let handler = move |event: Placed, _: Context<()>| {
             let next = next.clone();
             async move {
                 let publish = async { next.publish(&event).await?.await };
                 let step = TraceContext::current().and_then(|trace| trace.after(7));
-                match step.filter(|_| names_its_step) {
+                match step.filter(|_| records_span) {
                     Some(step) => step.scope(publish).await,
                     None => publish.await,
                 }
@@ -378,7 +380,7 @@ async fn a_trace_goes_whole_through_a_chain_of_handlers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_of_other_systems_are_handled_in_structured_mode_or_named_where_they_cannot_be() {
+async fn structured_cloudevents_are_handled_and_unsupported_formats_dead_lettered() {
     let (broker, client) = one_broker(1).await;
     let producer = client.producer(TOPIC).build();
     let envelope = r#"{"specversion":"1.0","type":"order.placed.v1","source":"/other","id":"1",
@@ -390,7 +392,7 @@ async fn events_of_other_systems_are_handled_in_structured_mode_or_named_where_t
         soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
     }
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).on(judge)).await;
+    let worker = start(builder(&client, &shop).on(handle_order)).await;
     until("both", async || worker.stats().done + worker.stats().dead_lettered == 2).await;
     assert_eq!(shop.done.lock().clone(), ["theirs"]);
     let dead = broker.records(DEAD).await;

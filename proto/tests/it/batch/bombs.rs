@@ -89,7 +89,7 @@ fn concatenated_frames_do_not_get_around_the_limit() {
 }
 
 #[test]
-fn sizes_that_compressed_data_merely_states_are_not_believed() {
+fn declared_sizes_are_not_trusted() {
     // Raw snappy blocks that declare 4 GiB - 1 and 1 MiB, and framed variants.
     let four_gib: &[u8] = &[0xff, 0xff, 0xff, 0xff, 0x0f, 0];
     let one_mib: &[u8] = &[0x80, 0x80, 0x40, 0];
@@ -131,7 +131,7 @@ fn sizes_that_compressed_data_merely_states_are_not_believed() {
 }
 
 #[test]
-fn bytes_behind_compressed_data_are_refused() {
+fn bytes_after_compressed_data_are_rejected() {
     // One record without key, value and headers.
     let record = [12, 0, 0, 0, 1, 1, 0];
     for compression in CODECS {

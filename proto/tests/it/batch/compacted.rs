@@ -9,7 +9,7 @@ use highwater_proto::batch::{
 use kafka_protocol::records::RecordBatchDecoder;
 use proptest::prelude::*;
 
-use super::{NOBODY, Plain, build, compressions, producers, records};
+use super::{NO_PRODUCER, Plain, build, compressions, producers, records};
 
 fn view(batch: &Bytes) -> BatchView {
     BatchView::parse(batch.clone()).unwrap()
@@ -32,7 +32,7 @@ fn plain(record: &RecordView) -> (i64, i64, Option<Bytes>, Option<Bytes>) {
 
 proptest! {
     #[test]
-    fn what_stays_is_as_it_was_and_both_sides_read_it(
+    fn retained_records_are_unchanged_and_readable_by_both_implementations(
         compression in compressions(),
         producer in producers(),
         plains in records(),
@@ -89,7 +89,7 @@ fn a_visit_sees_keys_and_tombstones_and_may_end_early() {
             headers: vec![("h".to_owned(), None)],
         };
         let plains = [record(b"a", Some(b"1")), record(b"b", None), record(b"c", Some(b""))];
-        let batch = build(compression, NOBODY, &plains);
+        let batch = build(compression, NO_PRODUCER, &plains);
         let mut seen = Vec::new();
         view(&batch)
             .visit(|record| {
@@ -108,7 +108,7 @@ fn a_record_without_a_key_is_refused_where_keys_are_needed() {
     let limits = BatchLimits { keys_required: true, ..BatchLimits::default() };
     for compression in Compression::ALL {
         let check = |plains: &[Plain]| {
-            validate(&build(compression, NOBODY, plains), ValidateDepth::Structure, &limits)
+            validate(&build(compression, NO_PRODUCER, plains), ValidateDepth::Structure, &limits)
         };
         check(&[keyed.clone(), keyed.clone()]).unwrap();
         let error = check(&[keyed.clone(), keyless.clone()]).unwrap_err();

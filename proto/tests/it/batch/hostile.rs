@@ -7,7 +7,7 @@ use highwater_proto::batch::{
 };
 use proptest::prelude::*;
 
-use super::{NOBODY, Plain, batch_around, build, compressions, records, reseal};
+use super::{NO_PRODUCER, Plain, batch_around, build, compressions, records, reseal};
 
 fn check(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     validate(batch, ValidateDepth::Structure, &BatchLimits::default())
@@ -89,7 +89,7 @@ fn every_truncation_with_a_matching_length_and_checksum_is_an_error() {
 }
 
 #[test]
-fn every_changed_byte_is_an_error_but_for_what_the_leader_stamps() {
+fn every_changed_byte_is_an_error_except_in_fields_the_leader_stamps() {
     for compression in Compression::ALL {
         let batch = small(compression);
         for at in 0..batch.len() {
@@ -147,7 +147,7 @@ proptest! {
         plain in records(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
     ) {
-        let mut batch = build(compression, NOBODY, &plain).to_vec();
+        let mut batch = build(compression, NO_PRODUCER, &plain).to_vec();
         for (at, byte) in damage {
             let at = at.index(batch.len());
             batch[at] = byte;
@@ -180,7 +180,7 @@ fn record(parts: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn lying_record_fields_are_named() {
+fn invalid_record_fields_are_described() {
     let huge = varint(i64::from(i32::MAX));
     let beyond = varint(i64::from(i32::MAX) + 1);
     let negative = varint(-2);
@@ -225,7 +225,7 @@ fn lying_record_fields_are_named() {
 }
 
 #[test]
-fn header_counts_beyond_the_limit_are_refused_before_they_are_believed() {
+fn header_counts_beyond_the_limit_are_rejected_before_parsing() {
     for count in [4097, i64::from(i32::MAX)] {
         let batch =
             batch_around(Compression::None, 1, &record(&[&[0, 0, 0, 1, 1], &varint(count)]));
@@ -235,7 +235,7 @@ fn header_counts_beyond_the_limit_are_refused_before_they_are_believed() {
 }
 
 #[test]
-fn counts_that_are_not_those_of_the_records_are_refused() {
+fn wrong_record_counts_are_rejected() {
     let one = record(&[&[0, 0, 0, 1, 1, 0]]);
     let two = [one.clone(), record(&[&[0, 0, 2, 1, 1, 0]])].concat();
     assert!(check(&batch_around(Compression::None, 1, &one)).is_ok());
@@ -256,7 +256,7 @@ fn counts_that_are_not_those_of_the_records_are_refused() {
 }
 
 #[test]
-fn one_byte_behind_the_last_record_is_an_error_for_validation_and_for_readers() {
+fn trailing_byte_fails_validation_and_reading() {
     let mut body = record(&[&[0, 0, 0, 1, 1, 0]]);
     body.push(0);
     let batch = batch_around(Compression::None, 1, &body);

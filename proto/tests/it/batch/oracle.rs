@@ -13,7 +13,7 @@ use kafka_protocol::records::{
 };
 use proptest::prelude::*;
 
-use super::{NOBODY, Plain, Producer, build, compressions, producers, records};
+use super::{NO_PRODUCER, Plain, Producer, build, compressions, producers, records};
 
 fn theirs(compression: Compression) -> TheirCompression {
     match compression {
@@ -141,7 +141,7 @@ proptest! {
         epoch in 0..i32::MAX,
         plain in records(),
     ) {
-        let batch = build(compression, NOBODY, &plain);
+        let batch = build(compression, NO_PRODUCER, &plain);
         let stamped = [&stamped_prefix(&batch, base_offset, epoch)[..], &batch[16..]].concat();
         let stamped = Bytes::from(stamped);
         prop_assert_eq!(read_ours(&stamped, base_offset), plain);
@@ -161,11 +161,11 @@ fn every_codec_is_really_used_in_both_directions() {
         headers: vec![],
     }];
     for compression in Compression::ALL {
-        let ours = build(compression, NOBODY, &plain);
+        let ours = build(compression, NO_PRODUCER, &plain);
         let set = decode_theirs(&ours);
         assert_eq!(set.compression, theirs(compression));
         assert_eq!(set.records[0].value.as_deref(), plain[0].value.as_deref());
-        let batch = encode_theirs(compression, &their_records(NOBODY, &plain));
+        let batch = encode_theirs(compression, &their_records(NO_PRODUCER, &plain));
         assert_eq!(check(&batch).unwrap().compression().unwrap(), compression);
         assert_eq!(read_ours(&batch, 0), plain);
     }
@@ -188,7 +188,7 @@ fn their_transactional_and_control_batches_are_refused_but_readable() {
 #[test]
 fn a_batch_with_gaps_as_compaction_leaves_them_is_readable_but_not_publishable() {
     let plain = Plain { timestamp_ms: 1, key: Some(vec![1]), value: None, headers: vec![] };
-    let at = |index: usize| their_record(index, NOBODY, &plain);
+    let at = |index: usize| their_record(index, NO_PRODUCER, &plain);
     let batch = encode_theirs(Compression::Zstd, &[at(0), at(3), at(9)]);
     let offsets: Vec<i64> = BatchView::parse(batch.clone())
         .unwrap()

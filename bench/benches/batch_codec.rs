@@ -1,6 +1,7 @@
-//! Micro-benchmarks of the record-batch codec: building, validating and reading one batch of about 1 MB.
+//! Micro-benchmarks of the record-batch codec: building, validating and reading one batch of about
+//! 1 MB.
 //!
-//! Payloads are incompressible, as elsewhere in this crate, but for the compressed cases, which would say nothing then.
+//! Payloads are incompressible, except in the compression cases.
 
 use std::hint::black_box;
 
@@ -10,11 +11,11 @@ use highwater_proto::batch::{
     BatchBuilder, BatchLimits, BatchView, Compression, ValidateDepth, stamped_prefix, validate,
 };
 
-/// Record bytes and records of a batch.
+/// Name, record size and record count of each batch.
 const SHAPES: [(&str, usize, usize); 2] = [("1KiBx1000", 1024, 1000), ("100Bx10000", 100, 10_000)];
 const KEY: &[u8] = b"N14228";
 
-/// Bytes without pattern: a xorshift generator, so that every run measures the same.
+/// Returns deterministic pseudo-random bytes (xorshift).
 fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut out = Vec::with_capacity(bytes + 8);
@@ -28,7 +29,7 @@ fn noise(bytes: usize) -> Vec<u8> {
     out
 }
 
-/// Half noise, half zeros: halves under every codec.
+/// Returns half noise, half zeros, which every codec compresses to about 50 %.
 fn half_noise(bytes: usize) -> Vec<u8> {
     let mut out = noise(bytes);
     for chunk in out.chunks_mut(64) {

@@ -1,6 +1,4 @@
-//! The command line.
-//!
-//! Owns: names, defaults, bounds. Never: what is done with them.
+//! The command-line interface.
 
 use clap::{Args, Parser, Subcommand};
 
@@ -20,28 +18,28 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Publish as fast as it goes, or at a rate.
+    /// Measure publishing, at full speed or at a fixed rate.
     Produce(Load),
-    /// Read a topic from its start.
+    /// Measure reading a topic from its start.
     Consume(Consume),
-    /// Publish at a rate and read beside it: time from when an event was due until it was read.
+    /// Measure end-to-end latency, from an event's scheduled send time until it is read.
     E2e(Load),
-    /// Publish while a command does something to the cluster: the longest time without an acknowledgement.
+    /// Measure the longest gap in acknowledgements while a command injects a fault.
     Failover(FailoverArgs),
-    /// Read as a group while members join, leave and crash: how long partitions pause, those that move and those that do not.
+    /// Measure delays of moved and unmoved partitions while group members join, leave and crash.
     Rebalance(RebalanceArgs),
-    /// Ask a service that answers in this process: how long an answer takes.
+    /// Measure request-response latency against an in-process echo service.
     Ask(AskArgs),
-    /// The log engine beside a bare loop of the same work.
+    /// Compare the log engine with a bare loop that does the same I/O.
     Storage(StorageArgs),
-    /// Other brokers and the machine's limits under the same load; scripts/compare starts them.
+    /// Compare with other brokers and the machine's raw limits; scripts/compare starts the servers.
     #[cfg(feature = "compare")]
     Compare(crate::compare::CompareArgs),
-    /// The server of the bare tonic limit, which `compare` starts.
+    /// Run the bare tonic server that `compare` uses as a baseline.
     #[cfg(feature = "compare")]
     #[command(hide = true)]
     TonicLimit,
-    /// Other brokers under the same load; only in a build with `--features compare`.
+    /// Compare with other brokers; requires a build with `--features compare`.
     #[cfg(not(feature = "compare"))]
     Compare,
 }

@@ -1,6 +1,6 @@
-//! `bench ask`: questions to a service that answers in this process: how long an answer takes by way of the brokers.
+//! `bench ask`: request-response latency through the brokers.
 //!
-//! Owns: both ends, each with a client of its own. Never: does anything with a question but to send it back.
+//! The caller and an echo service both run in this process, each with its own client.
 
 use std::time::Duration;
 
@@ -16,22 +16,22 @@ use crate::load::Output;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AskArgs {
-    /// Brokers, comma separated.
+    /// Broker addresses, comma-separated.
     #[arg(long, alias = "server", env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     pub(crate) servers: String,
     /// The service's name.
     #[arg(long, default_value = "bench")]
     pub(crate) service: String,
-    /// How many seconds.
+    /// Duration in seconds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) duration: u64,
-    /// How many ask at once, each the next question when it has its answer.
+    /// Number of concurrent callers, each with one request in flight.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) askers: u32,
-    /// Bytes of each question and of its answer.
+    /// Size of each request and response, in bytes.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     pub(crate) bytes: u32,
-    /// How to print the result.
+    /// Output format.
     #[arg(short = 'o', long, value_enum, default_value = "text")]
     pub(crate) output: Output,
 }
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &AskArgs) -> anyhow::Result<String> {
         let question = vec![b'x'; args.bytes as usize];
         spawn(async move {
             let mut latencies = Latencies::new();
-            // The first one pays for connections.
+            // An untimed first request sets up the connections.
             service.ask_raw(question.clone()).await?;
             while u128::from(clock.now_ns()) < end_ns {
                 let begin_ns = clock.now_ns();

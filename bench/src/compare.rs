@@ -1,6 +1,7 @@
-//! `bench compare`: the same load on Highwater, on other brokers and on the machine's bare limits, taking turns in one run.
+//! `bench compare`: runs the same workloads on Highwater, other brokers and raw baselines,
+//! interleaved in one run.
 //!
-//! Owns: the workloads, who takes part, the order of the turns. Never: starts servers; `scripts/compare` does.
+//! Each participant is called a side. `scripts/compare` starts the servers.
 
 mod highwater;
 mod kafka;
@@ -28,7 +29,8 @@ use crate::report::Measured;
 use table::{Slot, Table};
 pub(crate) use tonic_limit::serve as serve_limit;
 
-/// All servers together are at rest when they take less than this part of a core; how often that is looked at, and how long.
+/// The servers are idle when together they use less than this fraction of a core. The poll interval
+/// and timeout follow.
 const QUIET_CORES: f64 = 0.3;
 const QUIET_LOOK: Duration = Duration::from_millis(300);
 const QUIET_PATIENCE: Duration = Duration::from_secs(20);
@@ -36,33 +38,35 @@ const QUIET_PATIENCE: Duration = Duration::from_secs(20);
 /// The settings of `bench compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
-    /// A server that runs, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]; may be given many times. Settings: highwater-1,
-    /// highwater-3, highwater-1-kafka (its port for clients of Kafka), kafka, nats-r1, nats-r1-always, nats-r3, nats-r3-always,
-    /// redis-everysec, redis-always, rabbitmq (AMQP, then streams).
+    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]; repeatable. Settings:
+    /// highwater-1, highwater-3, highwater-1-kafka (its Kafka listener), kafka, nats-r1,
+    /// nats-r1-always, nats-r3, nats-r3-always, redis-everysec, redis-always, rabbitmq (AMQP
+    /// address, then streams address).
     #[arg(long = "server", value_parser = parse_server)]
     servers: Vec<Server>,
-    /// Where the bare limit of the disk writes: on the file system that the servers use.
+    /// Directory for the raw disk baseline; must be on the servers' file system.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Rounds that count. One more goes before them: the cold one, which is shown by itself.
+    /// Number of measured rounds. An extra cold round runs first and is reported separately.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
     /// How long each measurement publishes, in seconds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Only workloads with one of these names, comma separated; a part of a name is all that have it.
+    /// Run only these workloads, comma-separated. A partial name selects every workload that
+    /// contains it.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Where results.json, results.md and the plots go.
+    /// Output directory for results.json, results.md and the plots.
     #[arg(long, default_value = "compare-results")]
     out: PathBuf,
-    /// Keep what results.json there has of workloads that this run leaves out.
+    /// Keep the existing results of workloads that this run skips.
     #[arg(long)]
     keep: bool,
-    /// What to know about this run, as what else the machine did; stands above its tables and plots.
+    /// A note to print above the tables and plots, such as what else ran on the machine.
     #[arg(long, default_value = "")]
     note: String,
-    /// Measure nothing: write the table and the plots of results.json again.
+    /// Regenerate the tables and plots from results.json without measuring.
     #[arg(long, conflicts_with_all = ["servers", "keep"])]
     redraw: bool,
 }
@@ -87,16 +91,16 @@ fn parse_server(text: &str) -> Result<Server, String> {
     })
 }
 
-/// What is done to every side.
+/// The load applied to every side.
 #[derive(Clone, Debug)]
 struct Workload {
     name: &'static str,
     record_bytes: u32,
     producers: u32,
     partitions: u32,
-    /// As fast as it goes without a rate.
+    /// Records per second; `None` means full speed.
     rate: Option<u64>,
-    /// Whether what was published is read back from the start, which is what is measured.
+    /// Whether to measure reading the records back from the start instead of publishing them.
     read: bool,
 }
 
@@ -121,16 +125,16 @@ const fn publish(
     Workload { name, record_bytes, producers, partitions, rate: None, read: false }
 }
 
-/// One who takes part: a broker with a setting, or a bare limit.
+/// A participant: a broker in one configuration, or a raw baseline.
 trait Side: Send + Sync {
     fn name(&self) -> &str;
     /// What an acknowledgement means here.
     fn durability(&self) -> &'static str;
-    /// Its processes; a bare limit has none.
+    /// Its process IDs, if it runs in separate processes.
     fn pids(&self) -> &[u32] {
         &[]
     }
-    /// `None`: this workload is nothing for it.
+    /// Runs a workload. Returns `None` if it does not apply to this side.
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
@@ -138,7 +142,7 @@ trait Side: Send + Sync {
     ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>>;
 }
 
-/// Runs all of it and writes the results.
+/// Runs the selected workloads and writes the results.
 pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     if args.redraw {
         return write(&read(&args.out)?, &args.out);
@@ -162,7 +166,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     for round in 0..=args.rounds {
         for workload in &workloads {
             for place in 0..sides.len() {
-                // Another one begins each round, so that none has the same one before it always.
+                // Rotate the starting side each round, to spread ordering effects.
                 let side = &sides[(place + round as usize) % sides.len()];
                 quiet(&all).await;
                 let begin = format!("round {round} {:<16} {:<28}", workload.name, side.name());
@@ -172,7 +176,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
                         table.add(slot, &args.note);
                     }
                     Ok(None) => {}
-                    // A server that has a bad moment does not cost what all others take half an hour for.
+                    // One server's failure must not waste a run of half an hour.
                     Err(error) => {
                         eprintln!("{begin} FAILED and is left out: {error:#}");
                         failed += 1;
@@ -180,7 +184,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
                 }
             }
         }
-        // What a broken run has measured is there all the same.
+        // Write after every round, so that an interrupted run keeps its results.
         if round > 0 {
             write(&table, &args.out)?;
         }
@@ -190,7 +194,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A whole name is only that workload: "latency-2000" is not "latency-20000" too.
+/// Applies `--only`. A full name matches exactly, so "latency-2000" excludes "latency-20000".
 fn is_wanted(name: &str, only: &[String]) -> bool {
     let matches = |part: &String| {
         let is_whole = WORKLOADS.iter().any(|workload| workload.name == part);
@@ -205,7 +209,7 @@ fn write(table: &Table, out: &Path) -> anyhow::Result<()> {
     plots::draw(table, out).context("cannot draw the plots")
 }
 
-/// What an earlier run has written.
+/// Reads the results of an earlier run.
 fn read(out: &Path) -> anyhow::Result<Table> {
     let path = out.join("results.json");
     let text =
@@ -214,7 +218,7 @@ fn read(out: &Path) -> anyhow::Result<Table> {
         .with_context(|| format!("{} is not of this version; measure again", path.display()))
 }
 
-/// Waits until no server has anything left to do of the turn before, and the disk nothing left to write.
+/// Flushes the disk and waits until the servers are idle.
 async fn quiet(servers: &Processes) {
     let clock = Clock::start();
     let used = || servers.sample().iter().map(|sample| sample.cpu_seconds).sum::<f64>();

@@ -1,6 +1,4 @@
-//! `bench consume`: reads a topic from its start, batch by batch.
-//!
-//! Owns: counting. Never: publishes; fill the topic with `bench produce` first.
+//! `bench consume`: reads a topic from its start. Fill the topic with `bench produce` first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,12 +48,12 @@ pub(crate) async fn run(
     Ok(measured)
 }
 
-/// What came at once, of one partition.
+/// The result of one read from one partition.
 struct Read {
     partition: u32,
     records: u64,
     bytes: u64,
-    /// Offset of the last one.
+    /// Offset of the last record.
     last: i64,
 }
 
@@ -110,7 +108,7 @@ impl Source {
     }
 }
 
-/// First readable and first not readable offset of every partition.
+/// Returns each partition's log start offset and high watermark.
 async fn ends(client: &Client, topic: &str) -> anyhow::Result<BTreeMap<u32, (i64, i64)>> {
     let admin = client.admin();
     let mut ends = BTreeMap::new();

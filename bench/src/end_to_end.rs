@@ -1,7 +1,8 @@
-//! `bench e2e`: publishes by a schedule with a reader beside, and measures from when an event was due until it was read.
+//! `bench e2e`: publishes at a fixed rate and measures the time from each event's scheduled send
+//! until it is read.
 //!
-//! Owns: matching what was read to when it was due (the value begins with that time). Never: two clocks; both ends are in
-//! this process.
+//! Each value starts with its scheduled time. Producer and consumer run in this process and share
+//! one clock.
 
 use std::time::Duration;
 
@@ -44,7 +45,8 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     Ok(measured)
 }
 
-/// Reads until it has seen as many stamped records as `enough` says, once it says so. What arrives together is taken in together.
+/// Records latencies until the count in `enough` is set and reached. Records that arrive together
+/// share one clock reading.
 pub(crate) async fn read_stamped<T: IntoIterator<Item = Bytes>>(
     values: impl Stream<Item = anyhow::Result<T>>,
     clock: Clock,
@@ -62,7 +64,7 @@ pub(crate) async fn read_stamped<T: IntoIterator<Item = Bytes>>(
             Ok(()) = enough.changed() => continue,
         };
         let now_ns = clock.now_ns();
-        // Zero marks the first record of each producer, which does not count.
+        // A zero stamp marks each producer's untimed first record.
         let stamps = arrived.into_iter().filter_map(|value| stamp_of(&value));
         for due_ns in stamps.filter(|due_ns| *due_ns > 0) {
             latencies.record(Duration::from_nanos(now_ns.saturating_sub(due_ns)));

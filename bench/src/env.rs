@@ -1,6 +1,4 @@
-//! The seam to the outside: the clock, threads, the payloads' generator.
-//!
-//! Owns: the only places in the benchmark that read a clock or start a thread or task. Never: what is measured.
+//! Clocks, threads and tasks. No other module of the benchmark reads a clock or spawns.
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::future::Future;
@@ -12,7 +10,7 @@ use std::time::{Duration, Instant};
 pub(crate) struct Clock(Instant);
 
 impl Clock {
-    /// Begins at zero.
+    /// Starts a clock at zero.
     pub(crate) fn start() -> Self {
         Self(Instant::now())
     }
@@ -22,13 +20,14 @@ impl Clock {
         self.0.elapsed()
     }
 
-    /// The same in nanoseconds.
+    /// Time since the start, in nanoseconds.
     pub(crate) fn now_ns(&self) -> u64 {
         u64::try_from(self.now().as_nanos()).unwrap_or(u64::MAX)
     }
 }
 
-/// The time of day, in milliseconds since the Unix epoch: brokers drop records that say they are old.
+/// Returns milliseconds since the Unix epoch. Records need real timestamps, or retention would drop
+/// them.
 #[cfg(feature = "compare")]
 pub(crate) fn unix_ms() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -44,19 +43,19 @@ where
     tokio::spawn(task)
 }
 
-/// Starts a thread whose sleeps end when they should: the kernel otherwise rounds them up by 50 microseconds, and the
-/// runtime's timer by a millisecond.
+/// Spawns a thread with precise sleeps. By default the kernel adds up to 50 microseconds, and the
+/// runtime's timer a millisecond.
 pub(crate) fn spawn_punctual<T: Send + 'static>(
     body: impl FnOnce() -> T + Send + 'static,
 ) -> std::thread::JoinHandle<T> {
     std::thread::spawn(move || {
-        // Only precision is lost where this is not allowed; the latency is measured from the due time all the same.
+        // A failure only costs precision: latency is still measured from the scheduled time.
         let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
         body()
     })
 }
 
-/// Calls `work` with each item in a thread of its own and waits for all; the first error, if there is one.
+/// Runs `work` on each item in its own thread, waits for all, and returns the first error.
 pub(crate) fn in_parallel<T: Send, E: Send>(
     items: impl Iterator<Item = T>,
     work: impl Fn(T) -> Result<(), E> + Sync,

@@ -1,6 +1,5 @@
-//! `bench failover`: publishes by a schedule while something is done to the cluster, and says for how long nothing was acknowledged.
-//!
-//! Owns: the gap between acknowledgements. Never: does anything to a broker itself; that is the command's.
+//! `bench failover`: publishes steadily while a user's command injects a fault, and reports the
+//! longest gap between acknowledgements.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,32 +12,32 @@ use highwater_client::{ClientBuilder, Record};
 use crate::env::{Clock, spawn};
 use crate::load::Output;
 
-/// Pause between two records: what the gaps are measured in.
+/// Interval between records, which is the resolution of the measurement.
 const PACE: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct FailoverArgs {
-    /// Brokers, comma separated.
+    /// Broker addresses, comma-separated.
     #[arg(long, alias = "server", env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     pub(crate) servers: String,
-    /// The topic; its partition 0 is published to.
+    /// The topic. Records are published to its partition 0.
     #[arg(long)]
     pub(crate) topic: String,
-    /// Run by `sh -c`, with the node id of the partition's leader in LEADER.
+    /// Command that injects the fault. Runs with `sh -c`, with the leader's node ID in LEADER.
     #[arg(long)]
     pub(crate) fault: String,
     /// Milliseconds before the fault.
     #[arg(long, default_value_t = 500)]
     pub(crate) before_ms: u64,
-    /// Milliseconds after it.
+    /// Milliseconds after the fault.
     #[arg(long, default_value_t = 4_000)]
     pub(crate) after_ms: u64,
-    /// How to print the result.
+    /// Output format.
     #[arg(short = 'o', long, value_enum, default_value = "text")]
     pub(crate) output: Output,
 }
 
-/// What the records' tasks note.
+/// Acknowledgement statistics, shared by the records' tasks.
 #[derive(Debug, Default)]
 struct Noted {
     last_ns: AtomicU64,
@@ -59,7 +58,7 @@ pub(crate) async fn run(args: &FailoverArgs) -> anyhow::Result<String> {
     let client = builder.connect().await?;
     let producer = client.producer(&args.topic).partition(0).build();
     let record = || Record::new("x");
-    // The first one pays for connections.
+    // An untimed first record sets up the connections.
     producer.send(record()).await?.await?;
     let leader =
         client.admin().get_topic(&args.topic).await?.partitions.first().and_then(|p| p.leader);

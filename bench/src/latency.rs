@@ -1,13 +1,11 @@
-//! Latencies: a histogram in microseconds.
-//!
-//! Owns: bounds and precision (1 us to 10 minutes, three digits). Never: what is measured.
+//! A latency histogram in microseconds, from 1 us to 10 minutes with three significant digits.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// The longest latency told apart.
+/// The histogram's upper bound.
 const LONGEST_US: u64 = 600_000_000;
 
 /// Latencies of one kind.
@@ -17,10 +15,10 @@ pub(crate) struct Latencies(Histogram<u64>);
 /// Steps of a curve from one nine (90 %) to the next (99 %).
 const STEPS_PER_NINE: i32 = 10;
 const NINES_MAX: i32 = 4;
-/// A percentile with fewer above it is chance.
+/// A percentile with fewer samples above it is noise, and is not plotted.
 const ABOVE_MIN: f64 = 5.0;
 
-/// What is printed of them, in microseconds.
+/// A latency summary, in microseconds.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Percentiles {
     pub(crate) count: u64,
@@ -29,7 +27,7 @@ pub(crate) struct Percentiles {
     pub(crate) p99: u64,
     pub(crate) p99_9: u64,
     pub(crate) max: u64,
-    /// For drawing: which part took at most how long, in steps that grow finer towards the end.
+    /// (quantile, latency) points for plotting, spaced more finely towards the tail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) curve: Vec<(f64, u64)>,
 }
@@ -40,12 +38,12 @@ impl Latencies {
         Self(histogram.expect("the bounds are constants that the histogram accepts"))
     }
 
-    /// Notes one; longer ones than the bound count as the bound.
+    /// Records a latency, clamped to the upper bound.
     pub(crate) fn record(&mut self, latency: Duration) {
         self.0.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(LONGEST_US));
     }
 
-    /// Takes in those of another task.
+    /// Merges another histogram into this one.
     pub(crate) fn add(&mut self, other: &Self) {
         self.0.add(&other.0).expect("both have the same bounds");
     }
@@ -90,7 +88,7 @@ mod tests {
         let found = latencies.percentiles().unwrap();
         assert_eq!((found.count, found.p50, found.p90), (1001, 501, 901));
         assert!(found.max >= LONGEST_US);
-        // A thousand have no 99.9th percentile that says anything.
+        // A thousand samples are too few for a meaningful 99.9th percentile.
         let (part, us) = *found.curve.last().unwrap();
         assert!((0.99..0.999).contains(&part) && us > 980, "{part} {us}");
     }

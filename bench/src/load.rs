@@ -6,15 +6,15 @@ use highwater_client::{Acks, Compression};
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs.
+    /// Machine-readable JSON.
     Json,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Load {
-    /// Brokers, comma separated.
+    /// Broker addresses, comma-separated.
     #[arg(long, alias = "server", env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     pub(crate) servers: String,
     /// The topic.
@@ -23,49 +23,50 @@ pub(crate) struct Load {
     /// Create the topic if it does not exist.
     #[arg(long)]
     pub(crate) create: bool,
-    /// Partitions of a topic that is created.
+    /// Number of partitions, with --create.
     #[arg(long, default_value_t = 1)]
     pub(crate) partitions: u32,
-    /// Replicas of a topic that is created; 0 means the cluster's default.
+    /// Replication factor, with --create; 0 means the cluster's default.
     #[arg(long, default_value_t = 0)]
     pub(crate) replication_factor: u32,
-    /// How many records.
+    /// Number of records.
     #[arg(long, required_unless_present = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) records: Option<u64>,
-    /// How many seconds.
+    /// Duration in seconds.
     #[arg(long, conflicts_with = "records", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) duration: Option<u64>,
-    /// Bytes of each value.
+    /// Size of each value, in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
     pub(crate) record_bytes: u32,
-    /// Records a second, over all producers. Without it as fast as it goes; e2e takes 2000.
+    /// Records per second across all producers. Default: unlimited, or 2000 for e2e.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
-    /// Independent producers.
+    /// Number of independent producers.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(crate) producers: u32,
     /// quorum-fsync, quorum or leader.
     #[arg(long, default_value = "quorum-fsync")]
     pub(crate) acks: Acks,
-    /// none, gzip, snappy, lz4 or zstd. Payloads cannot be compressed.
+    /// none, gzip, snappy, lz4 or zstd. The payloads are incompressible.
     #[arg(long, default_value = "none", value_parser = parse_compression)]
     pub(crate) compression: Compression,
-    /// How long a record may wait for company, in milliseconds.
+    /// How long a producer waits to fill a batch, in milliseconds.
     #[arg(long, default_value_t = 0)]
     pub(crate) linger_ms: u64,
     /// Largest batch, in bytes.
     #[arg(long, default_value_t = 1 << 20)]
     pub(crate) batch_bytes: usize,
-    /// Bytes a producer may have under way.
+    /// Maximum unacknowledged bytes per producer.
     #[arg(long, default_value_t = 8 << 20)]
     pub(crate) unacked_bytes: usize,
     /// Seed of the payloads.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Process ids of the brokers, comma separated. Without it they are looked for by their ports on this machine.
+    /// Process IDs of the brokers, comma-separated. Default: the local processes that listen on
+    /// their ports.
     #[arg(long = "broker-pid", value_delimiter = ',')]
     pub(crate) broker_pids: Vec<u32>,
-    /// How to print the result.
+    /// Output format.
     #[arg(short = 'o', long, value_enum, default_value = "text")]
     pub(crate) output: Output,
 }
@@ -73,7 +74,7 @@ pub(crate) struct Load {
 /// How a topic is read.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Reading {
-    /// Take events one by one instead of batch by batch.
+    /// Read events one by one instead of in batches.
     #[arg(long)]
     pub(crate) each: bool,
     /// Read as the only member of this group.

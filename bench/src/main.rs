@@ -1,6 +1,5 @@
-//! `bench`: repeatable load against a running cluster: throughput, latency, and what it costs the brokers.
-//!
-//! Owns: the command line, connecting, the topic. Never: starts brokers, or measures without saying the settings.
+//! `bench`: repeatable load against a running cluster. Reports throughput, latency and the brokers'
+//! resource use, together with the settings.
 
 mod args;
 mod ask;
@@ -33,15 +32,15 @@ use crate::load::{Load, Output, Reading};
 use crate::processes::Processes;
 use crate::report::Report;
 
-/// As in the broker: large blocks come and go, and the C library's allocator has the system clear them each time.
+/// The same allocator as the broker's. The C library's gets fresh pages for large blocks, which the
+/// kernel must zero each time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How long to look for the cluster.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() -> ExitCode {
-    // As in the broker, and in a service whose allocator does not ask for huge pages.
+    // Disable transparent huge pages, as the broker does and as in a typical service.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     match run(Cli::parse().command) {
@@ -113,7 +112,7 @@ async fn measure(kind: &'static str, load: &Load, reading: &Reading) -> anyhow::
     Ok(())
 }
 
-/// Creates the topic if `--create` says so and it does not exist.
+/// With `--create`, creates the topic unless it exists.
 async fn prepare_topic(client: &Client, load: &Load) -> anyhow::Result<()> {
     let admin = client.admin();
     match admin.get_topic(&load.topic).await {

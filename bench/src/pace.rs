@@ -1,6 +1,6 @@
-//! When each record is due, and when to stop.
+//! The send schedule: when each record is due, and when to stop.
 //!
-//! Owns: the schedule. Never: lets a late record move the ones behind it: that would hide the wait (coordinated omission).
+//! A late record does not delay the due times of later ones, which avoids coordinated omission.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::env::{Clock, spawn_punctual};
 /// One producer's share of the load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
-    /// Its place among the producers.
+    /// This producer's index.
     pub(crate) index: u64,
     /// How many producers there are.
     pub(crate) producers: u64,
-    /// Records a second over all producers; `None`: as fast as it goes.
+    /// Records per second across all producers; `None` means full speed.
     pub(crate) rate: Option<u64>,
-    /// Records over all producers; `None`: until the time is over.
+    /// Total records across all producers; `None` means until `duration` elapses.
     pub(crate) records: Option<u64>,
     /// How long to send.
     pub(crate) duration: Option<Duration>,
@@ -33,7 +33,8 @@ impl Share {
         Some(Duration::from_secs(seconds) + Duration::from_nanos(rest_ns))
     }
 
-    /// Whether this producer's `n`th record is still to be sent at `now` (its due time, where there is a rate).
+    /// Whether this producer's `n`th record is still to be sent at `now` (its due time, where there
+    /// is a rate).
     pub(crate) fn includes(&self, n: u64, now: Duration) -> bool {
         match (self.records, self.duration) {
             (Some(records), _) => {
@@ -46,8 +47,8 @@ impl Share {
     }
 }
 
-/// Says when each record is due, at that moment, from a thread of its own: the runtime's timers are late by up to a millisecond. `begin` is the
-/// schedule's zero on the clock.
+/// Yields each record's due time when it arrives. Uses a thread, because the runtime's timers are
+/// up to a millisecond late. `begin` is the schedule's start on `clock`.
 pub(crate) fn punctual(
     share: Share,
     clock: Clock,

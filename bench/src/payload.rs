@@ -1,14 +1,13 @@
-//! Payloads: random bytes that no codec can shrink, the same for the same seed.
-//!
-//! Owns: the pool they are cut from. Never: allocates for each record, except for stamped ones.
+//! Incompressible, deterministic payloads, sliced from one random pool. Only stamped payloads
+//! allocate.
 
 use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
-/// Longer than any codec's window within a batch, so that the cuts of a batch share nothing.
+/// Large enough that the values of a batch never overlap, so no codec finds repetition.
 const POOL_BYTES: usize = 32 << 20;
-/// The longest stamp.
+/// Size of the timestamp at the start of a stamped value.
 const STAMP_BYTES: usize = 8;
 
 /// An endless supply of values of one size.
@@ -26,7 +25,7 @@ impl Payloads {
         Self { pool: pool.into(), record_bytes, next: 0 }
     }
 
-    /// The same supply from elsewhere in the pool: for the `index`th of several producers.
+    /// Returns a generator for producer `index`, starting at a different position in the pool.
     pub(crate) fn for_producer(&self, index: usize, producers: usize) -> Self {
         let mut other = self.clone();
         let share = self.pool.len() / producers.max(1);

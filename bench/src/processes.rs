@@ -1,6 +1,5 @@
-//! What the brokers and this process cost: processor time and memory, from `/proc`.
-//!
-//! Owns: finding the brokers' processes and reading their counters. Never: fails a measurement because it cannot see them.
+//! CPU time and memory of the brokers and of this process, from `/proc`. Processes that cannot be
+//! found are omitted.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
@@ -22,12 +21,13 @@ pub(crate) struct Sample {
     pub(crate) cpu_seconds: f64,
     /// Resident memory, mapped files included.
     pub(crate) rss_bytes: u64,
-    /// Resident memory that is its own: not pages of mapped files, which the system takes back when it needs them.
+    /// Resident memory without mapped files, whose pages the kernel can reclaim.
     pub(crate) rss_anonymous_bytes: u64,
 }
 
 impl Processes {
-    /// Those given, else those that listen on the cluster's ports on this machine.
+    /// Uses the `given` process IDs, or finds the local processes that listen on the cluster's
+    /// ports.
     pub(crate) async fn find(client: &Client, given: &[u32]) -> Self {
         if !given.is_empty() {
             return Self { pids: given.to_vec() };
@@ -40,7 +40,6 @@ impl Processes {
         Self { pids: pids.into_iter().collect() }
     }
 
-    /// Those given.
     #[cfg(feature = "compare")]
     pub(crate) fn of(pids: &[u32]) -> Self {
         Self { pids: pids.to_vec() }
@@ -108,7 +107,7 @@ fn sample(pid: u32) -> Option<Sample> {
     })
 }
 
-/// User and system ticks. The name before them may hold blanks and parentheses.
+/// Parses user plus system ticks. The process name before them may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let (_, behind_name) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = behind_name.split_whitespace().collect();

@@ -1,6 +1,5 @@
-//! `bench produce`: publishes, and waits for every acknowledgement.
-//!
-//! Owns: sending as fast as it goes and sending by a schedule. Never: loses a latency; each acknowledged record counts.
+//! `bench produce`: publishes at full speed or at a fixed rate, and records the latency of every
+//! acknowledgement.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use crate::pace::{Share, punctual};
 use crate::payload::Payloads;
 use crate::report::Measured;
 
-/// Without a schedule, finished tickets are looked for after so many records.
+/// At full speed, poll for completed tickets after this many records.
 const LOOK_EVERY: u64 = 32;
 
 /// What one producer did.
@@ -57,7 +56,7 @@ impl Produced {
     }
 }
 
-/// Measures. Only payload bytes count, not what a record needs beside them.
+/// Runs the benchmark. Throughput counts only payload bytes.
 pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured> {
     let payloads = Payloads::new(load.seed, load.record_bytes as usize);
     let tasks = start(client, load, load.rate, &payloads, None).await?;
@@ -67,7 +66,7 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     }
     let mut measured = measured(&all, load);
     if load.records.is_some() {
-        // Those that came before the clock are part of what was asked for.
+        // The untimed first records count towards `--records`.
         let first = u64::from(load.producers);
         measured.records += first;
         measured.bytes += first * u64::from(load.record_bytes);
@@ -99,8 +98,9 @@ pub(crate) fn merge(all: &mut Produced, one: Produced) {
     }
 }
 
-/// Makes the producers, sends one record with each that is not timed (connections, producer ids, metadata), then starts
-/// them all on one clock. With `stamp`, each value begins with the nanosecond at which it was due.
+/// Creates the producers, sends one untimed record with each (to set up connections, producer IDs
+/// and metadata), and starts them on one clock. With `stamp`, each value starts with its due time
+/// in nanoseconds.
 pub(crate) async fn start(
     client: &Client,
     load: &Load,
@@ -169,8 +169,8 @@ impl Sender {
         Record::new(self.payloads.next())
     }
 
-    /// Sends as fast as the producer admits. A record is due when it is handed over, so its latency includes the wait for
-    /// admission; tickets are awaited in the order of sending.
+    /// Sends as fast as the producer accepts records. Latency includes backpressure. Tickets are
+    /// awaited in send order.
     async fn send_freely(mut self) -> Produced {
         let mut produced = Produced::new();
         let mut tickets: VecDeque<(Duration, Ticket)> = VecDeque::new();
@@ -202,8 +202,8 @@ impl Sender {
         produced
     }
 
-    /// Sends each record when it is due, and awaits tickets in whatever order they resolve. What waits for admission is behind the schedule:
-    /// the wait is part of its latency.
+    /// Sends each record when it is due, and awaits tickets in any order. Latency is measured from
+    /// the due time, so it includes backpressure.
     async fn send_by_schedule(mut self) -> Produced {
         let mut schedule = punctual(self.share, self.clock, self.begin);
         let producer = self.producer.clone();

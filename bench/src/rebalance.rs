@@ -1,7 +1,5 @@
-//! `bench rebalance`: publishes at a rate to all partitions of a topic and reads them as a group, while a member joins, leaves and
-//! crashes: how late events were, of partitions that moved and of those that did not.
-//!
-//! Owns: the members and what they note. Never: brokers, or the topic.
+//! `bench rebalance`: measures delivery latency in a consumer group while a member joins, leaves
+//! and crashes, separately for partitions that moved and those that did not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -23,27 +21,27 @@ const PACE: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RebalanceArgs {
-    /// Brokers, comma separated.
+    /// Broker addresses, comma-separated.
     #[arg(long, alias = "server", env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     pub(crate) servers: String,
-    /// The topic; all of its partitions are published to.
+    /// The topic. Records are published to all its partitions.
     #[arg(long)]
     pub(crate) topic: String,
-    /// Members before another one joins.
+    /// Initial number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) members: u32,
-    /// Records in a second.
+    /// Records per second.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=500_000))]
     pub(crate) rate: u32,
-    /// Seconds of each phase.
+    /// Duration of each phase, in seconds.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(2..=600))]
     pub(crate) seconds: u64,
-    /// Session timeout of the members; the phase of the crash is longer by it.
+    /// Session timeout of the members. The crash phase is extended by this much.
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(500..=60_000))]
     pub(crate) session_timeout_ms: u64,
 }
 
-/// An event that a member was given.
+/// An event delivered to a member.
 #[derive(Clone, Copy, Debug)]
 struct Given {
     partition: u32,
@@ -53,7 +51,7 @@ struct Given {
     at: Duration,
 }
 
-/// A member that reads until it is told to leave.
+/// A member that reads until `leave` fires.
 struct Member {
     leave: oneshot::Sender<()>,
     left: tokio::task::JoinHandle<()>,
@@ -96,13 +94,13 @@ async fn read(
             _ = &mut leaving => break,
         };
         let Some(event) = event else { return };
-        // Troubles pass, or show in the figures.
+        // Errors are transient or show up as latency.
         let Ok(event) = event else { continue };
         let due = event.value.as_deref().and_then(|value| value.try_into().ok());
         let Some(due) = due.map(u64::from_be_bytes) else { continue };
         let (partition, offset) = (event.partition, event.offset);
         let due = Duration::from_nanos(due);
-        // The other side is there as long as anything is measured.
+        // The receiver outlives the measurement.
         let _ = noted.send(Given { partition, offset, member, due, at: clock.now() });
     }
     events.close().await;
@@ -121,7 +119,7 @@ async fn publish(
         while u128::from(sent) < due.as_micros() * u128::from(rate) / 1_000_000 {
             let partition = u32::try_from(sent % u64::from(partitions))?;
             let value = u64::try_from(due.as_nanos())?.to_be_bytes().to_vec();
-            // What became of it shows at the readers.
+            // The consumers verify delivery, so the ticket is not needed.
             drop(producer.send_to_partition(partition, value).await?);
             sent += 1;
         }
@@ -131,7 +129,7 @@ async fn publish(
     Ok(sent)
 }
 
-/// A span of time with one change at its beginning.
+/// A period that starts with one membership change.
 struct Phase {
     name: &'static str,
     from: Duration,
@@ -154,7 +152,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     let publishing = spawn(publish(producer, partitions, args.rate, clock, Arc::clone(&stop)));
     let (span, session) =
         (Duration::from_secs(args.seconds), Duration::from_millis(args.session_timeout_ms));
-    // What there is to be shared out at first is not measured.
+    // Do not measure the initial assignment.
     tokio::time::sleep(span).await;
     let mut phases = Vec::new();
     let mut phase = async |name, from: Duration, length: Duration| {
@@ -169,7 +167,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     let _ = newcomer.leave.send(());
     phase("a member leaves", from, span).await;
     newcomer.left.await?;
-    // Its end is that of its connections: it says nothing any more.
+    // Simulate a crash by shutting down the member's runtime, so that it never leaves the group.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let crashing = Bench { args: args.clone(), clock, noted: bench.noted.clone() };
@@ -202,7 +200,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     describe(&phases, &given, partitions).context("cannot print")
 }
 
-/// Who was given a partition's events at some time.
+/// Returns the member that last received each partition's events before `until`.
 fn owners(given: &[Given], until: Duration) -> BTreeMap<u32, u32> {
     given.iter().filter(|it| it.at < until).map(|it| (it.partition, it.member)).collect()
 }

@@ -1,6 +1,4 @@
-//! What a measurement says, for people and as JSON: figures, settings, and the machine they are from.
-//!
-//! Owns: units and keys. Never: measures.
+//! The report of a measurement, as text or JSON: results, settings and machine.
 
 use std::fmt;
 use std::fs;
@@ -19,14 +17,14 @@ pub(crate) struct Measured {
     pub(crate) seconds: f64,
     pub(crate) errors: u64,
     pub(crate) first_error: String,
-    /// From due to acknowledged.
+    /// From due time to acknowledgement.
     pub(crate) latency: Option<Percentiles>,
-    /// From due to read.
+    /// From due time to delivery.
     pub(crate) end_to_end: Option<Percentiles>,
     pub(crate) client_cpu_seconds: f64,
 }
 
-/// All of it.
+/// The complete report.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     kind: &'static str,
@@ -40,7 +38,7 @@ pub(crate) struct Report {
     ack_latency_us: Option<Percentiles>,
     end_to_end_latency_us: Option<Percentiles>,
     client_cpu_seconds_per_million_records: f64,
-    /// `None` if no broker's process could be seen.
+    /// `None` if no broker process was found.
     broker_cpu_seconds_per_million_records: Option<f64>,
     brokers: Vec<Sample>,
     machine: Machine,
@@ -90,7 +88,8 @@ impl Machine {
 }
 
 impl Report {
-    /// The figures of a measurement; `before` and `after` are the brokers' processes around it.
+    /// Builds a report. `before` and `after` are samples of the broker processes around the
+    /// measurement.
     pub(crate) fn new(
         kind: &'static str,
         load: &Load,

@@ -1,6 +1,5 @@
-//! `bench storage`: the log engine beside the machine's limit: a bare loop of the same work, in one run, taking turns.
-//!
-//! Owns: the settings, the order of the cases, the directory. Never: needs a broker, or leaves files behind.
+//! `bench storage`: compares the log engine with a bare loop that does the same I/O, interleaved in
+//! one run. Needs no broker.
 
 pub(crate) mod compare;
 mod large;
@@ -20,25 +19,25 @@ use compare::Report;
 /// The settings of `bench storage`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct StorageArgs {
-    /// Where to write: on the file system to be measured. What is written is removed in the end.
+    /// Directory on the file system to measure. The files are removed afterwards.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Rounds of each case; the bare loop and the log take turns.
+    /// Rounds of each case; the bare loop and the log alternate.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Partitions of the case with one durable point for all.
+    /// Number of partitions in the group-sync case.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
-    /// Empty partitions of the case that opens them; each takes an open file.
+    /// Number of empty partitions to open; each needs a file descriptor.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     empty_partitions: u32,
-    /// Also opens a log of so many GiB, beside one of 1 GiB; both are written first.
+    /// Also compare opening a log of this many GiB with one of 1 GiB; both are written first.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..))]
     large_gib: Option<u32>,
-    /// Only cases whose group is named: append, read, partitions, empty, large. All by default.
+    /// Run only these groups of cases: append, read, partitions, empty, large. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// How results are printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     output: Output,
 }

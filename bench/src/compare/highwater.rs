@@ -1,6 +1,4 @@
-//! Highwater under the load, by the same code as `bench produce`, `consume` and `e2e`.
-//!
-//! Owns: topics for the turns. Never: another way of measuring it.
+//! Highwater's side, measured by the same code as `bench produce`, `consume` and `e2e`.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,16 +14,16 @@ use crate::load::{Load, Output, Reading};
 use crate::report::Measured;
 use crate::{consume, end_to_end, produce};
 
-/// A topic that need not keep everything keeps so many segments and uses the files of what it drops again, as one does that has run
-/// for a while.
+/// Segments that a long-lived topic retains. It recycles the files of older ones, as in steady
+/// state.
 const KEPT_SEGMENTS: u64 = 4;
-/// Of one partition; many have smaller ones. The segment that a partition writes to is reserved ahead, by the MiB, so that a
-/// thousand with the usual ones would fill a disk with reserved space.
+/// Segment size, which shrinks as partitions increase. Active segments are preallocated in MiB
+/// steps, so a thousand of the default size would fill the disk.
 const SEGMENT_BYTES: RangeInclusive<u64> = 1 << 20..=64 << 20;
-/// What the segments that are written to may take together, on one node.
+/// Total size of the active segments on one node.
 const ACTIVE_BYTES: u64 = 256 << 20;
 
-/// Settings of a topic that lasts for all turns. Kafka has the same.
+/// Returns the bytes that fill a long-lived topic, and its settings. Kafka uses the same settings.
 pub(super) fn lasting_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
     let segment_bytes =
         (ACTIVE_BYTES / u64::from(partitions)).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
@@ -90,7 +88,7 @@ impl Highwater {
         }
     }
 
-    /// Publishes so much that files are used again from then on: a schedule would take minutes to come to that.
+    /// Publishes enough to start file recycling, which would take minutes at a fixed rate.
     async fn fill(&self, workload: &Workload, topic: &str, bytes: u64) -> anyhow::Result<()> {
         let load = Load {
             records: Some(bytes / u64::from(workload.record_bytes)),

@@ -1,7 +1,6 @@
-//! Kafka's protocol: against a real Kafka, and against Highwater's door for clients of Kafka.
+//! A minimal Kafka client, used against both Kafka and Highwater's Kafka listener.
 //!
-//! Owns: what of the protocol publishing and reading take, written out, so that both servers have the same client and it costs
-//! little beside them. Never: measures.
+//! It implements only what the benchmark needs, so both servers get the same low-overhead client.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,25 +22,26 @@ use super::peer::{Ack, Driver, Lasting, Peer, Publisher, Values};
 use super::{Server, Side};
 use crate::env::{Clock, spawn, unix_ms};
 
-/// Records that are handed over at once, and how many such batches are under way, when there is no schedule.
+/// Records per batch, and batches in flight, at full speed.
 const WINDOW: (usize, usize) = (900, 4);
-/// Requests of one connection that are under way, as Kafka's clients have them. What is due meanwhile goes with the next one.
+/// Requests in flight per connection, as in Kafka's clients. Records that arrive meanwhile go into
+/// the next request.
 const IN_FLIGHT: usize = 5;
-/// Kafka takes no larger batches as it comes; the rest is for what stands around the records.
+/// Kafka's default batch limit, less some room for overhead.
 const BATCH_BYTES_MAX: usize = 1_000_000;
-/// Kafka's code for a topic that is there already.
+/// Kafka's `TOPIC_ALREADY_EXISTS` error code.
 const TOPIC_EXISTS: i16 = 36;
-/// What a reader asks for at once.
+/// Maximum bytes per fetch.
 const READ_BYTES: i32 = 4 << 20;
 const READ_WAIT_MS: i32 = 500;
 const TIMEOUT_MS: i32 = 30_000;
 /// How long a new topic may take to elect a leader.
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
 const LEADER_LOOK: Duration = Duration::from_millis(20);
-/// An answer is larger only if it is none.
+/// A larger length prefix indicates a protocol error.
 const ANSWER_BYTES_MAX: u32 = 64 << 20;
 
-/// An API with the last version whose fields have fixed lengths.
+/// An API key and a version with fixed-length fields.
 #[derive(Clone, Copy)]
 struct Api(i16, i16);
 
@@ -83,7 +83,7 @@ fn put_string(body: &mut BytesMut, text: &str) {
     body.put_slice(text.as_bytes());
 }
 
-/// A request without its length.
+/// Starts a request with its header, without the length prefix.
 fn request(Api(key, version): Api, correlation: i32) -> BytesMut {
     let mut request = BytesMut::with_capacity(256);
     request.put_i16(key);
@@ -102,7 +102,7 @@ async fn send(write: &mut OwnedWriteHalf, head: &[u8], payload: &[u8]) -> anyhow
     Ok(write.write_all(payload).await?)
 }
 
-/// The next answer, without its correlation id: a connection answers in order.
+/// Reads the next response and skips its correlation ID, since responses arrive in order.
 async fn answer(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
     let size = read.read_u32().await?;
     ensure!((4..=ANSWER_BYTES_MAX).contains(&size), "an answer of {size} bytes");
@@ -116,7 +116,7 @@ async fn answer(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
     Ok(body.freeze())
 }
 
-/// Fields of an answer; one that ends early is an error and no panic.
+/// A response reader that returns an error, instead of panicking, on truncated input.
 struct Fields(Bytes);
 
 impl Fields {
@@ -142,7 +142,7 @@ impl Fields {
         self.take(length).map(drop)
     }
 
-    /// The one entry of a list.
+    /// Reads an array length, which must be 1.
     fn one(&mut self) -> anyhow::Result<()> {
         let count = self.i32()?;
         ensure!(count == 1, "{count} entries where one was asked for");
@@ -150,7 +150,7 @@ impl Fields {
     }
 }
 
-/// The error of the one topic that was created or deleted.
+/// Parses the error code from a CreateTopics or DeleteTopics response.
 fn changed(body: Bytes) -> anyhow::Result<i16> {
     let mut fields = Fields(body);
     fields.i32()?;
@@ -159,7 +159,7 @@ fn changed(body: Bytes) -> anyhow::Result<i16> {
     fields.i16()
 }
 
-/// Where the one partition that was asked for ends.
+/// Parses the end offset from a ListOffsets response.
 fn end(body: Bytes) -> anyhow::Result<i64> {
     let mut fields = Fields(body);
     fields.one()?;
@@ -172,7 +172,7 @@ fn end(body: Bytes) -> anyhow::Result<i64> {
     fields.i64()
 }
 
-/// The error of the one partition that a batch went to.
+/// Checks the error code of a Produce response.
 fn produced(body: Bytes) -> anyhow::Result<()> {
     let mut fields = Fields(body);
     fields.one()?;
@@ -184,7 +184,7 @@ fn produced(body: Bytes) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The records of the one partition that was read: whole batches, and perhaps the beginning of one more.
+/// Parses the records from a Fetch response. The last batch may be truncated.
 fn fetched(body: Bytes) -> anyhow::Result<Bytes> {
     let mut fields = Fields(body);
     fields.i32()?;
@@ -207,7 +207,7 @@ fn fetched(body: Bytes) -> anyhow::Result<Bytes> {
     fields.take(bytes)
 }
 
-/// The whole batches.
+/// Splits records into complete batches.
 fn batches(mut records: Bytes) -> anyhow::Result<Vec<Bytes>> {
     let mut whole = Vec::new();
     while records.len() >= HEADER_BYTES {
@@ -230,14 +230,14 @@ fn values(batches: Vec<Bytes>) -> anyhow::Result<Vec<Bytes>> {
     Ok(values)
 }
 
-/// Asks for records of a partition; the server waits for a while until there are `bytes_min`.
+/// Builds a Fetch request that long-polls for `bytes_min`.
 fn fetch(topic: &str, partition: i32, offset: i64, bytes_min: i32) -> BytesMut {
     let mut ask = request(FETCH, 0);
     ask.put_i32(-1);
     ask.put_i32(READ_WAIT_MS);
     ask.put_i32(bytes_min);
     ask.put_i32(READ_BYTES);
-    // Also what no transaction has committed; no session.
+    // `read_uncommitted`; no fetch session.
     ask.put_i8(0);
     ask.put_i32(0);
     ask.put_i32(-1);
@@ -249,13 +249,13 @@ fn fetch(topic: &str, partition: i32, offset: i64, bytes_min: i32) -> BytesMut {
     ask.put_i64(offset);
     ask.put_i64(-1);
     ask.put_i32(READ_BYTES);
-    // Nothing is forgotten, and there is no rack.
+    // No forgotten topics and no rack.
     ask.put_i32(0);
     put_string(&mut ask, "");
     ask
 }
 
-/// A connection that is open.
+/// An open connection.
 struct Wire {
     read: OwnedReadHalf,
     write: OwnedWriteHalf,
@@ -276,7 +276,7 @@ impl Wire {
 }
 
 impl Kafka {
-    /// Creates a topic with these settings beside those that the side has, and waits for its leaders.
+    /// Creates a topic with the side's settings plus `more`, and waits for its leaders.
     async fn create_with(&self, stream: &str, more: &[(&str, String)]) -> anyhow::Result<Lasting> {
         let mut wire = Wire::dial(&self.address).await?;
         let mut create = request(CREATE_TOPICS, 0);
@@ -321,7 +321,7 @@ impl Kafka {
             if let Some(last) = whole.last() {
                 next = BatchHeader::read(last)?.last_offset() + 1;
             }
-            // The server reads on while these are looked at.
+            // Send the next fetch before decoding this one.
             send(&mut wire.write, &fetch(&topic, 0, next, 1), &[]).await?;
             Ok(Some((values(whole)?, (wire, topic, next))))
         })
@@ -384,7 +384,7 @@ impl Driver for Kafka {
         put_string(&mut ask, stream);
         ask.put_i32(1);
         ask.put_i32(0);
-        // Instead of a time: the end.
+        // Timestamp -1 requests the latest offset.
         ask.put_i64(-1);
         let end = end(wire.ask(&ask).await?)?;
         Kafka::read_from(wire, stream, end).await
@@ -395,9 +395,9 @@ impl Driver for Kafka {
     }
 }
 
-/// Records, and who is told that they are acknowledged.
+/// Records, and the channel for their acknowledgement.
 type Submission = (Vec<Bytes>, oneshot::Sender<anyhow::Result<()>>);
-/// Who waits for an answer, and the room that the request takes.
+/// The waiters of a request in flight, and its permit.
 type UnderWay = (Vec<oneshot::Sender<anyhow::Result<()>>>, OwnedSemaphorePermit);
 
 struct KafkaPublisher {
@@ -416,7 +416,7 @@ impl Publisher for KafkaPublisher {
     }
 }
 
-/// Writes batches: one at once for whatever is due, and all that came meanwhile when there is room again.
+/// Sends records immediately if a permit is free, and otherwise batches them until one is.
 struct Sender {
     topic: String,
     partitions: u64,
@@ -426,7 +426,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Until the publisher or the connection is gone; who waits still is told by that.
+    /// Runs until the publisher or the connection closes, which fails the remaining waiters.
     async fn run(mut self) {
         let room = Arc::new(Semaphore::new(IN_FLIGHT));
         let mut turn = 0;
@@ -466,7 +466,7 @@ impl Sender {
         }
         let batch = batch.build()?;
         let mut head = request(PRODUCE, 0);
-        // No transaction; acknowledged by all.
+        // No transactional ID; `acks=all`.
         head.put_i16(-1);
         head.put_i16(-1);
         head.put_i32(TIMEOUT_MS);
@@ -479,13 +479,13 @@ impl Sender {
     }
 }
 
-/// What these take at the most in a batch.
+/// Returns an upper bound on the encoded size of `values`.
 fn size(values: &[Bytes]) -> usize {
     const AROUND: usize = 20;
     values.iter().map(|value| value.len() + AROUND).sum()
 }
 
-/// Answers come in the order of the requests.
+/// Matches responses to requests, in order, and notifies their waiters.
 async fn take_answers(mut read: OwnedReadHalf, mut sent: mpsc::UnboundedReceiver<UnderWay>) {
     while let Some((waiting, _room)) = sent.recv().await {
         let outcome = match answer(&mut read).await {
@@ -493,7 +493,7 @@ async fn take_answers(mut read: OwnedReadHalf, mut sent: mpsc::UnboundedReceiver
             Err(error) => Err(error.to_string()),
         };
         for tell in waiting {
-            // Who no longer waits has ended the measurement.
+            // The receiver is gone if the measurement has ended.
             _ = tell.send(outcome.clone().map_err(anyhow::Error::msg));
         }
     }
@@ -503,7 +503,7 @@ async fn take_answers(mut read: OwnedReadHalf, mut sent: mpsc::UnboundedReceiver
 mod tests {
     use super::*;
 
-    /// The answer to a read of one partition.
+    /// Builds a Fetch response for one partition.
     fn answer_of(records: &[u8]) -> Bytes {
         let mut body = BytesMut::new();
         body.put_i32(0);

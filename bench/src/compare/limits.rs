@@ -1,6 +1,4 @@
-//! What the machine allows without a broker: the disk and a loopback connection.
-//!
-//! Owns: bare loops. Never: a protocol.
+//! Raw baselines without a broker: the disk and a loopback connection.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -18,7 +16,8 @@ use crate::report::Measured;
 use crate::storage::compare::Side as _;
 use crate::storage::sides::{After, BareAppend, KIB, MIB};
 
-/// Writes and `fdatasync` over blocks that hold data: 1 MiB at a time, for latencies 4 KiB.
+/// Overwrites existing blocks and calls `fdatasync`: 1 MiB at a time for throughput, 4 KiB for
+/// latency.
 pub(super) struct Disk {
     path: PathBuf,
 }
@@ -63,10 +62,12 @@ impl Side for Disk {
     }
 }
 
-/// The limits' latencies are of one operation at a time: they stand beside the lower rate.
+/// Baselines time one operation at a time, so they appear only in the workload with this lower
+/// rate.
 pub(super) const SLOW: u64 = 2_000;
 
-/// Bytes counted as records of the workload, unless operations were timed.
+/// Converts a throughput result from bytes to the workload's records. Latency results are
+/// unchanged.
 pub(super) fn in_records(measured: Measured, workload: &Workload) -> Measured {
     match workload.rate {
         Some(_) => measured,
@@ -100,7 +101,8 @@ fn repeat(
     Ok(measured)
 }
 
-/// One connection over loopback: 1 MiB writes one way, for latencies 1 KiB there and a byte back.
+/// One loopback connection: one-way 1 MiB writes for throughput, and 1 KiB with a one-byte reply
+/// for latency.
 pub(super) struct Tcp;
 
 impl Tcp {

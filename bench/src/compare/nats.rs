@@ -1,6 +1,4 @@
-//! NATS JetStream: publishes in flight with awaited acknowledgements; reads through an ordered pull consumer.
-//!
-//! Owns: its client's calls. Never: measures.
+//! The NATS JetStream driver: pipelined publishes with acknowledgements, and a pull consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +14,9 @@ use super::peer::{Ack, Driver, Peer, Publisher, Values};
 use super::{Server, Side};
 use crate::env::Clock;
 
-/// Publishes of one publisher that are under way when there is no schedule.
+/// Publishes in flight per publisher at full speed.
 const WINDOW: usize = 1000;
-/// Messages that a reader asks for at once.
+/// Messages per pull request.
 const READ_AT_ONCE: usize = 10_000;
 /// How long a stream with replicas may take to elect a leader.
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
@@ -48,7 +46,7 @@ async fn context(addresses: &[String]) -> anyhow::Result<jetstream::Context> {
 }
 
 impl Nats {
-    /// Until the replicas of a new stream have a leader, nobody answers who publishes.
+    /// Waits for a replicated stream to elect a leader. Publishes get no response before that.
     async fn wait_for_leader(&self, stream: &str) -> anyhow::Result<()> {
         let clock = Clock::start();
         loop {

@@ -1,6 +1,5 @@
-//! Other brokers under the load: what a driver offers, and the same measurements as Highwater's over it.
-//!
-//! Owns: windows, schedules, counting. Never: one broker's protocol.
+//! The driver interface for other brokers, and the measurements that run on it, which mirror
+//! Highwater's.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,34 +20,35 @@ use crate::pace::{Share, punctual};
 use crate::payload::Payloads;
 use crate::report::Measured;
 
-/// How long records that were acknowledged may take to arrive, and acknowledgements after the last record.
+/// Timeout for acknowledgements and for the delivery of acknowledged records.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Takes all brokers to where they drop what is old.
+/// Long enough at full speed for every broker to reach its retention limit.
 const FILL_TIME: Duration = Duration::from_secs(3);
 /// Payloads are the same as Highwater's.
 const SEED: u64 = 1;
 
-/// Ends when all that was handed over is acknowledged.
+/// Resolves when all submitted records are acknowledged.
 pub(super) type Ack = BoxFuture<'static, anyhow::Result<()>>;
-/// What is read, as it comes.
+/// The values read from a stream, in chunks.
 pub(super) type Values = BoxStream<'static, anyhow::Result<Vec<Bytes>>>;
 
-/// Whether a stream lasts for all turns.
+/// Whether a stream is reused across measurements, and if so, whether it already existed.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Lasting {
-    /// Each turn gets one of its own.
+    /// Each measurement gets its own stream.
     Not,
     New,
     Known,
 }
 
-/// A driver.
+/// A client for one broker's protocol.
 #[tonic::async_trait]
 pub(super) trait Driver: Send + Sync {
     /// Creates a stream that is empty.
     async fn create(&self, stream: &str) -> anyhow::Result<()>;
     async fn remove(&self, stream: &str) -> anyhow::Result<()>;
-    /// Creates a stream that drops what is old, if it is not there, for brokers that gain by having run for a while.
+    /// Creates a long-lived stream with retention unless it exists, for brokers that are faster in
+    /// steady state.
     async fn create_lasting(&self, _stream: &str) -> anyhow::Result<Lasting> {
         Ok(Lasting::Not)
     }
@@ -56,24 +56,24 @@ pub(super) trait Driver: Send + Sync {
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>>;
     /// Reads from the start, and waits for more at the end.
     async fn read(&self, stream: &str) -> anyhow::Result<Values>;
-    /// Reads what comes from now on.
+    /// Reads from the current end.
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
         self.read(stream).await
     }
-    /// Whether it can have streams of so many partitions; they are created so from then on.
+    /// Returns whether this partition count is supported, and uses it for new streams.
     fn takes(&self, partitions: u32) -> bool {
         partitions == 1
     }
-    /// Without a schedule: records that are handed over at once, and how many such batches are under way.
+    /// Returns the records per batch, and the batches in flight, at full speed.
     fn window(&self) -> (usize, usize);
 }
 
-/// Hands records over.
+/// Publishes records to one stream.
 pub(super) trait Publisher: Send + Sync {
     fn submit(&self, values: Vec<Bytes>) -> BoxFuture<'_, anyhow::Result<Ack>>;
 }
 
-/// A broker with its setting.
+/// A broker in one configuration.
 pub(super) struct Peer<D> {
     pub(super) name: String,
     pub(super) durability: &'static str,
@@ -109,7 +109,7 @@ impl<D: Driver> Peer<D> {
             let publisher = self.driver.publisher(stream).await?;
             let place = usize::try_from(index)?;
             let mut payloads = payloads.for_producer(place, workload.producers as usize);
-            // The first record does not count, as with Highwater: connections are made, buffers grown.
+            // As for Highwater, an untimed first record sets up connections and buffers.
             publisher.submit(vec![payloads.next_stamped(0)]).await?.await?;
             let share = Share {
                 index,
@@ -152,7 +152,7 @@ impl<D: Driver> Peer<D> {
         Ok(all)
     }
 
-    /// A turn with a stream that lasts, if there are such.
+    /// Measures on a long-lived stream, if the driver supports one.
     async fn measure_lasting(
         &self,
         workload: &Workload,
@@ -168,7 +168,7 @@ impl<D: Driver> Peer<D> {
         }
         let measured = self.measure(workload, time, &stream).await?;
         if lasting == Lasting::New && workload.rate.is_some() {
-            // A schedule would take minutes to come to where files are used again.
+            // Fill at full speed: at the fixed rate, reaching retention would take minutes.
             let freely = Workload { rate: None, ..workload.clone() };
             self.measure(&freely, FILL_TIME, &stream).await?;
         }
@@ -266,7 +266,7 @@ impl Sender {
         Ok((sent, Latencies::new()))
     }
 
-    /// Each record is handed over when it is due; its latency is from then.
+    /// Submits each record at its scheduled time, and measures latency from that time.
     async fn send_by_schedule(mut self) -> Sent {
         let mut schedule = punctual(self.share, self.clock, self.begin);
         let mut latencies = Latencies::new();

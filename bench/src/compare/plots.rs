@@ -1,6 +1,4 @@
-//! The results as pictures: throughput and CPU as bars, latencies as curves over their percentiles; each as SVG and as PNG.
-//!
-//! Owns: colours, sizes, axes, file names. Never: measures, or makes medians.
+//! Plots the results as SVG and PNG: bars for throughput and CPU, percentile curves for latency.
 
 use std::path::{Path, PathBuf};
 
@@ -13,17 +11,17 @@ use plotters::style::{FontStyle, register_font};
 
 use super::table::{Bar, Curve, Spread, Table};
 
-/// Everything is laid out in this many points across; a PNG has so many pixels for each.
+/// Layout width in points, and PNG pixels per point.
 const WIDTH: i32 = 960;
 const PNG_SCALE: i32 = 2;
-/// Left and right of the bars, for names and figures.
+/// Margins left and right of the bars, for names and values.
 const NAMES: i32 = 230;
 const FIGURES: i32 = 190;
 const ROW: i32 = 26;
 const HEAD: i32 = 64;
 const FOOT: i32 = 26;
 const CURVES_HEIGHT: i32 = 480;
-/// Right of the curves, for their names.
+/// Width of the legend, right of the curves.
 const LEGEND: i32 = 250;
 
 const INK: RGBColor = RGBColor(40, 40, 40);
@@ -37,7 +35,7 @@ enum Picture {
     Curves(Vec<Curve>),
 }
 
-/// Draws all that a table has to show.
+/// Draws all plots for a table.
 pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
     let font = register_font(FONT, FontStyle::Normal, epaint_default_fonts::UBUNTU_LIGHT);
     font.map_err(|_| anyhow::anyhow!("the font for the plots cannot be read"))?;
@@ -107,13 +105,13 @@ impl Picture {
     }
 }
 
-/// What stands above a picture.
+/// A plot's title and subtitle.
 struct Head<'a> {
     title: &'a str,
     conditions: &'a str,
 }
 
-/// Where is drawn, in points.
+/// A drawing surface with coordinates in points.
 struct Canvas<'a, B: DrawingBackend> {
     area: &'a DrawingArea<B, Shift>,
     scale: i32,
@@ -137,7 +135,7 @@ where
         (x * self.scale, y * self.scale)
     }
 
-    /// Text whose middle is at that height.
+    /// Draws text centered vertically on `middle`.
     fn text(
         &self,
         text: &str,
@@ -148,7 +146,7 @@ where
     ) -> anyhow::Result<()> {
         let font = (FONT, f64::from(points * self.scale)).into_font();
         let style = TextStyle::from(font).color(&colour).pos(Pos::new(side, VPos::Center));
-        // Above the middle of a line of text there is more room than below.
+        // Compensate for the font's extra space above the center.
         let at = self.at((x, middle + points / 6));
         self.area.draw(&Text::new(text.to_owned(), at, style))?;
         Ok(())
@@ -231,7 +229,7 @@ where
         }
         let note = "How much of everything took at most so long. Dashed: acknowledged before it was synced.";
         self.text(note, (16, CURVES_HEIGHT - 14), 11, PALE, HPos::Left)?;
-        // Names stand in the order of the curves' ends.
+        // Order the legend by each curve's last value.
         let end = |curve: &Curve| curve.points.last().map_or(0.0, |point| point.1);
         let mut order: Vec<&Curve> = curves.iter().filter(|it| !it.points.is_empty()).collect();
         order.sort_by(|a, b| end(b).total_cmp(&end(a)));
@@ -259,7 +257,7 @@ where
     }
 }
 
-/// 0.9 is one nine, 0.99 two.
+/// Converts a quantile to nines: 0.9 is 1, and 0.99 is 2.
 fn nines(part: f64) -> f64 {
     -(1.0 - part).max(1e-9).log10()
 }
@@ -277,7 +275,7 @@ fn whole(points: f64) -> i32 {
     points.round() as i32
 }
 
-/// By family; pale where an acknowledgement does not mean that it was synced.
+/// Returns the colour of a side's family; pale if it acknowledges before syncing.
 fn colour(side: &str, synced: bool) -> RGBColor {
     let families = [
         ("highwater-1", RGBColor(20, 120, 200)),

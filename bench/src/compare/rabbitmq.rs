@@ -1,6 +1,5 @@
-//! RabbitMQ: quorum queues over AMQP 0.9.1 with publisher confirms, streams over their own protocol.
-//!
-//! Owns: the calls of the AMQP client, and which setting is which. Never: measures; `rabbitmq_stream` speaks to streams.
+//! The RabbitMQ driver for quorum queues, over AMQP 0.9.1 with publisher confirms. Streams are in
+//! `rabbitmq_stream`.
 
 use std::sync::Arc;
 
@@ -19,9 +18,9 @@ use super::peer::{Ack, Driver, Peer, Publisher, Values};
 use super::rabbitmq_stream::Streams;
 use super::{Server, Side};
 
-/// Publishes of one publisher that are under way when there is no schedule.
+/// Publishes in flight per publisher at full speed.
 const WINDOW: usize = 1000;
-/// Kept on disk.
+/// The persistent delivery mode.
 const PERSISTENT: u8 = 2;
 
 struct Queues {
@@ -29,7 +28,8 @@ struct Queues {
     connection: Connection,
 }
 
-/// Adds the two kinds of queue. The first address speaks AMQP, the second one the protocol of streams.
+/// Adds sides for quorum queues and streams. The first address is for AMQP, the second for the
+/// stream protocol.
 pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
     let [amqp, stream] = server.addresses.as_slice() else {
         bail!("give two addresses: that of AMQP and that of streams");
@@ -78,13 +78,13 @@ impl Driver for Queues {
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
         let connection = dial(&self.address).await?;
         let channel = connection.create_channel().await?;
-        // Without acknowledgements of what was read: the fastest there is.
+        // No consumer acknowledgements, which is the fastest mode.
         let options = BasicConsumeOptions { no_ack: true, ..BasicConsumeOptions::default() };
         let consumer = channel
             .basic_consume(stream.into(), "bench".into(), options, FieldTable::default())
             .await?;
         let values = consumer.map_ok(|delivery| Bytes::from(delivery.data)).ready_chunks(1024);
-        // The connection lives as long as who reads from it.
+        // Keep the connection alive as long as the stream.
         let chunks = values.map(move |chunk| {
             let _ = &connection;
             Ok(chunk.into_iter().collect::<Result<Vec<Bytes>, _>>()?)

@@ -1,7 +1,5 @@
-//! RabbitMQ streams: what of their protocol publishing and reading take, written out, as the client that there is brings a second
-//! TLS library along, and copies more than it must.
-//!
-//! Owns: frames, confirms, credit. Never: measures.
+//! A minimal client for RabbitMQ streams. The existing client crate pulls in a second TLS library
+//! and makes unnecessary copies.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,11 +17,11 @@ use tokio::sync::{Mutex, oneshot};
 use super::peer::{Ack, Driver, Publisher, Values};
 use crate::env::spawn;
 
-/// Messages of one frame, which may have 1 MiB, and frames of one publisher that are under way when there is no schedule.
+/// Messages per frame (limited to 1 MiB), and frames in flight per publisher, at full speed.
 const WINDOW: (usize, usize) = (900, 4);
 /// Chunks that the server may send ahead.
 const CREDIT: u16 = 10;
-/// A frame is larger only if it is none.
+/// A larger length prefix indicates a protocol error.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
 
 const VERSION: u16 = 1;
@@ -42,7 +40,7 @@ const SASL_HANDSHAKE: u16 = 18;
 const SASL_AUTHENTICATE: u16 = 19;
 const TUNE: u16 = 20;
 const OPEN: u16 = 21;
-/// A data section of AMQP 1.0, as clients wrap what they are given: short, long.
+/// Prefixes of short and long AMQP 1.0 data sections, in which clients wrap payloads.
 const DATA_SHORT: [u8; 4] = [0x00, 0x53, 0x75, 0xa0];
 const DATA_LONG: [u8; 4] = [0x00, 0x53, 0x75, 0xb0];
 
@@ -72,7 +70,7 @@ fn frame(command: u16, body: &[u8]) -> BytesMut {
     frame
 }
 
-/// The next frame: its command and what is in it.
+/// Reads the next frame and returns its command and body.
 async fn next(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
     let size = from.read_u32().await?;
     ensure!((4..=FRAME_BYTES_MAX).contains(&size), "a frame of {size} bytes");
@@ -84,7 +82,7 @@ async fn next(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
     Ok((command, body))
 }
 
-/// A connection that is open.
+/// An open connection.
 struct Wire {
     read: OwnedReadHalf,
     write: OwnedWriteHalf,
@@ -116,10 +114,10 @@ impl Wire {
         Ok(wire)
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for its response.
     async fn ask(&mut self, command: u16, fill: impl FnOnce(&mut BytesMut)) -> anyhow::Result<()> {
         let mut body = BytesMut::new();
-        // One question at a time.
+        // A constant correlation ID, since only one request is in flight.
         body.put_u32(1);
         fill(&mut body);
         self.write.write_all(&frame(command, &body)).await?;
@@ -199,7 +197,8 @@ impl Driver for Streams {
 
 /// The messages of a chunk.
 fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
-    // Subscription, magic, kind, entries; records; time, epoch, offset; checksum; length; trailer, reserved.
+    // Subscription, magic, kind, entries; records; time, epoch, offset; checksum; length; trailer,
+    // reserved.
     const HEAD: usize = 1 + 1 + 1 + 2 + 4 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
     ensure!(chunk.len() >= HEAD, "a chunk of {} bytes", chunk.len());
     let entries = chunk.slice(3..5).get_u16();
@@ -223,10 +222,11 @@ fn unwrapped(mut message: Bytes) -> anyhow::Result<Bytes> {
     Ok(message)
 }
 
-/// How many are confirmed when this one's last message is, and who is told.
+/// For each submission, the confirm count that completes it and the channel to notify.
 type Waiting = Arc<Mutex<VecDeque<(u64, oneshot::Sender<()>)>>>;
 
-/// Confirms of one publisher come in the order of its messages. Ends with the connection; who waits still is told by that.
+/// Counts confirms, which arrive in publish order. Closing the connection fails the remaining
+/// waiters.
 async fn take_confirms(mut read: OwnedReadHalf, waiting: Waiting) {
     let mut confirmed = 0;
     while let Ok((command, mut body)) = next(&mut read).await {
@@ -253,7 +253,7 @@ impl Publisher for StreamPublisher {
     fn submit(&self, values: Vec<Bytes>) -> BoxFuture<'_, anyhow::Result<Ack>> {
         async move {
             let count = values.len() as u64;
-            // The order of ids is that on the wire.
+            // Hold the lock so that IDs are sent in order.
             let mut write = self.write.lock().await;
             let first = self.sent.fetch_add(count, Ordering::Relaxed);
             let (told, confirmed) = oneshot::channel();

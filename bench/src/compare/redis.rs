@@ -1,6 +1,4 @@
-//! Redis Streams: pipelines of XADD, and XREAD by the thousand.
-//!
-//! Owns: its client's calls. Never: measures.
+//! The Redis Streams driver: pipelined XADD, and XREAD in batches of a thousand.
 
 use std::sync::Arc;
 
@@ -16,10 +14,10 @@ use super::peer::{Ack, Driver, Peer, Publisher, Values};
 use super::{Server, Side};
 use crate::env::spawn;
 
-/// Records of a pipeline, and pipelines of one publisher that are under way, when there is no schedule.
+/// Records per pipeline, and pipelines in flight per publisher, at full speed.
 const WINDOW: (usize, usize) = (250, 4);
 const READ_AT_ONCE: usize = 1000;
-/// How long a reader at the end waits inside the server before it asks again.
+/// How long XREAD blocks at the end of the stream.
 const BLOCK_MS: usize = 1000;
 const FIELD: &str = "v";
 
@@ -40,7 +38,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
 }
 
 impl Redis {
-    /// Without the client's limit on answers: XREAD blocks for longer.
+    /// Connects without a response timeout, because XREAD blocks for longer than the default.
     async fn connection(&self) -> anyhow::Result<MultiplexedConnection> {
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         Ok(self.client.get_multiplexed_async_connection_with_config(&config).await?)

@@ -1,6 +1,4 @@
-//! The results: every measurement as JSON, and their medians with spread and ratios as Markdown tables.
-//!
-//! Owns: medians, ratios, units. Never: measures.
+//! The results: every measurement as JSON, and medians, ranges and ratios as Markdown tables.
 
 use std::fmt;
 
@@ -11,7 +9,7 @@ use crate::latency::Percentiles;
 use crate::processes::Sample;
 use crate::report::{Machine, Measured};
 
-/// What the other brokers' ratios are of.
+/// The Highwater sides that all others are compared with.
 const OURS: [&str; 2] = ["highwater-1 quorum-fsync", "highwater-3 quorum-fsync"];
 
 /// One measurement.
@@ -20,11 +18,11 @@ pub(super) struct Slot {
     workload: String,
     side: String,
     durability: String,
-    /// Zero is the cold one.
+    /// Round 0 is the cold round.
     round: u32,
-    /// How long it was to take.
+    /// The requested duration.
     seconds: u64,
-    /// What to know about it.
+    /// The run's `--note`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     note: String,
     records_per_second: f64,
@@ -32,7 +30,7 @@ pub(super) struct Slot {
     ack_latency_us: Option<Percentiles>,
     end_to_end_latency_us: Option<Percentiles>,
     server_cpu_seconds_per_million_records: Option<f64>,
-    /// Of all its processes together, after the measurement; pages of mapped files left out.
+    /// Anonymous resident memory of all its processes after the measurement.
     server_memory_bytes: Option<u64>,
 }
 
@@ -47,7 +45,8 @@ impl Slot {
     ) -> Self {
         let cpu = |samples: &[Sample]| samples.iter().map(|it| it.cpu_seconds).sum::<f64>();
         let seconds = measured.seconds.max(f64::MIN_POSITIVE);
-        // A server that is not seen in full is not counted; and what a turn that reads spends also goes into publishing.
+        // Omit CPU time if a process was not sampled, or for a read workload, where it includes
+        // publishing.
         let seen = !after.is_empty() && before.len() == after.len();
         let counted = seen && !workload.read;
         let per_million = (cpu(after) - cpu(before)) * 1e6 / measured.records.max(1) as f64;
@@ -60,7 +59,7 @@ impl Slot {
             note: String::new(),
             records_per_second: measured.records as f64 / seconds,
             megabytes_per_second: measured.bytes as f64 / 1e6 / seconds,
-            // As fast as it goes, latency is only the length of the queue.
+            // At full speed, latency only reflects the queue length.
             ack_latency_us: workload.rate.and(measured.latency.clone()),
             end_to_end_latency_us: measured.end_to_end.clone(),
             server_cpu_seconds_per_million_records: counted.then_some(per_million),
@@ -81,7 +80,7 @@ impl fmt::Display for Slot {
     }
 }
 
-/// All measurements: of a run, and of earlier ones those workloads that it did not have.
+/// All measurements of a run, plus those kept from earlier runs.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Table {
     version: String,
@@ -90,7 +89,7 @@ pub(super) struct Table {
     slots: Vec<Slot>,
 }
 
-/// The middle of some figures, with the least and the greatest.
+/// The median, minimum and maximum of some values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Spread {
     pub(super) median: f64,
@@ -101,12 +100,12 @@ pub(super) struct Spread {
 /// A figure of a side, to be drawn as a bar.
 pub(super) struct Bar {
     pub(super) side: String,
-    /// What was acknowledged was synced.
+    /// Whether this side syncs before it acknowledges.
     pub(super) synced: bool,
     pub(super) spread: Spread,
 }
 
-/// Latencies of a side, to be drawn as a curve: how much of everything was faster, and the microseconds.
+/// A side's latency curve, as (quantile, microseconds) points.
 pub(super) struct Curve {
     pub(super) side: String,
     pub(super) synced: bool,
@@ -126,7 +125,7 @@ impl Spread {
         Some(Self { median, least, greatest })
     }
 
-    /// With the spread, in `digits` behind the point.
+    /// Formats the median and range with `digits` decimals.
     fn text(found: Option<Self>, digits: usize) -> String {
         found.map_or_else(String::new, |Self { median, least, greatest }| {
             format!("{median:.digits$} ({least:.digits$} to {greatest:.digits$})")
@@ -148,13 +147,13 @@ impl Table {
         self.slots.push(Slot { note: note.to_owned(), ..slot });
     }
 
-    /// Takes over what an earlier run has measured of workloads other than these.
+    /// Keeps the results of an earlier run, except for the workloads in `but`.
     pub(super) fn keep(&mut self, earlier: Self, but: &[&Workload]) {
         let measured_anew = |slot: &Slot| but.iter().any(|workload| workload.name == slot.workload);
         self.slots.extend(earlier.slots.into_iter().filter(|slot| !measured_anew(slot)));
     }
 
-    /// The machine, and what to know about the build.
+    /// Describes a workload's rounds, machine, note and build.
     pub(super) fn conditions(&self, workload: &str) -> String {
         let of_it = || self.slots.iter().filter(|slot| slot.workload == workload);
         let rounds = of_it().map(|slot| slot.round).max().unwrap_or(0);
@@ -168,7 +167,7 @@ impl Table {
         )
     }
 
-    /// The workloads in the order in which they came.
+    /// Returns the workloads in order of first appearance.
     pub(super) fn workloads(&self) -> Vec<String> {
         let mut workloads: Vec<String> = Vec::new();
         for slot in &self.slots {
@@ -209,7 +208,7 @@ impl Table {
         self.curves(workload, |slot| slot.end_to_end_latency_us.as_ref())
     }
 
-    /// Of every percentile the median over the rounds.
+    /// Returns each side's curve, using the median over the rounds at each percentile.
     fn curves(&self, workload: &str, latency: fn(&Slot) -> Option<&Percentiles>) -> Vec<Curve> {
         let curve = |slot: &Slot| {
             let rounds: Vec<&Percentiles> =
@@ -225,7 +224,7 @@ impl Table {
         self.sides(workload).into_iter().map(curve).collect()
     }
 
-    /// Sides of a workload in the order in which they came.
+    /// Returns a workload's sides in order of first appearance.
     fn sides(&self, workload: &str) -> Vec<&Slot> {
         let mut sides: Vec<&Slot> = Vec::new();
         for slot in self.slots.iter().filter(|slot| slot.workload == workload) {
@@ -236,14 +235,14 @@ impl Table {
         sides
     }
 
-    /// The rounds of a side that count.
+    /// Returns a side's measurements, without the cold round.
     fn counted(&self, workload: &str, side: &str) -> impl Iterator<Item = &Slot> {
         let counts =
             move |slot: &&Slot| slot.workload == workload && slot.side == side && slot.round > 0;
         self.slots.iter().filter(counts)
     }
 
-    /// A figure of a side over the rounds that count.
+    /// Summarizes one figure of a side, without the cold round.
     fn spread(
         &self,
         workload: &str,
@@ -253,7 +252,7 @@ impl Table {
         Spread::of(self.counted(workload, side).filter_map(figure))
     }
 
-    /// How many times a side's median our two settings reach.
+    /// Formats the ratio of each Highwater configuration's median to this side's.
     fn ratios(&self, workload: &str, side: &str, figure: fn(&Slot) -> Option<f64>) -> String {
         let median = |name: &str| Some(self.spread(workload, name, figure)?.median);
         let ratio = |ours: &str| {
@@ -318,7 +317,7 @@ impl Table {
     }
 }
 
-/// An acknowledgement means that what it is for was synced.
+/// Returns whether the side syncs before it acknowledges.
 fn is_synced(slot: &Slot) -> bool {
     slot.durability.starts_with("synced")
 }

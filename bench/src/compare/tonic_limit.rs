@@ -1,6 +1,5 @@
-//! What gRPC allows without a broker: bare tonic streams of 1 MiB messages with wide windows, over loopback.
-//!
-//! Owns: a server that only answers, and a codec that hands bytes through. Never: stores anything.
+//! The gRPC baseline: bare tonic streams of 1 MiB messages over loopback, with large flow-control
+//! windows and no storage.
 
 use std::convert::Infallible;
 use std::io::{BufRead, BufReader};
@@ -31,10 +30,10 @@ use crate::report::Measured;
 
 const MESSAGE_BYTES: usize = 1 << 20;
 const WINDOW_BYTES: u32 = 8 << 20;
-/// Bytes of a message in the ping-pong that stands beside latencies.
+/// Message size of the latency ping-pong.
 const SMALL_BYTES: usize = 1 << 10;
 
-/// Bytes as they are.
+/// A codec that passes bytes through.
 #[derive(Clone, Copy, Debug, Default)]
 struct Raw;
 
@@ -72,8 +71,8 @@ impl Decoder for Raw {
     }
 }
 
-/// The server. `/bench.Limit/Publish` answers each message with an empty one; `/bench.Limit/Read` answers one with
-/// messages until the client has enough.
+/// The server. `/bench.Limit/Publish` responds to each message with an empty one.
+/// `/bench.Limit/Read` streams messages until the client cancels.
 #[derive(Clone, Debug)]
 struct Limit(Payloads);
 
@@ -98,7 +97,7 @@ impl Service<http::Request<Body>> for Limit {
     }
 }
 
-/// What is answered: one message after the other, or nothing to each.
+/// The streaming handler: endless payloads if `Some`, otherwise an empty response per message.
 struct Answer(Option<Payloads>);
 
 impl Service<Request<Streaming<Bytes>>> for Answer {
@@ -124,7 +123,7 @@ fn endless(mut payloads: Payloads) -> impl futures::Stream<Item = Bytes> + Send 
     stream::iter(std::iter::from_fn(move || Some(payloads.next())))
 }
 
-/// Serves until standard input ends, on a port that is printed.
+/// Prints the listening address and serves until standard input closes.
 pub(crate) async fn serve() -> anyhow::Result<()> {
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)
         .context("cannot listen on loopback")?
@@ -142,7 +141,7 @@ pub(crate) async fn serve() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A client of such a server, which is a process of its own as the brokers are.
+/// The baseline's client. Its server runs in a separate process, like the brokers.
 pub(super) struct BareTonic {
     channel: Channel,
     payloads: Payloads,
@@ -190,7 +189,7 @@ impl BareTonic {
         Ok(grpc.streaming(Request::new(messages), path, Raw).await?.into_inner())
     }
 
-    /// As fast as the windows admit; each message is answered, and all answers are awaited.
+    /// Publishes as fast as flow control allows, and awaits every response.
     async fn publish(&self, time: Duration) -> anyhow::Result<Measured> {
         let clock = Clock::start();
         let messages =
@@ -217,7 +216,7 @@ impl BareTonic {
         Ok(measured)
     }
 
-    /// One message there and its answer back, at a time.
+    /// Times round trips, one at a time.
     async fn round_trips(&self, time: Duration) -> anyhow::Result<Measured> {
         let (ask, asked) = tokio::sync::mpsc::channel(1);
         let messages = stream::unfold(asked, |mut asked| async {

@@ -1,6 +1,5 @@
-//! Taking turns, and the table that comes of it.
-//!
-//! Owns: the rounds, medians and ranges, the targets. Never: what is measured.
+//! Runs the sides of each case in alternating rounds, and reports the results against their
+//! targets.
 
 use std::fmt;
 
@@ -8,18 +7,18 @@ use serde::Serialize;
 
 use crate::env::Clock;
 
-/// One of those that take turns.
+/// One implementation under comparison.
 pub(crate) trait Side {
-    /// What is measured.
+    /// The timed operation.
     fn operation(&mut self) -> anyhow::Result<()>;
 
-    /// Between two rounds, not measured.
+    /// Untimed cleanup between rounds.
     fn rest(&mut self) -> anyhow::Result<()> {
         Ok(())
     }
 }
 
-/// A side without anything between its rounds.
+/// A side that calls a closure and needs no cleanup.
 pub(super) struct Repeat<F>(pub(super) F);
 
 impl<F: FnMut() -> anyhow::Result<()>> Side for Repeat<F> {
@@ -28,41 +27,41 @@ impl<F: FnMut() -> anyhow::Result<()>> Side for Repeat<F> {
     }
 }
 
-/// How a case is run, and what it should come to.
+/// A benchmark case and its target.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Case {
     pub(super) name: &'static str,
     /// Calls of `Side::operation` in a round.
     pub(super) calls: usize,
-    /// Things that a call does, where it does many because one is too short to be timed; 0 counts as 1.
+    /// Operations per call, for operations too short to time individually; 0 means 1.
     pub(super) things: usize,
-    /// Bytes of one thing, if a rate is to be shown.
+    /// Bytes per operation, or 0 to report no rate.
     pub(super) bytes: usize,
     pub(super) target: Target,
 }
 
-/// What a case should come to.
+/// The performance that a case should reach.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Target {
-    /// Shown only.
+    /// No target.
     #[default]
     None,
-    /// At least this part of the bare loop's speed.
+    /// At least this fraction of the bare loop's speed.
     Speed(f64),
-    /// The same, p50 at most 1.2 times and p99 at most twice the bare loop's.
+    /// Like `Speed`, and also p50 at most 1.2 times and p99 at most twice the bare loop's.
     SpeedAndLatency(f64),
-    /// At least so many GB/s.
+    /// At least this many GB/s.
     Rate(f64),
 }
 
-/// Microseconds of one thing.
+/// Microseconds per operation.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Figures {
-    /// Of the rounds' means: the median, the fastest and the slowest.
+    /// Median, minimum and maximum of the rounds' means.
     median_us: f64,
     fastest_us: f64,
     slowest_us: f64,
-    /// Of single calls, over all rounds.
+    /// Percentiles of individual calls over all rounds.
     p50_us: f64,
     p99_us: f64,
 }
@@ -87,7 +86,7 @@ fn sorted(mut values: Vec<f64>) -> Vec<f64> {
     values
 }
 
-/// The value below which this part of the sorted ones lies.
+/// Returns the quantile `part` of sorted values.
 fn at(sorted: &[f64], part: f64) -> f64 {
     let last = sorted.len().saturating_sub(1);
     let below = sorted.iter().enumerate().find(|(index, _)| *index as f64 >= part * last as f64);
@@ -102,20 +101,20 @@ impl fmt::Display for Figures {
     }
 }
 
-/// A case beside its limit.
+/// The results of a case and its baseline.
 #[derive(Debug, Serialize)]
 struct Row {
     case: &'static str,
     bare: Figures,
     log: Figures,
-    /// The speed of the log in parts of the bare loop's, medians.
+    /// The log's median speed as a fraction of the bare loop's.
     of_bare: f64,
     gb_per_s: Option<f64>,
     target: String,
     reached: Option<bool>,
 }
 
-/// A figure without a bare loop beside it.
+/// A result without a baseline.
 #[derive(Debug, Serialize)]
 struct Fact {
     what: String,
@@ -124,7 +123,7 @@ struct Fact {
     reached: Option<bool>,
 }
 
-/// One way of doing the same thing.
+/// The result of one strategy.
 #[derive(Debug, Serialize)]
 struct Way {
     way: &'static str,
@@ -152,7 +151,7 @@ impl Report {
         }
     }
 
-    /// Lets the bare loop and the log take turns.
+    /// Measures the bare loop and the log in alternating rounds.
     pub(super) fn compare(
         &mut self,
         case: Case,
@@ -165,8 +164,8 @@ impl Report {
         Ok(())
     }
 
-    /// Lets ways of doing the same thing take turns. The last one is the log; each becomes a line of the table of ways, and
-    /// the log a row beside the ways in `limits` (by their number).
+    /// Measures several strategies in alternating rounds; the last is the log. Each gets a line in
+    /// the strategy table, and each of `cases` compares the log with the strategy at its index.
     pub(super) fn compare_ways(
         &mut self,
         cases: &[(Case, usize)],
@@ -187,7 +186,7 @@ impl Report {
         Ok(())
     }
 
-    /// The first round of each warms up and does not count.
+    /// Runs the sides alternately, after one unmeasured warm-up round.
     fn take_turns(&self, case: &Case, sides: &mut [&mut dyn Side]) -> anyhow::Result<Vec<Figures>> {
         let things = case.things.max(1) as f64;
         let mut times: Vec<Vec<Vec<f64>>> = sides.iter().map(|_| Vec::new()).collect();
@@ -228,7 +227,7 @@ impl Report {
         self.rows.push(Row { case: case.name, bare, log, of_bare, gb_per_s, target, reached });
     }
 
-    /// A figure by itself, and the most that it may be.
+    /// Adds a result without a baseline, and its optional upper limit.
     pub(super) fn fact(&mut self, what: String, value: f64, unit: &str, most: Option<f64>) {
         let digits = if value < 100.0 { 2 } else { 0 };
         self.facts.push(Fact {

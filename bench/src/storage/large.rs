@@ -1,6 +1,4 @@
-//! How long opening a log takes when there is more in it.
-//!
-//! Owns: two logs, one of them large. Never: keeps them.
+//! Measures how the time to open a log depends on its size.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +8,7 @@ use highwater_storage::{Disk, Log, LogOptions, RealDisk};
 use super::compare::{Case, Repeat, Report, Target};
 use super::sides::{MIB, START, append, payload, sync};
 
-/// Entries that are not known to be durable at the next start: a sync point was not marked, or the power went.
+/// Entries above the durable floor at startup, as after a power loss.
 const UNKNOWN: u64 = 16;
 
 /// Opens a log of 1 GiB and one of `gib` GiB, in turns.
@@ -37,7 +35,7 @@ pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<
     )
 }
 
-/// Writes a log of so many GiB whose active segment is half full, and answers what is known of it to be durable.
+/// Writes a log of `gib` GiB with a half-full active segment, and returns its durable floor.
 fn write(path: &Path, gib: u32) -> anyhow::Result<u64> {
     let body = payload(MIB);
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());

@@ -1,6 +1,5 @@
-//! Many partitions: one durable point for all of them, and thousands that are empty.
-//!
-//! Owns: these cases, and the bare ways of making many files durable. Never: a choice between the ways; the log makes that.
+//! Cases with many partitions: one group sync across all of them, and opening thousands of empty
+//! ones.
 
 use std::fs::{self, File};
 use std::hint::black_box;
@@ -22,14 +21,14 @@ use super::compare::{Case, Repeat, Report, Side, Target};
 use super::sides::{KIB, START, append_summed, frame_bytes, open_new, payload};
 use crate::env;
 
-/// Threads of the way that syncs in parallel.
+/// Threads of the parallel sync strategy.
 const THREADS: usize = 8;
-/// Space that every file has from the start, those of the log too.
+/// Space preallocated in every file, including the log's.
 const RESERVED_BYTES: u64 = 256 << 10;
-/// How long the settling thread takes to notice that it should end.
+/// How often the settling thread checks whether to stop.
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// A file for each partition, written alike by several ways.
+/// One file per partition, for the bare strategies.
 struct Files {
     files: Vec<File>,
     body: Vec<u8>,
@@ -49,7 +48,7 @@ impl Files {
         Ok(Self { files, body: body.to_owned(), round: 0 })
     }
 
-    /// The next write to each of them.
+    /// Appends the body to every file.
     fn write(&mut self) -> anyhow::Result<()> {
         let at = self.round * self.body.len() as u64;
         self.round += 1;
@@ -63,7 +62,7 @@ pub(super) fn one_durable_point(
     partitions: u32,
 ) -> anyhow::Result<()> {
     let body = payload(4 * KIB);
-    // A broker knows it from the batch's own checksum.
+    // A broker derives this from the batch's checksum.
     let body_sum = crc32c::crc32c(&body);
     let frame = payload(frame_bytes(body.len()));
     let journaled = JournaledDisk::open(Arc::new(RealDisk::new()), dir)?;
@@ -99,7 +98,7 @@ pub(super) fn one_durable_point(
         }
         Ok(())
     });
-    // As for the bare journals: in steady state both halves consist of blocks that already hold data.
+    // Warm up, as for the bare journals: in steady state both halves are already written.
     let mut cold = Vec::new();
     for _ in 0..(2 * JournaledDisk::HALF_BYTES_MAX).div_ceil(journal_bytes as u64) {
         let clock = env::Clock::start();
@@ -179,7 +178,7 @@ pub(super) fn one_durable_point(
     settler.stop()
 }
 
-/// The thread that a broker has for it too: settles the journal, half by half.
+/// A thread that settles full journal halves, as in a broker.
 struct Settler {
     stopping: Arc<AtomicBool>,
     thread: JoinHandle<std::io::Result<()>>,
@@ -204,13 +203,13 @@ impl Settler {
     }
 }
 
-/// Starts writing a file's dirty pages and does not wait; `None` is to its end.
+/// Starts writeback of a range without waiting. `None` means to the end of the file.
 fn start_writing(file: &File, from: u64, bytes: Option<NonZeroU64>) -> anyhow::Result<()> {
-    // `sync_file_range` would need unsafe code; this too begins to write dirty pages out, and does not wait.
+    // `sync_file_range` would need unsafe code. `DontNeed` also starts writeback without waiting.
     Ok(rustix::fs::fadvise(file, from, bytes, rustix::fs::Advice::DontNeed)?)
 }
 
-/// One file that takes the writes of all partitions. The disk begins with the first while the rest is written.
+/// A bare journal for all partitions. Writeback of each chunk overlaps with writing the next.
 struct Journal {
     file: File,
     body: Vec<u8>,
@@ -221,7 +220,7 @@ impl Journal {
     fn new(path: &Path, body_bytes: usize) -> anyhow::Result<Self> {
         let file = open_new(path)?;
         let body = payload(body_bytes);
-        // Blocks that already hold data: a journal goes round.
+        // Write the blocks beforehand, since a real journal wraps around.
         for round in 0..4 {
             file.write_all_at(&body, round * body_bytes as u64)?;
         }
@@ -242,7 +241,7 @@ impl Journal {
     }
 }
 
-/// Opens partitions without a record, and looks at what they cost.
+/// Measures the time, memory and disk space of opening empty partitions.
 pub(super) fn empty(report: &mut Report, dir: &Path, partitions: u32) -> anyhow::Result<()> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let root = dir.join("empty");
@@ -303,7 +302,7 @@ pub(super) fn empty(report: &mut Report, dir: &Path, partitions: u32) -> anyhow:
     Ok(())
 }
 
-/// Memory of this process that no other shares, pages of files included.
+/// Returns this process's private memory, including file pages.
 fn private_bytes() -> anyhow::Result<u64> {
     let rollup = fs::read_to_string("/proc/self/smaps_rollup")?;
     let kib = rollup
@@ -313,7 +312,7 @@ fn private_bytes() -> anyhow::Result<u64> {
     Ok(kib.sum::<u64>() << 10)
 }
 
-/// Blocks of everything below a directory.
+/// Returns the disk space allocated below a directory.
 fn disk_bytes(root: &Path) -> anyhow::Result<u64> {
     let metadata = fs::symlink_metadata(root).with_context(|| root.display().to_string())?;
     let mut bytes = metadata.blocks() * 512;

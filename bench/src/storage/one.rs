@@ -1,6 +1,4 @@
-//! One partition: appends, group syncs, reads.
-//!
-//! Owns: these cases. Never: more than one log at a time.
+//! Cases with one partition: appends, syncs and reads.
 
 use std::fs::File;
 use std::hint::black_box;
@@ -183,7 +181,8 @@ fn read_all(reader: &LogReader, sealed: SegmentInfo, checksum: bool) -> anyhow::
     Ok(())
 }
 
-/// Entries that are read apart from one another stand as far apart in memory as in the file: they are the mapping.
+/// Checks that reads are zero-copy: separately read payloads must be as far apart in memory as in
+/// the file.
 fn ensure_no_copies(reader: &LogReader, sealed: SegmentInfo) -> anyhow::Result<()> {
     let payload_of = |index: u64| -> anyhow::Result<(usize, usize)> {
         let read = reader.entries(index, index + 1, 0)?;
@@ -198,7 +197,7 @@ fn ensure_no_copies(reader: &LogReader, sealed: SegmentInfo) -> anyhow::Result<(
     Ok(())
 }
 
-/// From the disk: the pages are dropped before each round.
+/// Measures reads from disk by dropping the page cache before each round.
 fn cold(report: &mut Report, bare: &Path, log: &Path, sealed: SegmentInfo) -> anyhow::Result<()> {
     struct Bare(PathBuf, Vec<u8>);
     impl Side for Bare {
@@ -227,7 +226,7 @@ fn cold(report: &mut Report, bare: &Path, log: &Path, sealed: SegmentInfo) -> an
             read_all(&log.reader(), self.sealed, false)
         }
         fn rest(&mut self) -> anyhow::Result<()> {
-            // Mapped pages stay: the log is closed meanwhile.
+            // Close the log first, because mapped pages cannot be evicted.
             self.log = None;
             forget_pages(&self.dir)?;
             let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());

@@ -1,6 +1,5 @@
-//! The files of the bare loops and the logs beside them.
-//!
-//! Owns: what both write, so that they write the same. Never: times anything.
+//! The append implementations under comparison: a bare file and the log, writing the same number of
+//! bytes.
 
 use std::fs::{self, File, OpenOptions};
 use std::hint::black_box;
@@ -17,7 +16,6 @@ pub(crate) const MIB: usize = 1 << 20;
 pub(super) const START: LogStart = LogStart { first_index: 1, prev_term: 0, next_offset: 0 };
 /// Bare files are as large as a segment, and are written from the start again when they are full.
 pub(super) const FILE_BYTES: usize = 64 * MIB;
-/// Of a frame before its payload.
 const FRAME_HEADER_BYTES: usize = 80;
 
 /// What the log writes for a payload of this size.
@@ -34,7 +32,8 @@ pub(crate) enum After {
     Sync,
 }
 
-/// A file that is written from end to end, again and again if it holds data from the start.
+/// A sequentially written file. When full, it is overwritten if `recycled`, and otherwise
+/// recreated.
 pub(crate) struct BareAppend {
     file: File,
     path: PathBuf,
@@ -92,7 +91,7 @@ pub(super) struct LogAppend {
 }
 
 impl LogAppend {
-    /// With `recycled`, the active segment stands in the file of an earlier one from the start, and so do the next ones.
+    /// With `recycled`, warms up the log until its segments use recycled files.
     pub(super) fn new(
         dir: &Path,
         recycled: bool,
@@ -134,7 +133,7 @@ pub(super) fn append(log: &mut Log, body: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The same for a body whose CRC-32C is known.
+/// Like `append`, for a body whose CRC-32C is known.
 pub(super) fn append_summed(log: &mut Log, body: &[u8], crc32c: u32) -> anyhow::Result<()> {
     let index = log.last_index() + 1;
     black_box(log.append_summed(&meta(index), &[body], crc32c)?);
@@ -152,7 +151,7 @@ pub(super) fn open_new(path: &Path) -> anyhow::Result<File> {
     Ok(OpenOptions::new().read(true).write(true).create_new(true).open(path)?)
 }
 
-/// Lets the system forget the pages of the files in a directory; only clean ones go.
+/// Syncs the files in a directory and evicts them from the page cache.
 pub(super) fn forget_pages(dir: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(dir)? {
         let file = File::open(entry?.path())?;

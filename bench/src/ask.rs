@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &AskArgs) -> anyhow::Result<String> {
         latencies.add(&asked?);
     }
     responder.close().await?;
-    let mut latency_us = latencies.percentiles().context("nothing was answered")?;
+    let mut latency_us = latencies.percentiles().context("no response was received")?;
     latency_us.curve.clear();
     let seconds = Duration::from_nanos(clock.now_ns()).as_secs_f64();
     let report = Report { questions_per_second: latency_us.count as f64 / seconds, latency_us };

@@ -80,7 +80,7 @@ struct Server {
 }
 
 fn parse_server(text: &str) -> Result<Server, String> {
-    let form = "give it as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]";
+    let form = "expected SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]";
     let (setting, rest) = text.split_once('=').ok_or(form)?;
     let (addresses, pids) = rest.rsplit_once('@').ok_or(form)?;
     let pids = pids.split(',').map(|pid| pid.parse().map_err(|_| format!("pid '{pid}': {form}")));
@@ -152,7 +152,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
         WORKLOADS.iter().filter(|workload| is_wanted(workload.name, &args.only)).collect();
     if workloads.is_empty() {
         let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
-        bail!("--only names no workload; there are {}", names.join(", "));
+        bail!("--only matches no workload; choose from {}", names.join(", "));
     }
     fs::create_dir_all(&args.out)
         .with_context(|| format!("cannot create {}", args.out.display()))?;
@@ -190,7 +190,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
         }
     }
     print!("{table}");
-    ensure!(failed == 0, "{failed} turns failed and were left out; what they said is above");
+    ensure!(failed == 0, "{failed} measurements failed and were omitted; see the errors above");
     Ok(())
 }
 
@@ -214,8 +214,9 @@ fn read(out: &Path) -> anyhow::Result<Table> {
     let path = out.join("results.json");
     let text =
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_json::from_str(&text)
-        .with_context(|| format!("{} is not of this version; measure again", path.display()))
+    serde_json::from_str(&text).with_context(|| {
+        format!("{} was written by another version; measure again", path.display())
+    })
 }
 
 /// Flushes the disk and waits until the servers are idle.

@@ -37,7 +37,7 @@ pub(crate) async fn run(
     let mut source = Source::open(client, &load.topic, reading).await?;
     while !ends.is_empty() && measured.records < records_max && clock.now() < duration {
         let next = tokio::time::timeout(PATIENCE, source.next()).await;
-        let read = next.context("nothing came for a while")?.context("the stream ended")??;
+        let read = next.context("timed out waiting for records")?.context("the stream ended")??;
         measured.records += read.records;
         measured.bytes += read.bytes;
         if ends.get(&read.partition).is_some_and(|(_, end)| read.last + 1 >= *end) {

@@ -124,8 +124,7 @@ async fn prepare_topic(client: &Client, load: &Load) -> anyhow::Result<()> {
             admin.create_topic(topic).await.context("cannot create the topic")?;
             Ok(())
         }
-        Err(error) => {
-            Err(error).with_context(|| format!("topic '{}' (--create makes it)", load.topic))
-        }
+        Err(error) => Err(error)
+            .with_context(|| format!("topic '{}' (use --create to create it)", load.topic)),
     }
 }

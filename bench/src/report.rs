@@ -181,7 +181,7 @@ impl fmt::Display for Report {
         }
         match self.broker_cpu_seconds_per_million_records {
             Some(cpu) => writeln!(f, "broker CPU   {cpu:.2} s per million records")?,
-            None => writeln!(f, "broker CPU   not seen; give --broker-pid")?,
+            None => writeln!(f, "broker CPU   unknown; pass --broker-pid")?,
         }
         writeln!(
             f,
@@ -192,7 +192,7 @@ impl fmt::Display for Report {
             let (rss, own) = (mib(broker.rss_bytes), mib(broker.rss_anonymous_bytes));
             writeln!(
                 f,
-                "broker {:<6}{rss:.1} MiB resident, {own:.1} MiB of it its own",
+                "broker {:<6}{rss:.1} MiB resident, {own:.1} MiB of it anonymous",
                 broker.pid
             )?;
         }

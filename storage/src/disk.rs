@@ -104,7 +104,7 @@ impl InUse {
 }
 
 /// Former name of [`InUse`].
-#[deprecated(note = "it is called InUse")]
+#[deprecated(note = "renamed to InUse")]
 pub type Lease = InUse;
 
 /// An open file.
@@ -152,7 +152,7 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
         None
     }
     /// Syncs the file's whole file system or, if that is unsupported, only the file.
-    #[deprecated(note = "nothing of ours calls it: see Disk::sync_tree")]
+    #[deprecated(note = "use Disk::sync_tree")]
     fn sync_file_system(&self) -> io::Result<()> {
         self.sync()
     }
@@ -165,7 +165,7 @@ fn check_range(offset: u64, len: usize, file_len: u64) -> io::Result<u64> {
         Some(end) if end <= file_len => Ok(end),
         _ => Err(io::Error::new(
             io::ErrorKind::UnexpectedEof,
-            format!("{len} bytes at {offset} pass the end of the file at {file_len}"),
+            format!("{len} bytes at {offset} extend past the end of the file at {file_len}"),
         )),
     }
 }

@@ -17,7 +17,7 @@ mod mapping;
 mod reserve;
 mod small_file;
 
-#[expect(deprecated, reason = "names of the first release are still names")]
+#[expect(deprecated, reason = "the first release's names stay exported")]
 pub use disk::Lease;
 pub use disk::{
     Disk, DiskFile, DiskSpace, InUse, JournaledDisk, RealDisk, SimDisk, SimOp, UnsyncedDisk,
@@ -37,8 +37,8 @@ pub use reserve::DiskReserve;
 pub use small_file::{Newest, StagedFile, StagedNewest, read_small_file, write_small_file};
 
 /// Former name of [`SyncedTree`].
-#[deprecated(note = "it is called SyncedTree")]
+#[deprecated(note = "renamed to SyncedTree")]
 pub type Settled = SyncedTree;
 /// Former name of [`RecycledFiles`].
-#[deprecated(note = "it is called RecycledFiles")]
+#[deprecated(note = "renamed to RecycledFiles")]
 pub type SparePool = RecycledFiles;

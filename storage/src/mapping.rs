@@ -40,7 +40,7 @@ impl Mapping {
     /// `offset + len`. Panics if the mapping does not: that is a mistake in this crate.
     pub(crate) fn slice(&self, offset: usize, len: usize) -> Bytes {
         let end = offset.checked_add(len);
-        assert!(end.is_some_and(|end| end <= self.map.len()), "a slice passes its mapping");
+        assert!(end.is_some_and(|end| end <= self.map.len()), "a slice extends past its mapping");
         Bytes::from_owner(Slice { map: Arc::clone(&self.map), offset, len })
     }
 }
@@ -108,8 +108,8 @@ extern "C" fn on_bus_error(
     let parts: [&[u8]; 4] = [
         b"broker: cannot read a page of ",
         file,
-        b": the disk failed, or another program shortened the file. Stopping at once. Check the disk: at the ",
-        b"next start what it reads wrongly, or no longer has, is mended from other replicas\n",
+        b": the disk failed, or another program shortened the file. Exiting. Check the disk; at the ",
+        b"next start, corrupt or missing data is repaired from other replicas\n",
     ];
     for part in parts {
         // SAFETY: the pointer and the length are those of a slice.

@@ -41,7 +41,8 @@ impl DiskReserve {
     /// full, the reserve starts empty.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> Result<Self, StorageError> {
         let state = Mutex::new(ReserveState { is_whole: bytes == 0, drawn: 0 });
-        let is_watched = bytes > 0 && disk.room(dir).io_context("look for room in", dir)?.is_some();
+        let is_watched =
+            bytes > 0 && disk.room(dir).io_context("check the free space in", dir)?.is_some();
         let (path, requests) = (dir.join(FILE_NAME), AtomicU64::new(0));
         let reserve = Self { disk, path, bytes, is_watched, state, requests };
         match reserve.refill() {
@@ -94,11 +95,11 @@ impl DiskReserve {
         let mut state = self.state.lock();
         if self.is_watched {
             let dir = self.path.parent().unwrap_or(&self.path);
-            let free = self.disk.room(dir).io_context("look for room in", dir)?;
+            let free = self.disk.room(dir).io_context("check the free space in", dir)?;
             state.is_whole = free.is_none_or(|free| free >= self.bytes.saturating_add(ROOM_MIN));
             if !state.is_whole {
                 let full: io::Result<()> = Err(io::ErrorKind::StorageFull.into());
-                return full.io_context("find room in", dir);
+                return full.io_context("find free space in", dir);
             }
             state.drawn = 0;
             return Ok(());

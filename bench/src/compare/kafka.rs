@@ -105,12 +105,12 @@ async fn send(write: &mut OwnedWriteHalf, head: &[u8], payload: &[u8]) -> anyhow
 /// Reads the next response and skips its correlation ID, since responses arrive in order.
 async fn answer(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
     let size = read.read_u32().await?;
-    ensure!((4..=ANSWER_BYTES_MAX).contains(&size), "an answer of {size} bytes");
+    ensure!((4..=ANSWER_BYTES_MAX).contains(&size), "invalid response size: {size} bytes");
     let mut body = BytesMut::with_capacity(size as usize);
     while body.len() < size as usize {
         let rest = (size as usize - body.len()) as u64;
         let got = (&mut *read).take(rest).read_buf(&mut body).await?;
-        ensure!(got > 0, "the connection ended within an answer");
+        ensure!(got > 0, "the connection closed in the middle of a response");
     }
     body.advance(4);
     Ok(body.freeze())
@@ -121,7 +121,7 @@ struct Fields(Bytes);
 
 impl Fields {
     fn take(&mut self, bytes: usize) -> anyhow::Result<Bytes> {
-        ensure!(self.0.len() >= bytes, "an answer that ends early");
+        ensure!(self.0.len() >= bytes, "truncated response");
         Ok(self.0.split_to(bytes))
     }
 
@@ -145,7 +145,7 @@ impl Fields {
     /// Reads an array length, which must be 1.
     fn one(&mut self) -> anyhow::Result<()> {
         let count = self.i32()?;
-        ensure!(count == 1, "{count} entries where one was asked for");
+        ensure!(count == 1, "expected 1 entry, got {count}");
         Ok(())
     }
 }
@@ -167,7 +167,7 @@ fn end(body: Bytes) -> anyhow::Result<i64> {
     fields.one()?;
     fields.i32()?;
     let code = fields.i16()?;
-    ensure!(code == 0, "the end of the partition was answered with error code {code}");
+    ensure!(code == 0, "listing offsets failed with error code {code}");
     fields.take(8)?;
     fields.i64()
 }
@@ -180,7 +180,7 @@ fn produced(body: Bytes) -> anyhow::Result<()> {
     fields.one()?;
     fields.i32()?;
     let code = fields.i16()?;
-    ensure!(code == 0, "publishing was answered with error code {code}");
+    ensure!(code == 0, "publishing failed with error code {code}");
     Ok(())
 }
 
@@ -189,14 +189,14 @@ fn fetched(body: Bytes) -> anyhow::Result<Bytes> {
     let mut fields = Fields(body);
     fields.i32()?;
     let code = fields.i16()?;
-    ensure!(code == 0, "reading was answered with error code {code}");
+    ensure!(code == 0, "reading failed with error code {code}");
     fields.i32()?;
     fields.one()?;
     fields.skip_string()?;
     fields.one()?;
     fields.i32()?;
     let code = fields.i16()?;
-    ensure!(code == 0, "reading the partition was answered with error code {code}");
+    ensure!(code == 0, "reading the partition failed with error code {code}");
     // The high watermark, the last stable offset and the log's start.
     fields.take(3 * 8)?;
     let aborted = fields.i32()?.max(0);
@@ -298,7 +298,7 @@ impl Kafka {
         match changed(wire.ask(&create).await?)? {
             0 => {}
             TOPIC_EXISTS => return Ok(Lasting::Known),
-            code => bail!("creating a topic was answered with error code {code}"),
+            code => bail!("creating a topic failed with error code {code}"),
         }
         let clock = Clock::start();
         for partition in 0..i32::try_from(self.partitions.load(Ordering::Relaxed))? {
@@ -352,7 +352,7 @@ impl Driver for Kafka {
         put_string(&mut delete, stream);
         delete.put_i32(TIMEOUT_MS);
         let code = changed(Wire::dial(&self.address).await?.ask(&delete).await?)?;
-        ensure!(code == 0, "deleting a topic was answered with error code {code}");
+        ensure!(code == 0, "deleting a topic failed with error code {code}");
         Ok(())
     }
 
@@ -409,8 +409,8 @@ impl Publisher for KafkaPublisher {
         let (tell, told) = oneshot::channel();
         let handed_over = self.submit.send((values, tell));
         async move {
-            handed_over.ok().context("the connection has ended")?;
-            Ok(async move { told.await.context("the connection has ended")? }.boxed())
+            handed_over.ok().context("the connection is closed")?;
+            Ok(async move { told.await.context("the connection is closed")? }.boxed())
         }
         .boxed()
     }

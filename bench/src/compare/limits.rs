@@ -24,7 +24,7 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn new(dir: &Path) -> anyhow::Result<Self> {
-        anyhow::ensure!(dir.is_dir(), "{} is no directory; see --dir", dir.display());
+        anyhow::ensure!(dir.is_dir(), "{} is not a directory; see --dir", dir.display());
         Ok(Self { path: dir.join(format!("bench-compare-{}", std::process::id())) })
     }
 

@@ -181,7 +181,8 @@ impl<D: Driver> Peer<D> {
         let mut measured = Measured::default();
         while measured.records < written.records {
             let next = tokio::time::timeout(PATIENCE, values.next()).await;
-            let chunk = next.context("nothing came for a while")?.context("the stream ended")??;
+            let chunk =
+                next.context("timed out waiting for records")?.context("the stream ended")??;
             measured.records += chunk.len() as u64;
             measured.bytes += chunk.iter().map(|value| value.len() as u64).sum::<u64>();
         }

@@ -227,7 +227,7 @@ where
                 self.text(name, (x(nine), bottom + 16), 12, PALE, HPos::Center)?;
             }
         }
-        let note = "How much of everything took at most so long. Dashed: acknowledged before it was synced.";
+        let note = "Latency by percentile. Dashed: acknowledged before it was synced.";
         self.text(note, (16, CURVES_HEIGHT - 14), 11, PALE, HPos::Left)?;
         // Order the legend by each curve's last value.
         let end = |curve: &Curve| curve.points.last().map_or(0.0, |point| point.1);

@@ -32,7 +32,7 @@ struct Queues {
 /// stream protocol.
 pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
     let [amqp, stream] = server.addresses.as_slice() else {
-        bail!("give two addresses: that of AMQP and that of streams");
+        bail!("expected two addresses: AMQP and streams");
     };
     let connection = dial(amqp).await.context("AMQP")?;
     let queues = Queues { address: amqp.clone(), connection };

@@ -73,7 +73,7 @@ fn frame(command: u16, body: &[u8]) -> BytesMut {
 /// Reads the next frame and returns its command and body.
 async fn next(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
     let size = from.read_u32().await?;
-    ensure!((4..=FRAME_BYTES_MAX).contains(&size), "a frame of {size} bytes");
+    ensure!((4..=FRAME_BYTES_MAX).contains(&size), "invalid frame size: {size} bytes");
     let mut body = vec![0; size as usize];
     from.read_exact(&mut body).await?;
     let mut body = Bytes::from(body);
@@ -104,7 +104,7 @@ impl Wire {
         })
         .await?;
         let (command, mut limits) = next(&mut wire.read).await?;
-        ensure!(command == TUNE && limits.len() >= 8, "command {command} instead of limits");
+        ensure!(command == TUNE && limits.len() >= 8, "expected Tune, got command {command}");
         let mut answer = BytesMut::new();
         answer.put_u32(limits.get_u32());
         // No heartbeats.
@@ -126,10 +126,10 @@ impl Wire {
             if answered != command | RESPONSE {
                 continue;
             }
-            ensure!(body.len() >= 6, "a short answer to command {command}");
+            ensure!(body.len() >= 6, "truncated response to command {command}");
             body.advance(4);
             let code = body.get_u16();
-            ensure!(code == OK, "command {command} was answered with code {code}");
+            ensure!(code == OK, "command {command} failed with code {code}");
             return Ok(());
         }
     }
@@ -205,9 +205,9 @@ fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
     chunk.advance(HEAD);
     let mut values = Vec::with_capacity(entries.into());
     for _ in 0..entries {
-        ensure!(chunk.len() >= 4, "a chunk that ends early");
+        ensure!(chunk.len() >= 4, "truncated chunk");
         let size = usize::try_from(chunk.get_i32()).context("entries of several messages")?;
-        ensure!(chunk.len() >= size, "a chunk that ends early");
+        ensure!(chunk.len() >= size, "truncated chunk");
         values.push(unwrapped(chunk.split_to(size))?);
     }
     Ok(values)
@@ -216,7 +216,7 @@ fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
 fn unwrapped(mut message: Bytes) -> anyhow::Result<Bytes> {
     let head = if message.starts_with(&DATA_SHORT) { 5 } else { 8 };
     if message.len() < head || !(head == 5 || message.starts_with(&DATA_LONG)) {
-        bail!("a message that is no data section");
+        bail!("the message is not a data section");
     }
     message.advance(head);
     Ok(message)

@@ -184,7 +184,7 @@ impl BareTonic {
     ) -> anyhow::Result<Streaming<Bytes>> {
         let mut grpc = tonic::client::Grpc::new(self.channel.clone())
             .max_decoding_message_size(2 * MESSAGE_BYTES);
-        grpc.ready().await.context("the bare server does not answer")?;
+        grpc.ready().await.context("the bare server does not respond")?;
         let path = PathAndQuery::from_static(path);
         Ok(grpc.streaming(Request::new(messages), path, Raw).await?.into_inner())
     }
@@ -209,7 +209,7 @@ impl BareTonic {
         let mut messages = self.call("/bench.Limit/Read", ask.boxed()).await?;
         let mut measured = Measured::default();
         while clock.now() < time {
-            let message = messages.message().await?.context("the bare server ended")?;
+            let message = messages.message().await?.context("the bare server closed the stream")?;
             measured.bytes += message.len() as u64;
         }
         measured.seconds = clock.now().as_secs_f64();
@@ -230,7 +230,7 @@ impl BareTonic {
         while clock.now() < time {
             let begin = clock.now();
             ask.send(message.clone()).await?;
-            answers.message().await?.context("the bare server ended")?;
+            answers.message().await?.context("the bare server closed the stream")?;
             latencies.record(clock.now() - begin);
             measured.records += 1;
             measured.bytes += SMALL_BYTES as u64;

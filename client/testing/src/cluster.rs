@@ -65,7 +65,7 @@ impl ClusterBuilder {
             .thread_name("test-network")
             .enable_all()
             .build()
-            .expect("a runtime can be made");
+            .expect("cannot create a runtime");
         let clock = Arc::new(TestClock::default());
         let refusals = Arc::new(Refusals::default());
         // Seed addresses must be chosen before any broker starts. A single broker needs none.
@@ -75,7 +75,7 @@ impl ClusterBuilder {
         };
         let mut nodes = Vec::new();
         for index in 0..self.nodes {
-            let dir = tempfile::tempdir().expect("a temporary directory can be made");
+            let dir = tempfile::tempdir().expect("cannot create a temporary directory");
             let mut config = Config::in_process(dir.path());
             config.node.shutdown_ms_max = 2_000;
             config.raft.tick_ms = TICK_ALONE_MS;
@@ -172,11 +172,12 @@ impl Cluster {
         match soon("creating a topic", client.admin().create_topic(topic)).await {
             Ok(topic) => {
                 for partition in 0..topic.partitions.len() {
-                    let partition = u32::try_from(partition).expect("partitions are numbered");
+                    let partition =
+                        u32::try_from(partition).expect("a partition number fits in u32");
                     self.leader_of(&topic.name, partition).await;
                 }
             }
-            Err(error) => panic!("the topic was not created: {error}"),
+            Err(error) => panic!("cannot create the topic: {error}"),
         }
     }
 
@@ -230,7 +231,7 @@ impl Cluster {
         };
         match tokio::time::timeout(crate::env::PATIENCE, search).await {
             Ok(event) => event,
-            Err(_late) => panic!("no such record in '{topic}'; there were {others:#?}"),
+            Err(_late) => panic!("no matching record in '{topic}'; found {others:#?}"),
         }
     }
 
@@ -270,7 +271,7 @@ impl Cluster {
         };
         let Ok(event) = tokio::time::timeout(crate::env::PATIENCE, search).await else {
             let count = seen();
-            panic!("no {name} was published after the first {count}; there are {types:#?}");
+            panic!("no {name} was published after the first {count}; found {types:#?}");
         };
         *self.expected.lock().entry(name).or_default() += 1;
         match event.decode() {
@@ -317,7 +318,7 @@ impl Cluster {
             };
             let sent = async { producer.send(record).await?.await };
             if let Err(error) = soon("publishing again", sent).await {
-                panic!("not published again: {error}");
+                panic!("cannot republish the record: {error}");
             }
         }
     }
@@ -367,19 +368,19 @@ impl Cluster {
     }
 
     /// Former name of [`Cluster::inject_error`].
-    #[deprecated(note = "it is called inject_error")]
+    #[deprecated(note = "renamed to inject_error")]
     pub fn refuse(&self, call: FaultPoint, topic: &str, refusal: Refusal) {
         self.inject_error(call, topic, refusal);
     }
 
     /// Former name of [`Cluster::inject_errors`].
-    #[deprecated(note = "it is called inject_errors")]
+    #[deprecated(note = "renamed to inject_errors")]
     pub fn refuse_next(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
         self.inject_errors(times, call, topic, refusal);
     }
 
     /// Former name of [`Cluster::clear_errors`].
-    #[deprecated(note = "it is called clear_errors")]
+    #[deprecated(note = "renamed to clear_errors")]
     pub fn allow(&self) {
         self.clear_errors();
     }
@@ -423,7 +424,7 @@ impl Cluster {
     ///
     /// If there is no other broker.
     pub async fn move_leader(&self, topic: &str, partition: u32) -> usize {
-        assert!(self.nodes.len() > 1, "with one broker there is nowhere to move a leader");
+        assert!(self.nodes.len() > 1, "moving a leader requires at least two brokers");
         let client = self.client().await;
         let before = self.leader_of(topic, partition).await;
         until(format_args!("moving partition {partition} of '{topic}'"), async || {
@@ -453,7 +454,7 @@ impl Cluster {
     }
 
     /// Former name of [`Cluster::start_node`].
-    #[deprecated(note = "it is called start_node")]
+    #[deprecated(note = "renamed to start_node")]
     pub async fn start_again(&self, index: usize) {
         self.start_node(index).await;
     }

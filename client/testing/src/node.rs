@@ -78,7 +78,7 @@ impl Node {
             .thread_name("test-broker")
             .enable_all()
             .build()
-            .expect("a runtime can be made");
+            .expect("cannot create a runtime");
         let disk = Arc::new(QuickDisk::default());
         let options = BrokerOptions {
             clock: self.clock.clone(),
@@ -104,7 +104,7 @@ impl Node {
 
     pub(crate) async fn wait_ready(&self) {
         if let Some(broker) = self.broker().await {
-            soon("being ready", broker.wait_ready()).await;
+            soon("broker readiness", broker.wait_ready()).await;
         }
     }
 
@@ -119,7 +119,7 @@ impl Node {
 
     /// Deletes the broker's data. The broker must not be running.
     pub(crate) fn lose_data(&self) {
-        let entries = std::fs::read_dir(self.dir.path()).expect("the directory is there");
+        let entries = std::fs::read_dir(self.dir.path()).expect("cannot list the data directory");
         for entry in entries.flatten() {
             let path = entry.path();
             let removed = match path.is_dir() {
@@ -142,8 +142,8 @@ impl Node {
         }
         // Leftover threads would write to the same files as the restarted broker.
         let ending = tokio::task::spawn_blocking(move || process.broker.abandon());
-        if let Err(error) = soon("ending a broker's threads", ending).await {
-            panic!("the broker's threads did not end: {error}");
+        if let Err(error) = soon("stopping a broker's threads", ending).await {
+            panic!("the broker's threads did not stop: {error}");
         }
     }
 }

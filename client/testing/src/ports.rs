@@ -19,7 +19,7 @@ pub fn free_address() -> String {
     loop {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
         let place = (begin + u32::from(step)) % u32::from(count);
-        let port = PORTS.start + u16::try_from(place).expect("there are fewer ports than that");
+        let port = PORTS.start + u16::try_from(place).expect("the port range fits in u16");
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
             return format!("127.0.0.1:{port}");
         }

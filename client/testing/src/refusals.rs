@@ -28,7 +28,7 @@ pub enum Refusal {
 
 impl Refusal {
     fn error(self) -> BrokerError {
-        const WHY: &str = "the test wants it so";
+        const WHY: &str = "injected by the test";
         match self {
             Self::Overloaded => BrokerError::Overloaded { what: WHY, limit: "none".to_owned() },
             Self::DiskFull => BrokerError::DiskFull,

@@ -99,7 +99,7 @@ impl Told {
     fn watch(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mut has_failed = self.0.lock();
         if *has_failed {
-            return Err(io::Error::other("an earlier sync of the same has failed"));
+            return Err(io::Error::other("an earlier sync of this descriptor failed"));
         }
         let outcome = sync();
         *has_failed = outcome.is_err();
@@ -458,7 +458,7 @@ mod tests {
         assert!((64 << 10..=(512 << 10) + 7).contains(&next), "{next}");
         assert_eq!(file.written_from(1 << 20).unwrap(), None);
         if let Some(rest) = file.written_from(768 << 10).unwrap() {
-            assert_eq!(rest, 768 << 10, "a file system that cannot tell");
+            assert_eq!(rest, 768 << 10, "a file system without SEEK_DATA");
         }
     }
 
@@ -541,11 +541,11 @@ mod tests {
                 })
             });
             heard.recv().unwrap();
-            assert!(told.0.is_locked(), "whoever comes now waits");
+            assert!(told.0.is_locked(), "a concurrent sync must wait");
             go_on.send(()).unwrap();
             assert!(first.join().unwrap().is_err());
         });
-        assert!(told.watch(|| Ok(())).is_err(), "what others wanted durable may be lost as well");
+        assert!(told.watch(|| Ok(())).is_err(), "later syncs must fail too");
     }
 
     #[test]

@@ -165,7 +165,7 @@ impl Compacted {
                 from += now;
             }
             if hasher.finalize() != info.checksum {
-                let detail = "it does not have the checksum that its manifest says";
+                let detail = "its checksum does not match the manifest";
                 return Err(StorageError::corrupt(&path, info.first_index, detail));
             }
         }
@@ -222,7 +222,7 @@ fn open_segment(
     let path = dir.join(file_name(info.file));
     let corrupt = |detail: &str| StorageError::corrupt(&path, info.first_index, detail);
     if !disk.exists(&path) {
-        return Err(corrupt("the manifest names this file, and it is missing"));
+        return Err(corrupt("the file is listed in the manifest but missing"));
     }
     let file = disk.open(&path, 0).io_context("open", &path)?;
     if file.len() < info.bytes {

@@ -156,7 +156,7 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageEr
         if let Some((sequence, first_index)) = parse_file_name(name, "log")
             && files.insert(sequence, (first_index, dir.join(name))).is_some()
         {
-            return Err(StorageError::corrupt(dir, first_index, "two segments of one sequence"));
+            return Err(StorageError::corrupt(dir, first_index, "duplicate segment sequence"));
         }
     }
     let not_found = || StorageError::NotFound { dir: dir.to_path_buf() };
@@ -242,7 +242,11 @@ fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, Sto
         if let Some(header) = candidate.header {
             if header.log_identity != log_identity {
                 let index = candidate.first_index;
-                return Err(StorageError::corrupt(&candidate.path, index, "of another log"));
+                return Err(StorageError::corrupt(
+                    &candidate.path,
+                    index,
+                    "belongs to another log",
+                ));
             }
             if header.resets {
                 visible.clear();
@@ -478,7 +482,7 @@ impl<'a> Recovery<'a> {
             Err(StorageError::corrupt(path, index, detail))
         };
         if self.durable_floor >= index {
-            return corrupt("what was noted beside the log");
+            return corrupt("the saved durable position");
         }
         if let Some((candidate, identity, position)) = broken {
             let file = candidate.file(self.disk)?;

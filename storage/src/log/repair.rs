@@ -199,13 +199,13 @@ impl Repair {
         if !proven {
             return mismatch(
                 gap.first_index,
-                "comes from a log without the intact one behind the gap",
+                "comes from a log that does not match at the end of the gap",
             );
         }
         for entry in entries {
             let (meta, end) = (&entry.meta, &rebuild.end);
             if meta.index != end.first_index || meta.index >= gap.end_index {
-                return mismatch(meta.index, "is not the one that was asked for");
+                return mismatch(meta.index, "is not the requested one");
             }
             if meta.term < end.prev_term || entry.base_offset != end.next_offset {
                 return mismatch(meta.index, "does not follow the one before it");
@@ -228,7 +228,7 @@ impl Repair {
             Anchor::Unknown => true,
         };
         if !fits {
-            return mismatch(gap.end_index - 1, "does not lead to the intact one behind it");
+            return mismatch(gap.end_index - 1, "does not connect to the intact entry after it");
         }
         self.gap = None;
         self.advance()
@@ -390,7 +390,7 @@ impl Repair {
                         None if wanted <= self.durable_index => {
                             let last = self.durable_index;
                             let detail = format!(
-                                "the end of the log is lost; up to {last} it had been durable"
+                                "the end of the log is lost; it had been durable up to {last}"
                             );
                             Err(StorageError::corrupt(&piece.path, wanted, detail))
                         }

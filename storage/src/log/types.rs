@@ -96,7 +96,7 @@ impl DurableFloor {
                 && (header.resets || header.start.first_index <= promised.index);
         }
         if newest < promised.sequence {
-            let detail = "the segment is missing that the last durable entry was in";
+            let detail = "the segment with the last durable entry is missing";
             return Err(StorageError::corrupt(dir, promised.index, detail));
         }
         Ok(if is_void { self.committed } else { self.committed.max(promised.index) })

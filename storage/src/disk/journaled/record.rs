@@ -179,11 +179,11 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
     {
         "a record is damaged, and a later one shows that it had been durable"
     } else if unreadable.iter().any(|window| window.contains(&position)) {
-        "cannot be read where a record may stand"
+        "a range that may hold a record is unreadable"
     } else {
         return Ok(Contents { generation: id.generation, bytes, records });
     };
-    let mend = "If the machine has not lost power since the broker last ran, this file may be removed: all that is in it is in the logs too";
+    let mend = "If the machine has not lost power since the broker last ran, this file may be removed: the logs hold all of its data";
     Err(StorageError::corrupt(path, sequence, format!("{detail}. {mend}")))
 }
 
@@ -222,7 +222,7 @@ fn id_of(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
         }
         let id = HalfId { generation: le_u64(&header[16..]), salt: le_u64(&header[24..]) };
         if id.generation > GENERATION_MAX {
-            let detail = format!("no journal reaches generation {}", id.generation);
+            let detail = format!("invalid journal generation {}", id.generation);
             return Err(StorageError::corrupt(path, 0, detail));
         }
         // If the copies differ, power failed between the two writes. The older generation was

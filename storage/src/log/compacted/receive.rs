@@ -53,8 +53,7 @@ impl CompactedReceiver {
             None => self.files.create()?,
         };
         if data.is_empty() || data.len() as u64 > wanted.bytes {
-            let detail =
-                format!("{} bytes came where up to {} were wanted", data.len(), wanted.bytes);
+            let detail = format!("received {} bytes, expected 1 to {}", data.len(), wanted.bytes);
             return Err(StorageError::corrupt(&file.path, info.first_index, detail));
         }
         file.append(data)?;
@@ -64,7 +63,7 @@ impl CompactedReceiver {
         }
         let (number, path) = (file.number, file.path.clone());
         if file.finish()? != info.checksum {
-            let detail = "what was received does not have the checksum of the manifest";
+            let detail = "the received file's checksum does not match the manifest";
             return Err(StorageError::corrupt(&path, info.first_index, detail));
         }
         let here = super::CompactedSegment { file: number, ..info };
@@ -80,7 +79,7 @@ impl CompactedReceiver {
     /// # Panics
     /// If the transfer is incomplete.
     pub fn finish(self) -> Result<StagedCompaction, StorageError> {
-        assert!(self.wanted().is_none(), "a transfer is finished when nothing is wanted any more");
+        assert!(self.wanted().is_none(), "the transfer is incomplete");
         self.files.shared().sync_names()?;
         Ok(StagedCompaction::received(self.files, self.ours))
     }

@@ -69,7 +69,10 @@ fn open(disk: &Arc<dyn Disk>) -> (Log, Compacted) {
     let (mut log, _) = Log::open(Arc::clone(disk), Path::new(DIR), options(), 0).unwrap();
     let part = Compacted::open(Arc::clone(disk), Path::new(DIR), OpenSealed::default()).unwrap();
     if let Some(end) = part.end() {
-        assert!(log.first_index() <= end.first_index, "the log never begins behind the part");
+        assert!(
+            log.first_index() <= end.first_index,
+            "the log must not start after the compacted part ends"
+        );
         if log.last_index() + 1 == end.first_index {
             // The empty segment after it may have been lost.
             log.roll().unwrap();
@@ -303,7 +306,7 @@ fn a_scrub_in_steps_of_any_size_finds_what_is_damaged_and_goes_on() {
         let (mut findings, mut bytes, mut next) = (Vec::new(), 0, Some(0));
         while let Some(from) = next {
             let step = reader.scrub(from, bytes_max).unwrap();
-            assert!(step.next_index.is_none_or(|next| next > from), "it gets on");
+            assert!(step.next_index.is_none_or(|next| next > from), "the scrub must advance");
             (bytes, next) = (bytes + step.bytes, step.next_index);
             findings.extend(step.findings);
         }

@@ -48,7 +48,7 @@ fn what_stands_behind_the_end_of_a_recycled_segment_is_no_torn_tail() {
     drop((log, active));
     let (mut log, report) = open(&disk);
     assert_eq!((all(&log), report.cut_from), (entries, None));
-    assert!(log.active.segment.header.recycled, "it goes on in the same file");
+    assert!(log.active.segment.header.recycled, "appends continue in the same file");
     fill(&mut log, 2, 2);
     sync(&mut log);
     let entries = all(&log);

@@ -98,7 +98,7 @@ fn behind_a_damaged_header_only_committed_entries_are_taken() {
     let gap = repair.gap();
     assert_eq!(gap, Some(Gap { first_index: first - 1, end_index: first }));
     assert!(heal(&mut repair, &donor, first - 2).unwrap_err().is_corrupt());
-    assert_eq!(repair.gap(), gap, "begins anew");
+    assert_eq!(repair.gap(), gap, "the rebuild restarts");
     heal(&mut repair, &donor, first - 1).unwrap();
     assert_eq!(all(&open(&disk).0), all(&donor));
 }
@@ -116,7 +116,7 @@ fn entries_of_another_history_are_refused() {
     let mut repair = begin(&disk, 0).unwrap();
     let gap = repair.gap();
     assert!(heal(&mut repair, &other, 40).unwrap_err().is_corrupt());
-    assert_eq!(repair.gap(), gap, "begins anew");
+    assert_eq!(repair.gap(), gap, "the rebuild restarts");
     heal(&mut repair, &donor, 0).unwrap();
     assert_eq!(all(&open(&disk).0), all(&donor));
 }

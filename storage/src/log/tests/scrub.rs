@@ -18,7 +18,7 @@ fn scrub_all(log: &Log, bytes_max: u64) -> (Vec<Finding>, usize, u64) {
         );
         findings.extend(step.findings);
         (steps, bytes, next) = (steps + 1, bytes + step.bytes, step.next_index);
-        assert!(next.is_none_or(|next| next > from), "it gets on");
+        assert!(next.is_none_or(|next| next > from), "the scrub must advance");
     }
     (findings, steps, bytes)
 }

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_is_so_many_records_or_so_many_seconds() {
+    fn load_requires_either_records_or_duration() {
         let parse = |more: &[&str]| {
             Cli::try_parse_from([&["bench", "produce", "--topic", "t"], more].concat())
         };

@@ -26,14 +26,14 @@ use futures::future::BoxFuture;
 use crate::env::Clock;
 use crate::processes::Processes;
 use crate::report::Measured;
-use table::{Slot, Table};
+use table::{Measurement, Table};
 pub(crate) use tonic_limit::serve as serve_limit;
 
 /// The servers are idle when together they use less than this fraction of a core. The poll interval
 /// and timeout follow.
-const QUIET_CORES: f64 = 0.3;
-const QUIET_LOOK: Duration = Duration::from_millis(300);
-const QUIET_PATIENCE: Duration = Duration::from_secs(20);
+const IDLE_CORES: f64 = 0.3;
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The settings of `bench compare`.
 #[derive(Args, Clone, Debug)]
@@ -168,9 +168,9 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
             for place in 0..sides.len() {
                 // Rotate the starting side each round, to spread ordering effects.
                 let side = &sides[(place + round as usize) % sides.len()];
-                quiet(&all).await;
+                wait_until_idle(&all).await;
                 let begin = format!("round {round} {:<16} {:<28}", workload.name, side.name());
-                match turn(side.as_ref(), workload, args, round).await {
+                match measure_once(side.as_ref(), workload, args, round).await {
                     Ok(Some(slot)) => {
                         eprintln!("{begin} {slot}");
                         table.add(slot, &args.note);
@@ -220,15 +220,15 @@ fn read(out: &Path) -> anyhow::Result<Table> {
 }
 
 /// Flushes the disk and waits until the servers are idle.
-async fn quiet(servers: &Processes) {
+async fn wait_until_idle(servers: &Processes) {
     let clock = Clock::start();
     let used = || servers.sample().iter().map(|sample| sample.cpu_seconds).sum::<f64>();
     tokio::task::block_in_place(rustix::fs::sync);
     let mut before = used();
-    while clock.now() < QUIET_PATIENCE {
-        tokio::time::sleep(QUIET_LOOK).await;
+    while clock.now() < IDLE_TIMEOUT {
+        tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         let now = used();
-        if now - before < QUIET_CORES * QUIET_LOOK.as_secs_f64() {
+        if now - before < IDLE_CORES * IDLE_POLL_INTERVAL.as_secs_f64() {
             return;
         }
         before = now;
@@ -236,12 +236,12 @@ async fn quiet(servers: &Processes) {
 }
 
 /// One measurement.
-async fn turn(
+async fn measure_once(
     side: &dyn Side,
     workload: &Workload,
     args: &CompareArgs,
     round: u32,
-) -> anyhow::Result<Option<Slot>> {
+) -> anyhow::Result<Option<Measurement>> {
     let processes = Processes::of(side.pids());
     let before = processes.sample();
     let measured = side.run(workload, Duration::from_secs(args.seconds)).await;
@@ -257,7 +257,7 @@ async fn turn(
             measured.errors
         );
     }
-    Ok(Some(Slot::new(
+    Ok(Some(Measurement::new(
         side,
         workload,
         (round, args.seconds),
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_of_a_name_is_many_workloads_and_a_whole_one_is_one() {
+    fn partial_name_selects_many_workloads_and_full_name_one() {
         let count = |only: &str| {
             let only = [only.to_owned()];
             WORKLOADS.iter().filter(|workload| is_wanted(workload.name, &only)).count()

@@ -14,7 +14,7 @@ use crate::load::{Load, Reading};
 use crate::report::Measured;
 
 /// How long to wait for a next batch before giving up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(
     client: &Client,
@@ -36,7 +36,7 @@ pub(crate) async fn run(
     let clock = Clock::start();
     let mut source = Source::open(client, &load.topic, reading).await?;
     while !ends.is_empty() && measured.records < records_max && clock.now() < duration {
-        let next = tokio::time::timeout(PATIENCE, source.next()).await;
+        let next = tokio::time::timeout(TIMEOUT, source.next()).await;
         let read = next.context("timed out waiting for records")?.context("the stream ended")??;
         measured.records += read.records;
         measured.bytes += read.bytes;

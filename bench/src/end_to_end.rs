@@ -21,15 +21,15 @@ use crate::report::Measured;
 /// The rate when none is given.
 const RATE: u64 = 2_000;
 /// How long the last records may take to arrive after their acknowledgement.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured> {
     let payloads = Payloads::new(load.seed, load.record_bytes as usize);
     let clock = Clock::start();
     let events = client.consumer(&load.topic).start(Start::Latest).subscribe().await?;
-    let (enough, told) = tokio::sync::watch::channel(None);
+    let (enough, enough_rx) = tokio::sync::watch::channel(None);
     let values = events.map(|event| Ok(event?.value));
-    let reader = spawn(read_stamped(values, clock, told));
+    let reader = spawn(read_stamped(values, clock, enough_rx));
     let rate = Some(load.rate.unwrap_or(RATE));
     let tasks = produce::start(client, load, rate, &payloads, Some(clock)).await?;
     let mut all = Produced::new();
@@ -38,7 +38,7 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     }
     // The reader stops when it has seen as many as were acknowledged.
     enough.send_replace(Some(all.acknowledged));
-    let read = tokio::time::timeout(PATIENCE, reader).await;
+    let read = tokio::time::timeout(TIMEOUT, reader).await;
     let read = read.context("acknowledged records did not arrive")??;
     let mut measured = produce::measured(&all, load);
     measured.end_to_end = read?.percentiles();

@@ -39,13 +39,13 @@ pub(crate) struct FailoverArgs {
 
 /// Acknowledgement statistics, shared by the records' tasks.
 #[derive(Debug, Default)]
-struct Noted {
+struct AckStats {
     last_ns: AtomicU64,
     longest_ns: AtomicU64,
     acknowledged: AtomicU64,
 }
 
-impl Noted {
+impl AckStats {
     fn acknowledged(&self, now_ns: u64) {
         let last_ns = self.last_ns.fetch_max(now_ns, Ordering::AcqRel);
         self.longest_ns.fetch_max(now_ns.saturating_sub(last_ns), Ordering::AcqRel);
@@ -64,18 +64,18 @@ pub(crate) async fn run(args: &FailoverArgs) -> anyhow::Result<String> {
         client.admin().get_topic(&args.topic).await?.partitions.first().and_then(|p| p.leader);
     let leader = leader.context("partition 0 has no leader")?;
     let clock = Clock::start();
-    let noted = Arc::new(Noted::default());
+    let stats = Arc::new(AckStats::default());
     let (before, after) =
         (Duration::from_millis(args.before_ms), Duration::from_millis(args.after_ms));
-    let fault = spawn(inflict(args.fault.clone(), leader, before));
+    let fault = spawn(inject_fault(args.fault.clone(), leader, before));
     let mut records = Vec::new();
     while clock.now() < before + after {
         let ticket = producer.send(record()).await?;
-        let noted = Arc::clone(&noted);
+        let stats = Arc::clone(&stats);
         records.push(spawn(async move {
             let outcome = ticket.await;
             if outcome.is_ok() {
-                noted.acknowledged(clock.now_ns());
+                stats.acknowledged(clock.now_ns());
             }
             outcome
         }));
@@ -86,8 +86,8 @@ pub(crate) async fn run(args: &FailoverArgs) -> anyhow::Result<String> {
     for record in records {
         record.await?.context("a record was not acknowledged")?;
     }
-    let pause_ms = noted.longest_ns.load(Ordering::Acquire) as f64 / 1e6;
-    ensure!(noted.acknowledged.load(Ordering::Acquire) == sent, "records are missing");
+    let pause_ms = stats.longest_ns.load(Ordering::Acquire) as f64 / 1e6;
+    ensure!(stats.acknowledged.load(Ordering::Acquire) == sent, "records are missing");
     Ok(match args.output {
         Output::Json => {
             format!("{{\"leader\":{leader},\"records\":{sent},\"pause_ms\":{pause_ms:.1}}}\n")
@@ -96,7 +96,7 @@ pub(crate) async fn run(args: &FailoverArgs) -> anyhow::Result<String> {
     })
 }
 
-async fn inflict(command: String, leader: u64, after: Duration) -> anyhow::Result<()> {
+async fn inject_fault(command: String, leader: u64, after: Duration) -> anyhow::Result<()> {
     tokio::time::sleep(after).await;
     let run = move || {
         let status = std::process::Command::new("sh")

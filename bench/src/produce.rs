@@ -17,7 +17,7 @@ use crate::payload::Payloads;
 use crate::report::Measured;
 
 /// At full speed, poll for completed tickets after this many records.
-const LOOK_EVERY: u64 = 32;
+const POLL_EVERY: u64 = 32;
 
 /// What one producer did.
 #[derive(Debug)]
@@ -136,7 +136,7 @@ pub(crate) async fn start(
         };
         let sender = Sender { producer, payloads, share, clock, begin, stamped: stamp.is_some() };
         tasks.push(match rate {
-            None => spawn(sender.send_freely()),
+            None => spawn(sender.send_at_full_speed()),
             Some(_) => spawn(sender.send_by_schedule()),
         });
     }
@@ -171,7 +171,7 @@ impl Sender {
 
     /// Sends as fast as the producer accepts records. Latency includes backpressure. Tickets are
     /// awaited in send order.
-    async fn send_freely(mut self) -> Produced {
+    async fn send_at_full_speed(mut self) -> Produced {
         let mut produced = Produced::new();
         let mut tickets: VecDeque<(Duration, Ticket)> = VecDeque::new();
         let mut n = 0;
@@ -186,7 +186,7 @@ impl Sender {
                 Err(error) => produced.note::<()>(Err(error), due, due),
             }
             n += 1;
-            if n % LOOK_EVERY == 0 {
+            if n % POLL_EVERY == 0 {
                 let now = self.elapsed();
                 while let Some((due, ticket)) = tickets.front_mut() {
                     let Some(outcome) = ticket.now_or_never() else { break };

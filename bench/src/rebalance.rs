@@ -43,7 +43,7 @@ pub(crate) struct RebalanceArgs {
 
 /// An event delivered to a member.
 #[derive(Clone, Copy, Debug)]
-struct Given {
+struct Delivery {
     partition: u32,
     offset: i64,
     member: u32,
@@ -60,7 +60,7 @@ struct Member {
 struct Bench {
     args: RebalanceArgs,
     clock: Clock,
-    noted: mpsc::UnboundedSender<Given>,
+    delivery_tx: mpsc::UnboundedSender<Delivery>,
 }
 
 impl Bench {
@@ -76,7 +76,7 @@ impl Bench {
         let builder = client.consumer(&self.args.topic).group("bench-rebalance");
         let events = builder.session_timeout(timeout).subscribe().await?;
         let (leave, leaving) = oneshot::channel();
-        let left = spawn(read(events, number, self.clock, self.noted.clone(), leaving));
+        let left = spawn(read(events, number, self.clock, self.delivery_tx.clone(), leaving));
         Ok(Member { leave, left })
     }
 }
@@ -85,7 +85,7 @@ async fn read(
     mut events: GroupEvents,
     member: u32,
     clock: Clock,
-    noted: mpsc::UnboundedSender<Given>,
+    delivery_tx: mpsc::UnboundedSender<Delivery>,
     mut leaving: oneshot::Receiver<()>,
 ) {
     loop {
@@ -101,7 +101,7 @@ async fn read(
         let (partition, offset) = (event.partition, event.offset);
         let due = Duration::from_nanos(due);
         // The receiver outlives the measurement.
-        let _ = noted.send(Given { partition, offset, member, due, at: clock.now() });
+        let _ = delivery_tx.send(Delivery { partition, offset, member, due, at: clock.now() });
     }
     events.close().await;
 }
@@ -137,8 +137,8 @@ struct Phase {
 }
 
 pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
-    let (noted, mut taken) = mpsc::unbounded_channel();
-    let bench = Bench { args: args.clone(), clock: Clock::start(), noted };
+    let (delivery_tx, mut taken) = mpsc::unbounded_channel();
+    let bench = Bench { args: args.clone(), clock: Clock::start(), delivery_tx };
     let clock = bench.clock;
     let client = bench.client().await?;
     let topic = client.admin().get_topic(&args.topic).await?;
@@ -170,7 +170,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     // Simulate a crash by shutting down the member's runtime, so that it never leaves the group.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let crashing = Bench { args: args.clone(), clock, noted: bench.noted.clone() };
+    let crashing = Bench { args: args.clone(), clock, delivery_tx: bench.delivery_tx.clone() };
     let number = args.members + 1;
     let joined = runtime.spawn(async move { crashing.join(number).await });
     let doomed = joined.await??;
@@ -181,13 +181,13 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     drop(doomed);
     stop.store(true, Ordering::Release);
     let sent = publishing.await??;
-    let mut given = Vec::new();
+    let mut deliveries = Vec::new();
     let mut first = BTreeSet::new();
     let everything = async {
         while first.len() < usize::try_from(sent).unwrap_or(usize::MAX) {
             let Some(it) = taken.recv().await else { break };
             if first.insert((it.partition, it.offset)) {
-                given.push(it);
+                deliveries.push(it);
             }
         }
     };
@@ -197,21 +197,21 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
         let _ = member.leave.send(());
         member.left.await?;
     }
-    describe(&phases, &given, partitions).context("cannot print")
+    describe(&phases, &deliveries, partitions).context("cannot print")
 }
 
 /// Returns the member that last received each partition's events before `until`.
-fn owners(given: &[Given], until: Duration) -> BTreeMap<u32, u32> {
-    given.iter().filter(|it| it.at < until).map(|it| (it.partition, it.member)).collect()
+fn owners(deliveries: &[Delivery], until: Duration) -> BTreeMap<u32, u32> {
+    deliveries.iter().filter(|it| it.at < until).map(|it| (it.partition, it.member)).collect()
 }
 
-fn describe(phases: &[Phase], given: &[Given], partitions: u32) -> anyhow::Result<String> {
+fn describe(phases: &[Phase], deliveries: &[Delivery], partitions: u32) -> anyhow::Result<String> {
     let mut text = String::new();
     for Phase { name, from, to } in phases {
-        let (before, after) = (owners(given, *from), owners(given, *to));
+        let (before, after) = (owners(deliveries, *from), owners(deliveries, *to));
         let (mut moved, mut stayed) = (Latencies::new(), Latencies::new());
         let mut moving = BTreeSet::new();
-        for it in given.iter().filter(|it| it.due >= *from && it.due < *to) {
+        for it in deliveries.iter().filter(|it| it.due >= *from && it.due < *to) {
             let has_moved = before.get(&it.partition) != after.get(&it.partition);
             let latencies = if has_moved { &mut moved } else { &mut stayed };
             latencies.record(it.at - it.due);

@@ -69,7 +69,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn look() -> Self {
+    pub(crate) fn detect() -> Self {
         let field = |file: &str, key: &str| {
             let text = fs::read_to_string(file).unwrap_or_default();
             let line = text.lines().find(|line| line.starts_with(key)).unwrap_or_default();
@@ -133,7 +133,7 @@ impl Report {
             client_cpu_seconds_per_million_records: per_million(measured.client_cpu_seconds),
             broker_cpu_seconds_per_million_records: (!after.is_empty()).then(|| per_million(spent)),
             brokers: after.to_vec(),
-            machine: Machine::look(),
+            machine: Machine::detect(),
         }
     }
 }

@@ -204,20 +204,20 @@ impl HardStateJournal {
     /// unchanged. Groups without a hard state are skipped: they have acknowledged nothing, or were
     /// removed.
     pub fn note(&mut self, reached: &[(u64, Reached)]) -> Result<(), StorageError> {
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         for (group, Reached { commit, promised }) in reached {
             let Some(state) = self.get(*group) else { continue };
             if *commit > state.commit {
-                news.push((*group, HardState { commit: *commit, ..state }));
+                updates.push((*group, HardState { commit: *commit, ..state }));
             }
             if let Some(promised) = promised
                 && self.saved(*group).promised.is_none_or(|known| known < *promised)
             {
                 let (term, commit) = (promised.sequence, promised.index);
-                news.push((*group | PROMISED_BIT, HardState { term, vote: 0, commit }));
+                updates.push((*group | PROMISED_BIT, HardState { term, vote: 0, commit }));
             }
         }
-        self.put(&news)
+        self.put(&updates)
     }
 
     /// Removes a group; not yet durable.

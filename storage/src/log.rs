@@ -5,7 +5,6 @@
 //! implemented in `recovery`.
 
 mod active;
-mod begin;
 mod compacted;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -21,6 +20,7 @@ mod scan;
 mod scrub;
 mod segment;
 mod spare;
+mod start_file;
 mod state;
 mod summary;
 mod sync;

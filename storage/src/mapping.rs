@@ -104,7 +104,7 @@ extern "C" fn on_bus_error(
     // address.
     let address = unsafe { (*info).si_addr() } as usize;
     let mut line = Line { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
-    let file = line.about(address).unwrap_or(b"a mapped file");
+    let file = line.find_path(address).unwrap_or(b"a mapped file");
     let parts: [&[u8]; 4] = [
         b"broker: cannot read a page of ",
         file,
@@ -127,7 +127,7 @@ struct Line {
 
 impl Line {
     /// Returns the name of the file that is mapped at `address`.
-    fn about(&mut self, address: usize) -> Option<&[u8]> {
+    fn find_path(&mut self, address: usize) -> Option<&[u8]> {
         use rustix::fs::{Mode, OFlags};
         let maps = rustix::fs::open(c"/proc/self/maps", OFlags::RDONLY, Mode::empty()).ok()?;
         let mut chunk = [0; 512];
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_about_an_address_is_told_from_others() {
+    fn maps_line_matches_only_its_address_range() {
         let line = b"7f001000-7f003000 r--s 00000000 08:01 42           /data/a segment.log";
         assert_eq!(name_at(line, 0x7f00_1000), Some(&b"/data/a segment.log"[..]));
         assert_eq!(name_at(line, 0x7f00_2fff), Some(&b"/data/a segment.log"[..]));
@@ -190,7 +190,7 @@ mod tests {
         let mapping = Mapping::new(&File::open(&path).unwrap(), 8192).unwrap();
         let slice = mapping.slice(5000, 100);
         let mut line = Line { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
-        let found = line.about(slice.as_ptr() as usize).unwrap();
+        let found = line.find_path(slice.as_ptr() as usize).unwrap();
         assert_eq!(found, path.as_os_str().as_encoded_bytes());
     }
 }

@@ -132,7 +132,7 @@ mod tests {
     use crate::disk::SimDisk;
 
     #[test]
-    fn its_room_is_there_when_the_disk_is_full_and_comes_back_when_it_is_not() {
+    fn reserve_frees_space_on_a_full_disk_and_refills_later() {
         let disk = SimDisk::new(1);
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn where_reserved_space_can_run_out_it_is_whole_only_while_there_is_more_than_that() {
+    fn reserve_follows_free_space_where_preallocation_is_unreliable() {
         let disk = SimDisk::new(1);
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn none_is_always_whole_and_gives_nothing() {
+    fn zero_reserve_is_always_full_and_frees_nothing() {
         let disk = SimDisk::new(1);
         disk.create_dir_all(Path::new("data")).unwrap();
         let reserve = DiskReserve::open(Arc::new(disk), Path::new("data"), 0).unwrap();

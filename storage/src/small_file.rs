@@ -47,7 +47,7 @@ impl StagedFile {
         body: &[u8],
     ) -> Result<Self, StorageError> {
         let temporary = temporary_path(path);
-        let file = write_anew(disk, &temporary, magic, version, body)?;
+        let file = write_fresh(disk, &temporary, magic, version, body)?;
         Ok(Self { file, temporary, path: path.to_path_buf() })
     }
 
@@ -137,10 +137,10 @@ pub(crate) fn write_small_file_lazily(
     version: u32,
     body: &[u8],
 ) -> Result<(), StorageError> {
-    write_anew(disk, path, magic, version, body).map(drop)
+    write_fresh(disk, path, magic, version, body).map(drop)
 }
 
-fn write_anew(
+fn write_fresh(
     disk: &dyn Disk,
     path: &Path,
     magic: [u8; 8],

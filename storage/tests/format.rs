@@ -239,16 +239,16 @@ fn files(log: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_log_of_the_first_release_opens_and_holds_what_it_held() {
-    holds_what_it_held("v1");
+fn v1_log_opens_with_its_entries() {
+    check_log_fixture("v1");
 }
 
 #[test]
-fn a_log_with_frames_of_version_two_opens_and_holds_what_it_held() {
-    holds_what_it_held("v2");
+fn v2_log_opens_with_its_entries() {
+    check_log_fixture("v2");
 }
 
-fn holds_what_it_held(name: &str) {
+fn check_log_fixture(name: &str) {
     let dir = copy_of(name);
     for round in 0..2 {
         let (mut log, report) = Log::open(disk(), &dir.path().join("log"), options(), 70).unwrap();
@@ -426,7 +426,7 @@ fn walk(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn an_index_file_of_another_version_is_built_anew() {
+fn index_file_of_another_version_is_rebuilt() {
     let dir = copy();
     for path in files(&dir.path().join("log"), "index") {
         let whole = fs::read(&path).unwrap();

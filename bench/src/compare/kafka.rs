@@ -36,10 +36,10 @@ const READ_BYTES: i32 = 4 << 20;
 const READ_WAIT_MS: i32 = 500;
 const TIMEOUT_MS: i32 = 30_000;
 /// How long a new topic may take to elect a leader.
-const LEADER_PATIENCE: Duration = Duration::from_secs(10);
-const LEADER_LOOK: Duration = Duration::from_millis(20);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A larger length prefix indicates a protocol error.
-const ANSWER_BYTES_MAX: u32 = 64 << 20;
+const RESPONSE_BYTES_MAX: u32 = 64 << 20;
 
 /// An API key and a version with fixed-length fields.
 #[derive(Clone, Copy)]
@@ -103,9 +103,9 @@ async fn send(write: &mut OwnedWriteHalf, head: &[u8], payload: &[u8]) -> anyhow
 }
 
 /// Reads the next response and skips its correlation ID, since responses arrive in order.
-async fn answer(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
+async fn read_response(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
     let size = read.read_u32().await?;
-    ensure!((4..=ANSWER_BYTES_MAX).contains(&size), "invalid response size: {size} bytes");
+    ensure!((4..=RESPONSE_BYTES_MAX).contains(&size), "invalid response size: {size} bytes");
     let mut body = BytesMut::with_capacity(size as usize);
     while body.len() < size as usize {
         let rest = (size as usize - body.len()) as u64;
@@ -151,7 +151,7 @@ impl Fields {
 }
 
 /// Parses the error code from a CreateTopics or DeleteTopics response.
-fn changed(body: Bytes) -> anyhow::Result<i16> {
+fn parse_topic_error(body: Bytes) -> anyhow::Result<i16> {
     let mut fields = Fields(body);
     fields.i32()?;
     fields.one()?;
@@ -173,7 +173,7 @@ fn end(body: Bytes) -> anyhow::Result<i64> {
 }
 
 /// Checks the error code of a Produce response.
-fn produced(body: Bytes) -> anyhow::Result<()> {
+fn parse_produce(body: Bytes) -> anyhow::Result<()> {
     let mut fields = Fields(body);
     fields.one()?;
     fields.skip_string()?;
@@ -185,7 +185,7 @@ fn produced(body: Bytes) -> anyhow::Result<()> {
 }
 
 /// Parses the records from a Fetch response. The last batch may be truncated.
-fn fetched(body: Bytes) -> anyhow::Result<Bytes> {
+fn parse_fetch(body: Bytes) -> anyhow::Result<Bytes> {
     let mut fields = Fields(body);
     fields.i32()?;
     let code = fields.i16()?;
@@ -232,27 +232,27 @@ fn values(batches: Vec<Bytes>) -> anyhow::Result<Vec<Bytes>> {
 
 /// Builds a Fetch request that long-polls for `bytes_min`.
 fn fetch(topic: &str, partition: i32, offset: i64, bytes_min: i32) -> BytesMut {
-    let mut ask = request(FETCH, 0);
-    ask.put_i32(-1);
-    ask.put_i32(READ_WAIT_MS);
-    ask.put_i32(bytes_min);
-    ask.put_i32(READ_BYTES);
+    let mut body = request(FETCH, 0);
+    body.put_i32(-1);
+    body.put_i32(READ_WAIT_MS);
+    body.put_i32(bytes_min);
+    body.put_i32(READ_BYTES);
     // `read_uncommitted`; no fetch session.
-    ask.put_i8(0);
-    ask.put_i32(0);
-    ask.put_i32(-1);
-    ask.put_i32(1);
-    put_string(&mut ask, topic);
-    ask.put_i32(1);
-    ask.put_i32(partition);
-    ask.put_i32(-1);
-    ask.put_i64(offset);
-    ask.put_i64(-1);
-    ask.put_i32(READ_BYTES);
+    body.put_i8(0);
+    body.put_i32(0);
+    body.put_i32(-1);
+    body.put_i32(1);
+    put_string(&mut body, topic);
+    body.put_i32(1);
+    body.put_i32(partition);
+    body.put_i32(-1);
+    body.put_i64(offset);
+    body.put_i64(-1);
+    body.put_i32(READ_BYTES);
     // No forgotten topics and no rack.
-    ask.put_i32(0);
-    put_string(&mut ask, "");
-    ask
+    body.put_i32(0);
+    put_string(&mut body, "");
+    body
 }
 
 /// An open connection.
@@ -269,9 +269,9 @@ impl Wire {
         Ok(Self { read, write })
     }
 
-    async fn ask(&mut self, request: &[u8]) -> anyhow::Result<Bytes> {
+    async fn call(&mut self, request: &[u8]) -> anyhow::Result<Bytes> {
         send(&mut self.write, request, &[]).await?;
-        answer(&mut self.read).await
+        read_response(&mut self.read).await
     }
 }
 
@@ -295,18 +295,18 @@ impl Kafka {
         }
         create.put_i32(TIMEOUT_MS);
         create.put_i8(0);
-        match changed(wire.ask(&create).await?)? {
+        match parse_topic_error(wire.call(&create).await?)? {
             0 => {}
             TOPIC_EXISTS => return Ok(Lasting::Known),
             code => bail!("creating a topic failed with error code {code}"),
         }
         let clock = Clock::start();
         for partition in 0..i32::try_from(self.partitions.load(Ordering::Relaxed))? {
-            while let Err(error) = fetched(wire.ask(&fetch(stream, partition, 0, 0)).await?) {
-                if clock.now() > LEADER_PATIENCE {
+            while let Err(error) = parse_fetch(wire.call(&fetch(stream, partition, 0, 0)).await?) {
+                if clock.now() > LEADER_TIMEOUT {
                     bail!("partition {partition} got no leader: {error}");
                 }
-                tokio::time::sleep(LEADER_LOOK).await;
+                tokio::time::sleep(LEADER_POLL_INTERVAL).await;
             }
         }
         Ok(Lasting::New)
@@ -317,7 +317,7 @@ impl Kafka {
         send(&mut wire.write, &fetch(stream, 0, offset, 1), &[]).await?;
         let state = (wire, stream.to_owned(), offset);
         Ok(futures::stream::try_unfold(state, |(mut wire, topic, mut next)| async move {
-            let whole = batches(fetched(answer(&mut wire.read).await?)?)?;
+            let whole = batches(parse_fetch(read_response(&mut wire.read).await?)?)?;
             if let Some(last) = whole.last() {
                 next = BatchHeader::read(last)?.last_offset() + 1;
             }
@@ -331,7 +331,7 @@ impl Kafka {
 
 #[tonic::async_trait]
 impl Driver for Kafka {
-    fn takes(&self, partitions: u32) -> bool {
+    fn set_partitions(&self, partitions: u32) -> bool {
         self.partitions.store(partitions.into(), Ordering::Relaxed);
         true
     }
@@ -351,7 +351,7 @@ impl Driver for Kafka {
         delete.put_i32(1);
         put_string(&mut delete, stream);
         delete.put_i32(TIMEOUT_MS);
-        let code = changed(Wire::dial(&self.address).await?.ask(&delete).await?)?;
+        let code = parse_topic_error(Wire::dial(&self.address).await?.call(&delete).await?)?;
         ensure!(code == 0, "deleting a topic failed with error code {code}");
         Ok(())
     }
@@ -359,7 +359,7 @@ impl Driver for Kafka {
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
         let wire = Wire::dial(&self.address).await?;
         let (submit, submitted) = mpsc::unbounded_channel();
-        let (sent, under_way) = mpsc::unbounded_channel();
+        let (sent, in_flight) = mpsc::unbounded_channel();
         let sender = Sender {
             topic: stream.to_owned(),
             partitions: self.partitions.load(Ordering::Relaxed),
@@ -368,7 +368,7 @@ impl Driver for Kafka {
             sent,
         };
         spawn(sender.run());
-        spawn(take_answers(wire.read, under_way));
+        spawn(receive_responses(wire.read, in_flight));
         Ok(Arc::new(KafkaPublisher { submit }))
     }
 
@@ -378,15 +378,15 @@ impl Driver for Kafka {
 
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
         let mut wire = Wire::dial(&self.address).await?;
-        let mut ask = request(LIST_OFFSETS, 0);
-        ask.put_i32(-1);
-        ask.put_i32(1);
-        put_string(&mut ask, stream);
-        ask.put_i32(1);
-        ask.put_i32(0);
+        let mut body = request(LIST_OFFSETS, 0);
+        body.put_i32(-1);
+        body.put_i32(1);
+        put_string(&mut body, stream);
+        body.put_i32(1);
+        body.put_i32(0);
         // Timestamp -1 requests the latest offset.
-        ask.put_i64(-1);
-        let end = end(wire.ask(&ask).await?)?;
+        body.put_i64(-1);
+        let end = end(wire.call(&body).await?)?;
         Kafka::read_from(wire, stream, end).await
     }
 
@@ -398,7 +398,7 @@ impl Driver for Kafka {
 /// Records, and the channel for their acknowledgement.
 type Submission = (Vec<Bytes>, oneshot::Sender<anyhow::Result<()>>);
 /// The waiters of a request in flight, and its permit.
-type UnderWay = (Vec<oneshot::Sender<anyhow::Result<()>>>, OwnedSemaphorePermit);
+type InFlightRequest = (Vec<oneshot::Sender<anyhow::Result<()>>>, OwnedSemaphorePermit);
 
 struct KafkaPublisher {
     submit: mpsc::UnboundedSender<Submission>,
@@ -406,11 +406,11 @@ struct KafkaPublisher {
 
 impl Publisher for KafkaPublisher {
     fn submit(&self, values: Vec<Bytes>) -> BoxFuture<'_, anyhow::Result<Ack>> {
-        let (tell, told) = oneshot::channel();
-        let handed_over = self.submit.send((values, tell));
+        let (ack_tx, ack_rx) = oneshot::channel();
+        let handed_over = self.submit.send((values, ack_tx));
         async move {
             handed_over.ok().context("the connection is closed")?;
-            Ok(async move { told.await.context("the connection is closed")? }.boxed())
+            Ok(async move { ack_rx.await.context("the connection is closed")? }.boxed())
         }
         .boxed()
     }
@@ -422,7 +422,7 @@ struct Sender {
     partitions: u64,
     write: OwnedWriteHalf,
     submitted: mpsc::UnboundedReceiver<Submission>,
-    sent: mpsc::UnboundedSender<UnderWay>,
+    sent: mpsc::UnboundedSender<InFlightRequest>,
 }
 
 impl Sender {
@@ -436,17 +436,17 @@ impl Sender {
                 Some(first) => Some(first),
                 None => self.submitted.recv().await,
             };
-            let Some((mut all, tell)) = first else { return };
-            let mut waiting = VecDeque::from([tell]);
+            let Some((mut all, ack_tx)) = first else { return };
+            let mut waiting = VecDeque::from([ack_tx]);
             let mut bytes = size(&all);
-            while let Ok((values, tell)) = self.submitted.try_recv() {
+            while let Ok((values, ack_tx)) = self.submitted.try_recv() {
                 bytes += size(&values);
                 if bytes > BATCH_BYTES_MAX {
-                    kept = Some((values, tell));
+                    kept = Some((values, ack_tx));
                     break;
                 }
                 all.extend(values);
-                waiting.push_back(tell);
+                waiting.push_back(ack_tx);
             }
             let partition = i32::try_from(turn % self.partitions.max(1)).unwrap_or(0);
             turn += 1;
@@ -481,20 +481,23 @@ impl Sender {
 
 /// Returns an upper bound on the encoded size of `values`.
 fn size(values: &[Bytes]) -> usize {
-    const AROUND: usize = 20;
-    values.iter().map(|value| value.len() + AROUND).sum()
+    const RECORD_OVERHEAD: usize = 20;
+    values.iter().map(|value| value.len() + RECORD_OVERHEAD).sum()
 }
 
 /// Matches responses to requests, in order, and notifies their waiters.
-async fn take_answers(mut read: OwnedReadHalf, mut sent: mpsc::UnboundedReceiver<UnderWay>) {
+async fn receive_responses(
+    mut read: OwnedReadHalf,
+    mut sent: mpsc::UnboundedReceiver<InFlightRequest>,
+) {
     while let Some((waiting, _room)) = sent.recv().await {
-        let outcome = match answer(&mut read).await {
-            Ok(body) => produced(body).map_err(|error| error.to_string()),
+        let outcome = match read_response(&mut read).await {
+            Ok(body) => parse_produce(body).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
-        for tell in waiting {
+        for ack_tx in waiting {
             // The receiver is gone if the measurement has ended.
-            _ = tell.send(outcome.clone().map_err(anyhow::Error::msg));
+            _ = ack_tx.send(outcome.clone().map_err(anyhow::Error::msg));
         }
     }
 }
@@ -504,7 +507,7 @@ mod tests {
     use super::*;
 
     /// Builds a Fetch response for one partition.
-    fn answer_of(records: &[u8]) -> Bytes {
+    fn fetch_response(records: &[u8]) -> Bytes {
         let mut body = BytesMut::new();
         body.put_i32(0);
         body.put_i16(0);
@@ -523,24 +526,24 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_are_read_and_the_beginning_of_one_is_left_out() {
+    fn partial_trailing_batch_is_ignored() {
         let mut builder = BatchBuilder::new(Compression::None);
         for value in [b"a", b"b"] {
             builder.push(0, None, Some(value), &[]).unwrap();
         }
         let batch = builder.build().unwrap();
-        let answer = answer_of(&[&batch[..], &batch[..batch.len() - 1]].concat());
-        let whole = batches(fetched(answer).unwrap()).unwrap();
+        let response = fetch_response(&[&batch[..], &batch[..batch.len() - 1]].concat());
+        let whole = batches(parse_fetch(response).unwrap()).unwrap();
         assert_eq!(whole, [batch]);
         assert_eq!(values(whole).unwrap(), [Bytes::from_static(b"a"), Bytes::from_static(b"b")]);
     }
 
     #[test]
-    fn an_answer_that_ends_early_is_an_error() {
-        let whole = answer_of(b"");
+    fn truncated_response_is_an_error() {
+        let whole = fetch_response(b"");
         for end in 0..whole.len() {
-            assert!(fetched(whole.slice(..end)).is_err(), "{end} bytes");
+            assert!(parse_fetch(whole.slice(..end)).is_err(), "{end} bytes");
         }
-        assert!(fetched(whole).unwrap().is_empty());
+        assert!(parse_fetch(whole).unwrap().is_empty());
     }
 }

@@ -51,7 +51,7 @@ impl Side for Disk {
         let bytes = match workload {
             Workload { read: true, .. } | Workload { partitions: 2.., .. } => None,
             Workload { rate: None, .. } => Some(MIB),
-            Workload { rate: Some(rate), .. } => (*rate == SLOW).then_some(4 * KIB),
+            Workload { rate: Some(rate), .. } => (*rate == BASELINE_RATE).then_some(4 * KIB),
         };
         let measured = bytes.map(|bytes| {
             let measured = tokio::task::block_in_place(|| self.write(bytes, time));
@@ -64,7 +64,7 @@ impl Side for Disk {
 
 /// Baselines time one operation at a time, so they appear only in the workload with this lower
 /// rate.
-pub(super) const SLOW: u64 = 2_000;
+pub(super) const BASELINE_RATE: u64 = 2_000;
 
 /// Converts a throughput result from bytes to the workload's records. Latency results are
 /// unchanged.
@@ -156,7 +156,7 @@ impl Side for Tcp {
         let bytes = match workload {
             Workload { partitions: 2.., .. } => None,
             Workload { rate: None, .. } => Some((MIB, false)),
-            Workload { rate: Some(rate), .. } => (*rate == SLOW).then_some((KIB, true)),
+            Workload { rate: Some(rate), .. } => (*rate == BASELINE_RATE).then_some((KIB, true)),
         };
         let measured = bytes.map(|(bytes, answered)| {
             let measured = tokio::task::block_in_place(|| Self::transfer(bytes, answered, time));

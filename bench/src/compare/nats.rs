@@ -19,8 +19,8 @@ const WINDOW: usize = 1000;
 /// Messages per pull request.
 const READ_AT_ONCE: usize = 10_000;
 /// How long a stream with replicas may take to elect a leader.
-const LEADER_PATIENCE: Duration = Duration::from_secs(10);
-const LEADER_LOOK: Duration = Duration::from_millis(20);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 struct Nats {
     addresses: Vec<String>,
@@ -54,8 +54,8 @@ impl Nats {
             if info.cluster.is_some_and(|cluster| cluster.leader.is_some()) {
                 return Ok(());
             }
-            anyhow::ensure!(clock.now() < LEADER_PATIENCE, "the stream got no leader");
-            tokio::time::sleep(LEADER_LOOK).await;
+            anyhow::ensure!(clock.now() < LEADER_TIMEOUT, "the stream got no leader");
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::payload::Payloads;
 use crate::report::Measured;
 
 /// Timeout for acknowledgements and for the delivery of acknowledged records.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Long enough at full speed for every broker to reach its retention limit.
 const FILL_TIME: Duration = Duration::from_secs(3);
 /// Payloads are the same as Highwater's.
@@ -61,7 +61,7 @@ pub(super) trait Driver: Send + Sync {
         self.read(stream).await
     }
     /// Returns whether this partition count is supported, and uses it for new streams.
-    fn takes(&self, partitions: u32) -> bool {
+    fn set_partitions(&self, partitions: u32) -> bool {
         partitions == 1
     }
     /// Returns the records per batch, and the batches in flight, at full speed.
@@ -96,10 +96,10 @@ impl<D: Driver> Peer<D> {
     ) -> anyhow::Result<Measured> {
         let clock = Clock::start();
         let latency = workload.rate.is_some();
-        let (enough, told) = tokio::sync::watch::channel(None);
+        let (enough, enough_rx) = tokio::sync::watch::channel(None);
         let reader = if latency {
             let values = self.driver.read_new(stream).await?;
-            Some(spawn(read_stamped(values, clock, told)))
+            Some(spawn(read_stamped(values, clock, enough_rx)))
         } else {
             None
         };
@@ -129,7 +129,7 @@ impl<D: Driver> Peer<D> {
                 if latency {
                     spawn(sender.send_by_schedule())
                 } else {
-                    spawn(sender.send_freely(batch, window))
+                    spawn(sender.send_at_full_speed(batch, window))
                 }
             })
             .collect();
@@ -144,7 +144,7 @@ impl<D: Driver> Peer<D> {
         all.bytes = all.records * u64::from(workload.record_bytes);
         if let Some(reader) = reader {
             enough.send_replace(Some(all.records));
-            let read = tokio::time::timeout(PATIENCE, reader).await;
+            let read = tokio::time::timeout(TIMEOUT, reader).await;
             let read = read.context("acknowledged records did not arrive")??;
             all.end_to_end = read?.percentiles();
             all.latency = latencies.percentiles();
@@ -180,7 +180,7 @@ impl<D: Driver> Peer<D> {
         let mut values = self.driver.read(stream).await?;
         let mut measured = Measured::default();
         while measured.records < written.records {
-            let next = tokio::time::timeout(PATIENCE, values.next()).await;
+            let next = tokio::time::timeout(TIMEOUT, values.next()).await;
             let chunk =
                 next.context("timed out waiting for records")?.context("the stream ended")??;
             measured.records += chunk.len() as u64;
@@ -210,7 +210,7 @@ impl<D: Driver> Side for Peer<D> {
         time: Duration,
     ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
         async move {
-            if !self.driver.takes(workload.partitions) {
+            if !self.driver.set_partitions(workload.partitions) {
                 return Ok(None);
             }
             if !workload.read
@@ -248,7 +248,7 @@ impl Sender {
         self.clock.now().saturating_sub(self.begin)
     }
 
-    async fn send_freely(mut self, batch: usize, window: usize) -> Sent {
+    async fn send_at_full_speed(mut self, batch: usize, window: usize) -> Sent {
         let mut acks: VecDeque<Ack> = VecDeque::new();
         let mut sent = 0;
         while self.share.includes(sent, self.elapsed()) {
@@ -258,11 +258,11 @@ impl Sender {
             if acks.len() >= window
                 && let Some(first) = acks.pop_front()
             {
-                tokio::time::timeout(PATIENCE, first).await.context("no acknowledgement")??;
+                tokio::time::timeout(TIMEOUT, first).await.context("no acknowledgement")??;
             }
         }
         for ack in acks {
-            tokio::time::timeout(PATIENCE, ack).await.context("no acknowledgement")??;
+            tokio::time::timeout(TIMEOUT, ack).await.context("no acknowledgement")??;
         }
         Ok((sent, Latencies::new()))
     }
@@ -283,7 +283,7 @@ impl Sender {
                         let publisher = Arc::clone(&self.publisher);
                         let acknowledged = async move { publisher.submit(vec![value]).await?.await };
                         pending.push(async move {
-                            (due, tokio::time::timeout(PATIENCE, acknowledged).await)
+                            (due, tokio::time::timeout(TIMEOUT, acknowledged).await)
                         });
                     }
                     None => open = false,

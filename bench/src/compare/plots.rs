@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_picture_is_there_twice() {
+    fn every_plot_is_written_as_svg_and_png() {
         let dir = std::env::temp_dir().join(format!("bench-plots-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         draw(&Table::example(), &dir).unwrap();

@@ -94,9 +94,9 @@ impl Wire {
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
         let mut wire = Self { read, write };
-        wire.ask(PEER_PROPERTIES, |body| body.put_i32(0)).await?;
-        wire.ask(SASL_HANDSHAKE, |_| {}).await?;
-        wire.ask(SASL_AUTHENTICATE, |body| {
+        wire.call(PEER_PROPERTIES, |body| body.put_i32(0)).await?;
+        wire.call(SASL_HANDSHAKE, |_| {}).await?;
+        wire.call(SASL_AUTHENTICATE, |body| {
             put_string(body, "PLAIN");
             let secret = b"\0guest\0guest";
             body.put_i32(i32::try_from(secret.len()).unwrap_or(0));
@@ -105,25 +105,25 @@ impl Wire {
         .await?;
         let (command, mut limits) = next(&mut wire.read).await?;
         ensure!(command == TUNE && limits.len() >= 8, "expected Tune, got command {command}");
-        let mut answer = BytesMut::new();
-        answer.put_u32(limits.get_u32());
+        let mut tune = BytesMut::new();
+        tune.put_u32(limits.get_u32());
         // No heartbeats.
-        answer.put_u32(0);
-        wire.write.write_all(&frame(TUNE, &answer)).await?;
-        wire.ask(OPEN, |body| put_string(body, "/")).await?;
+        tune.put_u32(0);
+        wire.write.write_all(&frame(TUNE, &tune)).await?;
+        wire.call(OPEN, |body| put_string(body, "/")).await?;
         Ok(wire)
     }
 
     /// Sends a request and waits for its response.
-    async fn ask(&mut self, command: u16, fill: impl FnOnce(&mut BytesMut)) -> anyhow::Result<()> {
+    async fn call(&mut self, command: u16, fill: impl FnOnce(&mut BytesMut)) -> anyhow::Result<()> {
         let mut body = BytesMut::new();
         // A constant correlation ID, since only one request is in flight.
         body.put_u32(1);
         fill(&mut body);
         self.write.write_all(&frame(command, &body)).await?;
         loop {
-            let (answered, mut body) = next(&mut self.read).await?;
-            if answered != command | RESPONSE {
+            let (received, mut body) = next(&mut self.read).await?;
+            if received != command | RESPONSE {
                 continue;
             }
             ensure!(body.len() >= 6, "truncated response to command {command}");
@@ -142,11 +142,11 @@ impl Driver for Streams {
             put_string(body, stream);
             body.put_i32(0);
         };
-        Wire::dial(&self.address).await?.ask(CREATE, create).await
+        Wire::dial(&self.address).await?.call(CREATE, create).await
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {
-        Wire::dial(&self.address).await?.ask(DELETE, |body| put_string(body, stream)).await
+        Wire::dial(&self.address).await?.call(DELETE, |body| put_string(body, stream)).await
     }
 
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
@@ -157,9 +157,9 @@ impl Driver for Streams {
             put_string(body, "");
             put_string(body, stream);
         };
-        wire.ask(DECLARE_PUBLISHER, declare).await?;
+        wire.call(DECLARE_PUBLISHER, declare).await?;
         let waiting = Arc::new(Mutex::new(VecDeque::new()));
-        spawn(take_confirms(wire.read, Arc::clone(&waiting)));
+        spawn(receive_confirms(wire.read, Arc::clone(&waiting)));
         let publisher =
             StreamPublisher { write: Mutex::new(wire.write), sent: AtomicU64::new(0), waiting };
         Ok(Arc::new(publisher))
@@ -174,7 +174,7 @@ impl Driver for Streams {
             body.put_u16(1);
             body.put_u16(CREDIT);
         };
-        wire.ask(SUBSCRIBE, subscribe).await?;
+        wire.call(SUBSCRIBE, subscribe).await?;
         Ok(futures::stream::try_unfold(wire, |mut wire| async move {
             loop {
                 let (command, body) = next(&mut wire.read).await?;
@@ -227,7 +227,7 @@ type Waiting = Arc<Mutex<VecDeque<(u64, oneshot::Sender<()>)>>>;
 
 /// Counts confirms, which arrive in publish order. Closing the connection fails the remaining
 /// waiters.
-async fn take_confirms(mut read: OwnedReadHalf, waiting: Waiting) {
+async fn receive_confirms(mut read: OwnedReadHalf, waiting: Waiting) {
     let mut confirmed = 0;
     while let Ok((command, mut body)) = next(&mut read).await {
         if command != PUBLISH_CONFIRM || body.len() < 5 {
@@ -236,8 +236,8 @@ async fn take_confirms(mut read: OwnedReadHalf, waiting: Waiting) {
         body.advance(1);
         confirmed += u64::from(body.get_u32());
         let mut waiting = waiting.lock().await;
-        while let Some((_, told)) = waiting.pop_front_if(|(end, _)| *end <= confirmed) {
-            let _ = told.send(());
+        while let Some((_, confirm_tx)) = waiting.pop_front_if(|(end, _)| *end <= confirmed) {
+            let _ = confirm_tx.send(());
         }
     }
     waiting.lock().await.clear();
@@ -256,8 +256,8 @@ impl Publisher for StreamPublisher {
             // Hold the lock so that IDs are sent in order.
             let mut write = self.write.lock().await;
             let first = self.sent.fetch_add(count, Ordering::Relaxed);
-            let (told, confirmed) = oneshot::channel();
-            self.waiting.lock().await.push_back((first + count, told));
+            let (confirm_tx, confirmed) = oneshot::channel();
+            self.waiting.lock().await.push_back((first + count, confirm_tx));
             let bytes: usize = values.iter().map(|value| value.len() + 20).sum();
             let mut body = BytesMut::with_capacity(5 + bytes);
             body.put_u8(1);
@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chunk_is_taken_apart() {
+    fn chunk_is_split_into_messages() {
         let mut chunk = BytesMut::new();
         chunk.put_slice(&[1, 0x50, 0, 0, 2]);
         chunk.put_slice(&[0; 44]);

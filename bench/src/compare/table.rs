@@ -14,7 +14,7 @@ const OURS: [&str; 2] = ["highwater-1 quorum-fsync", "highwater-3 quorum-fsync"]
 
 /// One measurement.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(super) struct Slot {
+pub(super) struct Measurement {
     workload: String,
     side: String,
     durability: String,
@@ -34,7 +34,7 @@ pub(super) struct Slot {
     server_memory_bytes: Option<u64>,
 }
 
-impl Slot {
+impl Measurement {
     pub(super) fn new(
         side: &dyn Side,
         workload: &Workload,
@@ -69,7 +69,7 @@ impl Slot {
     }
 }
 
-impl fmt::Display for Slot {
+impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.records_per_second;
         write!(f, "{rate:>10.0} records/s {:>7.1} MB/s", self.megabytes_per_second)?;
@@ -86,7 +86,7 @@ pub(super) struct Table {
     version: String,
     optimized: bool,
     machine: Machine,
-    slots: Vec<Slot>,
+    slots: Vec<Measurement>,
 }
 
 /// The median, minimum and maximum of some values.
@@ -138,18 +138,19 @@ impl Table {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             optimized: !cfg!(debug_assertions),
-            machine: Machine::look(),
+            machine: Machine::detect(),
             slots: Vec::new(),
         }
     }
 
-    pub(super) fn add(&mut self, slot: Slot, note: &str) {
-        self.slots.push(Slot { note: note.to_owned(), ..slot });
+    pub(super) fn add(&mut self, slot: Measurement, note: &str) {
+        self.slots.push(Measurement { note: note.to_owned(), ..slot });
     }
 
     /// Keeps the results of an earlier run, except for the workloads in `but`.
     pub(super) fn keep(&mut self, earlier: Self, but: &[&Workload]) {
-        let measured_anew = |slot: &Slot| but.iter().any(|workload| workload.name == slot.workload);
+        let measured_anew =
+            |slot: &Measurement| but.iter().any(|workload| workload.name == slot.workload);
         self.slots.extend(earlier.slots.into_iter().filter(|slot| !measured_anew(slot)));
     }
 
@@ -179,13 +180,13 @@ impl Table {
     }
 
     pub(super) fn is_latency(&self, workload: &str) -> bool {
-        let timed = |slot: &Slot| slot.workload == workload && slot.ack_latency_us.is_some();
+        let timed = |slot: &Measurement| slot.workload == workload && slot.ack_latency_us.is_some();
         self.slots.iter().any(timed)
     }
 
     /// Bars of a figure for the sides that have it.
-    fn bars(&self, workload: &str, figure: fn(&Slot) -> Option<f64>) -> Vec<Bar> {
-        let bar = |slot: &Slot| {
+    fn bars(&self, workload: &str, figure: fn(&Measurement) -> Option<f64>) -> Vec<Bar> {
+        let bar = |slot: &Measurement| {
             let spread = self.spread(workload, &slot.side, figure)?;
             Some(Bar { side: slot.side.clone(), synced: is_synced(slot), spread })
         };
@@ -209,8 +210,12 @@ impl Table {
     }
 
     /// Returns each side's curve, using the median over the rounds at each percentile.
-    fn curves(&self, workload: &str, latency: fn(&Slot) -> Option<&Percentiles>) -> Vec<Curve> {
-        let curve = |slot: &Slot| {
+    fn curves(
+        &self,
+        workload: &str,
+        latency: fn(&Measurement) -> Option<&Percentiles>,
+    ) -> Vec<Curve> {
+        let curve = |slot: &Measurement| {
             let rounds: Vec<&Percentiles> =
                 self.counted(workload, &slot.side).filter_map(latency).collect();
             let places = rounds.iter().map(|round| round.curve.len()).min().unwrap_or(0);
@@ -225,8 +230,8 @@ impl Table {
     }
 
     /// Returns a workload's sides in order of first appearance.
-    fn sides(&self, workload: &str) -> Vec<&Slot> {
-        let mut sides: Vec<&Slot> = Vec::new();
+    fn sides(&self, workload: &str) -> Vec<&Measurement> {
+        let mut sides: Vec<&Measurement> = Vec::new();
         for slot in self.slots.iter().filter(|slot| slot.workload == workload) {
             if !sides.iter().any(|seen| seen.side == slot.side) {
                 sides.push(slot);
@@ -236,9 +241,10 @@ impl Table {
     }
 
     /// Returns a side's measurements, without the cold round.
-    fn counted(&self, workload: &str, side: &str) -> impl Iterator<Item = &Slot> {
-        let counts =
-            move |slot: &&Slot| slot.workload == workload && slot.side == side && slot.round > 0;
+    fn counted(&self, workload: &str, side: &str) -> impl Iterator<Item = &Measurement> {
+        let counts = move |slot: &&Measurement| {
+            slot.workload == workload && slot.side == side && slot.round > 0
+        };
         self.slots.iter().filter(counts)
     }
 
@@ -247,13 +253,18 @@ impl Table {
         &self,
         workload: &str,
         side: &str,
-        figure: impl Fn(&Slot) -> Option<f64>,
+        figure: impl Fn(&Measurement) -> Option<f64>,
     ) -> Option<Spread> {
         Spread::of(self.counted(workload, side).filter_map(figure))
     }
 
     /// Formats the ratio of each Highwater configuration's median to this side's.
-    fn ratios(&self, workload: &str, side: &str, figure: fn(&Slot) -> Option<f64>) -> String {
+    fn ratios(
+        &self,
+        workload: &str,
+        side: &str,
+        figure: fn(&Measurement) -> Option<f64>,
+    ) -> String {
         let median = |name: &str| Some(self.spread(workload, name, figure)?.median);
         let ratio = |ours: &str| {
             let ratio = median(ours)? / median(side)?;
@@ -268,8 +279,8 @@ impl Table {
             "| side | durable when acknowledged | records/s | MB/s | cold, MB/s | server CPU-s per million | server memory, MiB | Highwater, 1 node | Highwater, 3 nodes |"
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
-        for Slot { side, durability, .. } in self.sides(workload) {
-            let all = |figure: fn(&Slot) -> Option<f64>| self.spread(workload, side, figure);
+        for Measurement { side, durability, .. } in self.sides(workload) {
+            let all = |figure: fn(&Measurement) -> Option<f64>| self.spread(workload, side, figure);
             let rate = all(|slot| Some(slot.records_per_second));
             let cold = self
                 .slots
@@ -297,8 +308,8 @@ impl Table {
             "| side | durable when acknowledged | records/s | ack p50, us | ack p99 | ack p99.9 | end to end p50 | end to end p99 | p99 of Highwater, 1 node | p99 of Highwater, 3 nodes |"
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
-        for Slot { side, durability, .. } in self.sides(workload) {
-            let text = |figure: fn(&Slot) -> Option<f64>| {
+        for Measurement { side, durability, .. } in self.sides(workload) {
+            let text = |figure: fn(&Measurement) -> Option<f64>| {
                 Spread::text(self.spread(workload, side, figure), 0)
             };
             writeln!(
@@ -318,7 +329,7 @@ impl Table {
 }
 
 /// Returns whether the side syncs before it acknowledges.
-fn is_synced(slot: &Slot) -> bool {
+fn is_synced(slot: &Measurement) -> bool {
     slot.durability.starts_with("synced")
 }
 
@@ -344,8 +355,8 @@ mod tests {
     use super::*;
     use crate::latency::Latencies;
 
-    fn slot(side: &str, round: u32, records_per_second: f64) -> Slot {
-        Slot {
+    fn slot(side: &str, round: u32, records_per_second: f64) -> Measurement {
+        Measurement {
             workload: "publish-1k-1p".to_owned(),
             side: side.to_owned(),
             durability: "synced".to_owned(),
@@ -367,13 +378,13 @@ mod tests {
             let mut table = Self::new();
             for (round, ours, other) in [(1, 4000.0, 2000.0), (2, 6000.0, 1000.0)] {
                 for (side, rate) in [(OURS[0], ours), ("nats-r1", other)] {
-                    let published = Slot {
+                    let published = Measurement {
                         server_cpu_seconds_per_million_records: Some(rate / 1000.0),
                         ..slot(side, round, rate)
                     };
                     let mut latencies = Latencies::new();
                     (1..1000).for_each(|us| latencies.record(Duration::from_micros(us)));
-                    let timed = Slot {
+                    let timed = Measurement {
                         workload: "latency-2000".to_owned(),
                         ack_latency_us: latencies.percentiles(),
                         ..slot(side, round, rate)
@@ -398,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_stands_above_its_workload() {
+    fn note_is_printed_above_its_workload() {
         let mut table = Table::new();
         table.add(slot(OURS[0], 1, 7.0), "Busy");
         assert!(table.to_string().contains(". Busy."));

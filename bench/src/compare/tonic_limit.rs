@@ -21,7 +21,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::limits::{SLOW, in_records};
+use super::limits::{BASELINE_RATE, in_records};
 use super::{Side, Workload};
 use crate::env::Clock;
 use crate::latency::Latencies;
@@ -91,16 +91,16 @@ impl Service<http::Request<Body>> for Limit {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let reads = request.uri().path().ends_with("/Read");
-        let answer = Answer(reads.then(|| self.0.clone()));
+        let handler = StreamHandler(reads.then(|| self.0.clone()));
         let mut grpc = tonic::server::Grpc::new(Raw).max_decoding_message_size(2 * MESSAGE_BYTES);
-        async move { Ok(grpc.streaming(answer, request).await) }.boxed()
+        async move { Ok(grpc.streaming(handler, request).await) }.boxed()
     }
 }
 
 /// The streaming handler: endless payloads if `Some`, otherwise an empty response per message.
-struct Answer(Option<Payloads>);
+struct StreamHandler(Option<Payloads>);
 
-impl Service<Request<Streaming<Bytes>>> for Answer {
+impl Service<Request<Streaming<Bytes>>> for StreamHandler {
     type Response = Response<BoxStream<'static, Result<Bytes, Status>>>;
     type Error = Status;
     type Future = future::Ready<Result<Self::Response, Status>>;
@@ -111,11 +111,11 @@ impl Service<Request<Streaming<Bytes>>> for Answer {
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
         let messages = request.into_inner();
-        let answers = match &self.0 {
+        let responses = match &self.0 {
             Some(payloads) => endless(payloads.clone()).map(Ok).boxed(),
             None => messages.map(|message| message.map(|_| Bytes::new())).boxed(),
         };
-        future::ready(Ok(Response::new(answers)))
+        future::ready(Ok(Response::new(responses)))
     }
 }
 
@@ -194,9 +194,9 @@ impl BareTonic {
         let clock = Clock::start();
         let messages =
             endless(self.payloads.clone()).take_while(move |_| future::ready(clock.now() < time));
-        let mut answers = self.call("/bench.Limit/Publish", messages.boxed()).await?;
+        let mut responses = self.call("/bench.Limit/Publish", messages.boxed()).await?;
         let mut measured = Measured::default();
-        while answers.message().await?.is_some() {
+        while responses.message().await?.is_some() {
             measured.bytes += MESSAGE_BYTES as u64;
         }
         measured.seconds = clock.now().as_secs_f64();
@@ -222,7 +222,7 @@ impl BareTonic {
         let messages = stream::unfold(asked, |mut asked| async {
             asked.recv().await.map(|message| (message, asked))
         });
-        let mut answers = self.call("/bench.Limit/Publish", messages.boxed()).await?;
+        let mut responses = self.call("/bench.Limit/Publish", messages.boxed()).await?;
         let message = self.payloads.clone().next().slice(..SMALL_BYTES);
         let mut latencies = Latencies::new();
         let mut measured = Measured::default();
@@ -230,7 +230,7 @@ impl BareTonic {
         while clock.now() < time {
             let begin = clock.now();
             ask.send(message.clone()).await?;
-            answers.message().await?.context("the bare server closed the stream")?;
+            responses.message().await?.context("the bare server closed the stream")?;
             latencies.record(clock.now() - begin);
             measured.records += 1;
             measured.bytes += SMALL_BYTES as u64;
@@ -262,7 +262,7 @@ impl Side for BareTonic {
         async move {
             let measured = match workload {
                 Workload { partitions: 2.., .. } => return Ok(None),
-                Workload { rate: Some(rate), .. } if *rate != SLOW => return Ok(None),
+                Workload { rate: Some(rate), .. } if *rate != BASELINE_RATE => return Ok(None),
                 Workload { rate: Some(_), .. } => self.round_trips(time).await?,
                 Workload { read: true, .. } => self.read(time).await?,
                 _ => self.publish(time).await?,

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_is_missed_is_said_so() {
+    fn missed_target_is_reported() {
         let case = |target| Case { name: "c", calls: 1, target, ..Case::default() };
         let figures = |us: f64| Figures::of(&[vec![us], vec![us]]);
         let mut report = Report::new(2);

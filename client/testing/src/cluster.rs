@@ -22,8 +22,8 @@ use crate::refusals::{Refusal, Refusals};
 
 /// Raft tick intervals: short for fast elections, but longer in a cluster so that heartbeats arrive
 /// in time on a busy machine.
-const TICK_ALONE_MS: u64 = 10;
-const TICK_AMONG_MS: u64 = 30;
+const TICK_SINGLE_NODE_MS: u64 = 10;
+const TICK_CLUSTER_MS: u64 = 30;
 
 /// A test's change to the broker configuration.
 type Change = Box<dyn Fn(&mut Config) + Send>;
@@ -78,11 +78,11 @@ impl ClusterBuilder {
             let dir = tempfile::tempdir().expect("cannot create a temporary directory");
             let mut config = Config::in_process(dir.path());
             config.node.shutdown_ms_max = 2_000;
-            config.raft.tick_ms = TICK_ALONE_MS;
+            config.raft.tick_ms = TICK_SINGLE_NODE_MS;
             // One coordinator is enough for a test's groups, and is quick to find.
             config.groups.offsets_partitions = 1;
             if let Some(seed) = seeds.get(index) {
-                config.raft.tick_ms = TICK_AMONG_MS;
+                config.raft.tick_ms = TICK_CLUSTER_MS;
                 config.listen.internal = seed.clone();
                 config.node.seeds = seeds.clone();
             }
@@ -229,7 +229,7 @@ impl Cluster {
                 }
             }
         };
-        match tokio::time::timeout(crate::env::PATIENCE, search).await {
+        match tokio::time::timeout(crate::env::WAIT_TIMEOUT, search).await {
             Ok(event) => event,
             Err(_late) => panic!("no matching record in '{topic}'; found {others:#?}"),
         }
@@ -269,7 +269,7 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let Ok(event) = tokio::time::timeout(crate::env::PATIENCE, search).await else {
+        let Ok(event) = tokio::time::timeout(crate::env::WAIT_TIMEOUT, search).await else {
             let count = seen();
             panic!("no {name} was published after the first {count}; found {types:#?}");
         };

@@ -12,20 +12,20 @@ use highwater_storage::{Disk, DiskFile, DiskSpace, InUse, RealDisk};
 
 /// A [`RealDisk`] whose syncs are no-ops.
 #[derive(Debug, Default)]
-pub(crate) struct QuickDisk {
+pub(crate) struct NoSyncDisk {
     real: RealDisk,
 }
 
 #[derive(Debug)]
-struct QuickFile {
+struct NoSyncFile {
     real: Arc<dyn DiskFile>,
 }
 
-fn quick(real: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-    Arc::new(QuickFile { real })
+fn without_sync(real: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+    Arc::new(NoSyncFile { real })
 }
 
-impl Disk for QuickDisk {
+impl Disk for NoSyncDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.real.create_dir_all(dir)
     }
@@ -39,11 +39,11 @@ impl Disk for QuickDisk {
     }
 
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        self.real.create(path, mapped_len).map(quick)
+        self.real.create(path, mapped_len).map(without_sync)
     }
 
     fn open(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        self.real.open(path, mapped_len).map(quick)
+        self.real.open(path, mapped_len).map(without_sync)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -75,7 +75,7 @@ impl Disk for QuickDisk {
     }
 }
 
-impl DiskFile for QuickFile {
+impl DiskFile for NoSyncFile {
     fn len(&self) -> u64 {
         self.real.len()
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Timeout of every wait, after which the test fails. Generous, because test machines are busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Awaits `future` with a timeout. `what` describes it in the panic message.
 ///
@@ -21,9 +21,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 ///
 /// If it does not complete within a minute.
 pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(WAIT_TIMEOUT, future).await {
         Ok(output) => output,
-        Err(_late) => panic!("{what} did not happen within {PATIENCE:?}"),
+        Err(_late) => panic!("{what} did not happen within {WAIT_TIMEOUT:?}"),
     }
 }
 

@@ -19,10 +19,10 @@ const CHUNKS_MAX: usize = 64;
 
 /// The currently active faults.
 #[derive(Clone, Copy, Debug, Default)]
-struct Weather {
+struct FaultState {
     delay: Duration,
     refuses: bool,
-    loses_answers: bool,
+    drops_responses: bool,
     stalls: bool,
     /// Connections of an earlier generation are cut.
     generation: u64,
@@ -45,46 +45,46 @@ struct Weather {
 /// ```
 #[derive(Debug)]
 pub struct Faults {
-    weather: watch::Sender<Weather>,
+    state: watch::Sender<FaultState>,
 }
 
 impl Faults {
     /// Adds `delay` of latency in each direction.
     pub fn delay(&self, delay: Duration) {
-        self.weather.send_modify(|weather| weather.delay = delay);
+        self.state.send_modify(|state| state.delay = delay);
     }
 
     /// Drops all responses. The broker still executes requests, but clients do not learn the
     /// outcome.
     pub fn lose_answers(&self) {
-        self.weather.send_modify(|weather| weather.loses_answers = true);
+        self.state.send_modify(|state| state.drops_responses = true);
     }
 
     /// Stops traffic in both directions without closing connections, as if the broker or the
     /// network hung. Data in flight is delivered when the fault is cleared.
     pub fn stall(&self) {
-        self.weather.send_modify(|weather| weather.stalls = true);
+        self.state.send_modify(|state| state.stalls = true);
     }
 
     /// Closes existing connections. Clients can reconnect immediately.
     pub fn cut(&self) {
-        self.weather.send_modify(|weather| weather.generation += 1);
+        self.state.send_modify(|state| state.generation += 1);
     }
 
     /// Closes existing connections and rejects new ones.
     pub fn refuse(&self) {
-        self.weather.send_modify(|weather| {
-            weather.generation += 1;
-            weather.refuses = true;
+        self.state.send_modify(|state| {
+            state.generation += 1;
+            state.refuses = true;
         });
     }
 
     /// Clears all faults. If responses were being dropped, existing connections are closed, because
     /// their byte streams have gaps.
     pub fn clear(&self) {
-        self.weather.send_modify(|weather| {
-            let lost = u64::from(weather.loses_answers);
-            *weather = Weather { generation: weather.generation + lost, ..Weather::default() };
+        self.state.send_modify(|state| {
+            let lost = u64::from(state.drops_responses);
+            *state = FaultState { generation: state.generation + lost, ..FaultState::default() };
         });
     }
 }
@@ -97,38 +97,39 @@ pub(crate) async fn open(
 ) -> io::Result<(SocketAddr, Faults)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    let (weather, seen) = watch::channel(Weather::default());
+    let (state, state_rx) = watch::channel(FaultState::default());
     let runtime_of_relays = runtime.clone();
     let accepting = async move {
         while let Ok((client, _)) = listener.accept().await {
             let to = *upstream.borrow();
-            let Some(to) = to.filter(|_| !seen.borrow().refuses) else { continue };
-            let seen = seen.clone();
+            let Some(to) = to.filter(|_| !state_rx.borrow().refuses) else { continue };
+            let state_rx = state_rx.clone();
             // Either side may disconnect at any time, so errors are ignored.
-            env::spawn(&runtime_of_relays, async move { _ = relay(client, to, seen).await });
+            env::spawn(&runtime_of_relays, async move { _ = relay(client, to, state_rx).await });
         }
     };
     // The proxy has its own runtime, so it keeps listening when the broker's shuts down.
     env::spawn(runtime, accepting);
-    Ok((address, Faults { weather }))
+    Ok((address, Faults { state }))
 }
 
 async fn relay(
     client: TcpStream,
     to: SocketAddr,
-    mut seen: watch::Receiver<Weather>,
+    mut state_rx: watch::Receiver<FaultState>,
 ) -> io::Result<()> {
-    let generation = seen.borrow().generation;
+    let generation = state_rx.borrow().generation;
     let broker = TcpStream::connect(to).await?;
     client.set_nodelay(true)?;
     broker.set_nodelay(true)?;
     let ((from_client, to_client), (from_broker, to_broker)) =
         (client.into_split(), broker.into_split());
-    let forth = pass(from_client, to_broker, seen.clone(), |_| false);
-    let back = pass(from_broker, to_client, seen.clone(), |weather| weather.loses_answers);
-    let cut = seen.wait_for(|weather| weather.generation != generation);
+    let requests = forward(from_client, to_broker, state_rx.clone(), |_| false);
+    let responses =
+        forward(from_broker, to_client, state_rx.clone(), |state| state.drops_responses);
+    let cut = state_rx.wait_for(|state| state.generation != generation);
     tokio::select! {
-        passed = futures::future::try_join(forth, back) => passed.map(drop),
+        passed = futures::future::try_join(requests, responses) => passed.map(drop),
         // Also completes when the test ends and drops the sender.
         _ = cut => Ok(()),
     }
@@ -136,11 +137,11 @@ async fn relay(
 
 /// Forwards one direction. Delayed chunks are queued in order, so a delay adds latency without
 /// reducing throughput.
-async fn pass(
+async fn forward(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    mut seen: watch::Receiver<Weather>,
-    is_lost: impl Fn(&Weather) -> bool,
+    mut state_rx: watch::Receiver<FaultState>,
+    is_lost: impl Fn(&FaultState) -> bool,
 ) -> io::Result<()> {
     let (chunks, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let read = async {
@@ -152,13 +153,13 @@ async fn pass(
             }
             // Not reading applies backpressure to the sender. An error means that the test has
             // ended.
-            let Ok(weather) = seen.wait_for(|weather| !weather.stalls).await.map(|it| *it) else {
+            let Ok(state) = state_rx.wait_for(|state| !state.stalls).await.map(|it| *it) else {
                 break;
             };
-            if is_lost(&weather) {
+            if is_lost(&state) {
                 continue;
             }
-            let at = env::now() + weather.delay;
+            let at = env::now() + state.delay;
             if chunks.send((at, buffer[..count].to_vec())).await.is_err() {
                 break;
             }

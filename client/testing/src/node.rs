@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::disk::QuickDisk;
+use crate::disk::NoSyncDisk;
 use crate::env::{TestClock, soon};
 use crate::faults::{self, Faults};
 use crate::refusals::Refusals;
@@ -79,7 +79,7 @@ impl Node {
             .enable_all()
             .build()
             .expect("cannot create a runtime");
-        let disk = Arc::new(QuickDisk::default());
+        let disk = Arc::new(NoSyncDisk::default());
         let options = BrokerOptions {
             clock: self.clock.clone(),
             disk,

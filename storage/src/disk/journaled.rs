@@ -118,14 +118,14 @@ impl Half {
 pub struct Unsynced {
     path: Arc<OsStr>,
     file: Arc<dyn DiskFile>,
-    written: Mutex<Written>,
+    written: Mutex<DirtyRange>,
     /// The last journal generation in which this file was registered.
-    named_in: AtomicU64,
+    registered_in: AtomicU64,
 }
 
 /// What was written since the last sync.
 #[derive(Debug, Default)]
-struct Written {
+struct DirtyRange {
     /// A file range that covers all the writes.
     range: Range<u64>,
     /// A copy of the range, unless it is too large or was not written sequentially. Reading it back
@@ -137,7 +137,7 @@ struct Written {
     alone: bool,
 }
 
-impl Written {
+impl DirtyRange {
     fn add(&mut self, offset: u64, parts: &[&[u8]], buffers: &Buffers) {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let end = offset + bytes as u64;
@@ -163,11 +163,11 @@ impl Written {
 impl Unsynced {
     /// Takes the unsynced writes in order to sync them, `alone` or with other files. The caller
     /// must then call `done`.
-    fn take(&self, alone: bool) -> Taken {
+    fn take(&self, alone: bool) -> PendingSync {
         let mut written = self.written.lock();
         written.taken += 1;
         written.alone = alone;
-        Taken {
+        PendingSync {
             range: std::mem::take(&mut written.range),
             copy: written.copy.take(),
             is_all: written.taken == 1,
@@ -176,7 +176,7 @@ impl Unsynced {
 
     /// Completes a `take`. If the writes are durable, returns their buffer for reuse; otherwise
     /// marks them unsynced again.
-    fn done(&self, taken: Taken, is_durable: bool) -> Option<Vec<u8>> {
+    fn done(&self, taken: PendingSync, is_durable: bool) -> Option<Vec<u8>> {
         let mut written = self.written.lock();
         written.taken -= 1;
         if is_durable || taken.range.is_empty() {
@@ -215,7 +215,7 @@ impl Buffers {
 
 /// The writes to one file that a sync in progress covers.
 #[derive(Debug)]
-struct Taken {
+struct PendingSync {
     range: Range<u64>,
     copy: Option<Vec<u8>>,
     /// No other sync is in progress, so this one covers all unsynced writes.
@@ -239,7 +239,7 @@ impl JournaledDisk {
         root: &Path,
         half_bytes: u64,
     ) -> Result<Self, StorageError> {
-        let generation = put_back(&*inner, root)?;
+        let generation = replay(&*inner, root)?;
         let begin = |name: &str, generation: u64| {
             let path = root.join(name);
             let file = if inner.exists(&path) {
@@ -332,7 +332,7 @@ impl JournaledDisk {
 
     /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
     /// stay registered until the half is settled.
-    fn let_go(&self, path: &Path) {
+    fn release_handles(&self, path: &Path) {
         let Ok(gone) = path.strip_prefix(&self.root) else { return };
         let text = gone.as_os_str();
         let begins = |name: &OsStr| name.as_encoded_bytes().starts_with(text.as_encoded_bytes());
@@ -362,7 +362,8 @@ impl JournaledDisk {
         let Some(unsynced) = files.iter().map(|f| f.unsynced()).collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
-        let taken: Vec<Taken> = unsynced.iter().map(|unsynced| unsynced.take(false)).collect();
+        let taken: Vec<PendingSync> =
+            unsynced.iter().map(|unsynced| unsynced.take(false)).collect();
         let bytes: u64 = taken.iter().map(|taken| taken.range.end - taken.range.start).sum();
         // Writes taken by a concurrent sync are not durable until that sync completes.
         let is_small = taken
@@ -424,8 +425,9 @@ impl JournaledDisk {
 
     /// Registers `files` as having bytes in a half.
     fn name(&self, half: usize, generation: u64, files: &[&Unsynced]) {
-        let is_new =
-            |file: &&&Unsynced| file.named_in.swap(generation, Ordering::Relaxed) != generation;
+        let is_new = |file: &&&Unsynced| {
+            file.registered_in.swap(generation, Ordering::Relaxed) != generation
+        };
         let mut new = files.iter().filter(is_new).peekable();
         if new.peek().is_some() {
             let mut names = self.shared.names.lock();
@@ -441,7 +443,7 @@ impl JournaledDisk {
             path: path.as_os_str().into(),
             file: Arc::clone(&file),
             written: Mutex::default(),
-            named_in: AtomicU64::new(0),
+            registered_in: AtomicU64::new(0),
         });
         Arc::new(JournaledFile { inner: file, unsynced, shared: Arc::clone(&self.shared) })
     }
@@ -482,7 +484,7 @@ impl Journal {
 }
 
 /// Replays the journal into the files and syncs them. Returns the latest generation.
-fn put_back(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
+fn replay(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
     let mut halves = Vec::new();
     for name in FILE_NAMES {
         let path = root.join(name);
@@ -499,7 +501,7 @@ fn put_back(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
     for some in by_file.chunks(OPEN_FILES_MAX) {
         let mut files = Vec::new();
         for (path, pieces) in some {
-            files.extend(put_back_file(disk, root, path, pieces)?);
+            files.extend(replay_file(disk, root, path, pieces)?);
         }
         disk.sync_many(&files, &[]).io_context("sync files below", root)?;
     }
@@ -507,7 +509,7 @@ fn put_back(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
 }
 
 /// Replays the pieces of one file, if it still exists.
-fn put_back_file(
+fn replay_file(
     disk: &dyn Disk,
     root: &Path,
     path: &Path,
@@ -567,13 +569,13 @@ impl Disk for JournaledDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.inner.remove_file(path)?;
-        self.let_go(path);
+        self.release_handles(path);
         Ok(())
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.inner.remove_dir_all(dir)?;
-        self.let_go(dir);
+        self.release_handles(dir);
         Ok(())
     }
 
@@ -592,7 +594,8 @@ impl Disk for JournaledDisk {
         self.shared.check()?;
         let alone = files.len() == 1;
         let unsynced: Vec<&Unsynced> = files.iter().filter_map(|file| file.unsynced()).collect();
-        let taken: Vec<Taken> = unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
+        let taken: Vec<PendingSync> =
+            unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
         let outcome = self.shared.watch(self.inner.sync_many(files, dirs));
         // The kernel reports an error only once. If another thread got it, this sync proves
         // nothing.

@@ -33,7 +33,7 @@ struct FileSystem {
     name: &'static str,
     /// `syncfs` reports every failed write. Overlayfs misses errors of the underlying file system,
     /// and on most FUSE file systems `syncfs` is a no-op.
-    syncs_as_a_whole: bool,
+    supports_syncfs: bool,
     /// Preallocated space can be overwritten without using more. Copy-on-write file systems need
     /// new space for each write, and ZFS preallocates nothing.
     keeps_space: bool,
@@ -42,7 +42,7 @@ struct FileSystem {
 impl FileSystem {
     /// Looks up a file system by its `statfs` magic number.
     fn of(magic: i64) -> Self {
-        let (name, syncs_as_a_whole, keeps_space) = match magic {
+        let (name, supports_syncfs, keeps_space) = match magic {
             0xEF53 => ("ext4", true, true),
             0x5846_5342 => ("xfs", true, true),
             0x0102_1994 => ("tmpfs", false, true),
@@ -54,7 +54,7 @@ impl FileSystem {
             0x6969 => ("nfs", false, false),
             _ => ("unknown", false, false),
         };
-        Self { name, syncs_as_a_whole, keeps_space }
+        Self { name, supports_syncfs, keeps_space }
     }
 }
 
@@ -62,23 +62,23 @@ impl FileSystem {
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     syncfs: bool,
-    anchors: Arc<Mutex<Vec<Arc<Anchor>>>>,
+    anchors: Arc<Mutex<Vec<Arc<SyncfsAnchor>>>>,
 }
 
 /// A descriptor for `syncfs`, opened before this disk's first write to the file system. `syncfs`
 /// reports only errors that occurred after its descriptor was opened.
 #[derive(Debug)]
-struct Anchor {
+struct SyncfsAnchor {
     device: u64,
     dir: File,
     kind: FileSystem,
-    told: Told,
+    sync_latch: SyncLatch,
 }
 
-impl Anchor {
+impl SyncfsAnchor {
     /// Makes everything on the file system durable.
     fn sync(&self) -> io::Result<()> {
-        self.told.watch(|| Ok(retry_on_intr(|| rustix::fs::syncfs(&self.dir))?))
+        self.sync_latch.watch(|| Ok(retry_on_intr(|| rustix::fs::syncfs(&self.dir))?))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
@@ -93,9 +93,9 @@ impl Anchor {
 /// The kernel reports a write error once per descriptor, so a concurrent or later sync would
 /// falsely succeed.
 #[derive(Debug, Default)]
-struct Told(Mutex<bool>);
+struct SyncLatch(Mutex<bool>);
 
-impl Told {
+impl SyncLatch {
     fn watch(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mut has_failed = self.0.lock();
         if *has_failed {
@@ -119,51 +119,51 @@ impl RealDisk {
         Ok(Arc::new(RealFile::new(file, metadata.len(), mapped_len, anchor)?))
     }
 
-    fn anchor(&self, device: u64, dir: &Path) -> io::Result<Arc<Anchor>> {
+    fn anchor(&self, device: u64, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
         let mut anchors = self.anchors.lock();
         if let Some(anchor) = anchors.iter().find(|anchor| anchor.device == device) {
             return Ok(Arc::clone(anchor));
         }
         let dir = open_dir(dir)?;
         let kind = FileSystem::of(rustix::fs::fstatfs(&dir)?.f_type & 0xFFFF_FFFF);
-        let anchor = Arc::new(Anchor { device, dir, kind, told: Told::default() });
+        let anchor = Arc::new(SyncfsAnchor { device, dir, kind, sync_latch: SyncLatch::default() });
         anchors.push(Arc::clone(&anchor));
         Ok(anchor)
     }
 
-    fn anchor_of(&self, dir: &Path) -> io::Result<Arc<Anchor>> {
+    fn anchor_of(&self, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
         self.anchor(open_dir(dir)?.metadata()?.dev(), dir)
     }
 
-    fn syncs_as_a_whole(&self, anchor: &Anchor) -> bool {
-        self.syncfs && anchor.kind.syncs_as_a_whole
+    fn supports_syncfs(&self, anchor: &SyncfsAnchor) -> bool {
+        self.syncfs && anchor.kind.supports_syncfs
     }
 
     /// Returns the file systems of `files` and `dirs` if all of them support `syncfs`.
-    fn wholes(
+    fn syncfs_targets(
         &self,
         files: &[Arc<dyn DiskFile>],
         dirs: &[PathBuf],
-    ) -> io::Result<Option<Vec<Arc<Anchor>>>> {
-        let mut wholes: Vec<Arc<Anchor>> = Vec::new();
+    ) -> io::Result<Option<Vec<Arc<SyncfsAnchor>>>> {
+        let mut syncfs_targets: Vec<Arc<SyncfsAnchor>> = Vec::new();
         for device in files.iter().map(|file| file.file_system()) {
-            if wholes.iter().any(|known| Some(known.device) == device) {
+            if syncfs_targets.iter().any(|known| Some(known.device) == device) {
                 continue;
             }
             let anchors = self.anchors.lock();
             let Some(anchor) = anchors.iter().find(|anchor| Some(anchor.device) == device) else {
                 return Ok(None);
             };
-            wholes.push(Arc::clone(anchor));
+            syncfs_targets.push(Arc::clone(anchor));
         }
         for dir in dirs {
             let anchor = self.anchor_of(dir)?;
-            if !wholes.iter().any(|known| known.device == anchor.device) {
-                wholes.push(anchor);
+            if !syncfs_targets.iter().any(|known| known.device == anchor.device) {
+                syncfs_targets.push(anchor);
             }
         }
-        let are_whole = wholes.iter().all(|anchor| self.syncs_as_a_whole(anchor));
-        Ok(are_whole.then_some(wholes))
+        let all_support_syncfs = syncfs_targets.iter().all(|anchor| self.supports_syncfs(anchor));
+        Ok(all_support_syncfs.then_some(syncfs_targets))
     }
 }
 
@@ -237,7 +237,7 @@ impl Disk for RealDisk {
 
     fn sync_tree(&self, root: &Path) -> io::Result<bool> {
         let anchor = self.anchor_of(root)?;
-        if !self.syncs_as_a_whole(&anchor) {
+        if !self.supports_syncfs(&anchor) {
             return Ok(false);
         }
         anchor.sync().map(|()| true)
@@ -246,9 +246,9 @@ impl Disk for RealDisk {
     /// Syncs a few files one by one, and many with `syncfs`, which also covers the directories.
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
         if files.len() + dirs.len() >= SYNCFS_FILES_MIN
-            && let Some(wholes) = self.wholes(files, dirs)?
+            && let Some(syncfs_targets) = self.syncfs_targets(files, dirs)?
         {
-            return wholes.iter().try_for_each(|anchor| anchor.sync());
+            return syncfs_targets.iter().try_for_each(|anchor| anchor.sync());
         }
         files.iter().try_for_each(|file| file.sync())?;
         dirs.iter().try_for_each(|dir| self.sync_dir(dir))
@@ -277,20 +277,20 @@ struct RealFile {
     file: File,
     mapping: Option<Mapping>,
     len: AtomicU64,
-    anchor: Arc<Anchor>,
-    told: Told,
+    anchor: Arc<SyncfsAnchor>,
+    sync_latch: SyncLatch,
 }
 
 impl RealFile {
-    fn new(file: File, len: u64, mapped_len: u64, anchor: Arc<Anchor>) -> io::Result<Self> {
+    fn new(file: File, len: u64, mapped_len: u64, anchor: Arc<SyncfsAnchor>) -> io::Result<Self> {
         let mapping = if mapped_len == 0 {
             None
         } else {
             let mapped_len = usize::try_from(mapped_len.max(len)).map_err(io::Error::other)?;
             Some(Mapping::new(&file, mapped_len)?)
         };
-        let (len, told) = (AtomicU64::new(len), Told::default());
-        Ok(Self { file, mapping, len, anchor, told })
+        let (len, sync_latch) = (AtomicU64::new(len), SyncLatch::default());
+        Ok(Self { file, mapping, len, anchor, sync_latch })
     }
 }
 
@@ -377,7 +377,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.told.watch(|| self.file.sync_data())
+        self.sync_latch.watch(|| self.file.sync_data())
     }
 
     fn start_sync(&self, offset: u64, bytes: u64) {
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn space_that_was_only_reserved_is_told_from_what_was_written() {
+    fn written_from_never_skips_written_data() {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk::new().create(&dir.path().join("f"), 1 << 20).unwrap();
         file.allocate(1 << 20).unwrap();
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_beyond_the_mapping_or_any_number_space_is_an_error() {
+    fn out_of_range_reads_are_errors() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::new();
         let file = disk.create(&dir.path().join("f"), 4096).unwrap();
@@ -500,19 +500,19 @@ mod tests {
     }
 
     #[test]
-    fn only_ext4_and_xfs_are_synced_as_a_whole_and_copies_on_write_keep_no_space() {
+    fn file_system_guarantees_follow_the_type() {
         let of = |magic| FileSystem::of(magic);
-        assert!(of(0xEF53).syncs_as_a_whole && of(0x5846_5342).syncs_as_a_whole);
+        assert!(of(0xEF53).supports_syncfs && of(0x5846_5342).supports_syncfs);
         // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and an unknown type.
         let others = [0x0102_1994, 0x9123_683E, 0x2FC1_2FC1, 0x794C_7630, 0x6573_5546, 1];
-        assert!(others.iter().all(|magic| !of(*magic).syncs_as_a_whole));
+        assert!(others.iter().all(|magic| !of(*magic).supports_syncfs));
         assert!(others[1..].iter().all(|magic| !of(*magic).keeps_space));
         assert!([0xEF53, 0x5846_5342, 0x0102_1994].iter().all(|magic| of(*magic).keeps_space));
     }
 
     #[test]
     #[ignore = "needs a tmpfs at /dev/shm"]
-    fn a_file_system_that_may_hide_errors_is_not_synced_as_a_whole() {
+    fn syncfs_is_not_used_where_it_may_hide_errors() {
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let disk = RealDisk::new();
         assert_eq!(disk.file_system_name(dir.path()), Some("tmpfs"));
@@ -520,36 +520,36 @@ mod tests {
         let files: Vec<_> = (0..SYNCFS_FILES_MIN)
             .map(|n| disk.create(&dir.path().join(n.to_string()), 0).unwrap())
             .collect();
-        assert!(disk.wholes(&files, &[dir.path().to_owned()]).unwrap().is_none());
+        assert!(disk.syncfs_targets(&files, &[dir.path().to_owned()]).unwrap().is_none());
         disk.sync_many(&files, &[dir.path().to_owned()]).unwrap();
         assert_eq!(disk.room(dir.path()).unwrap(), None, "what was reserved there stays");
     }
 
     #[test]
-    fn nobody_is_told_that_all_is_well_while_somebody_else_hears_of_an_error() {
-        let told = &Told::default();
-        let (has_failed, heard) = std::sync::mpsc::channel();
-        let (go_on, may_go_on) = std::sync::mpsc::channel();
+    fn concurrent_and_later_syncs_fail_after_a_sync_error() {
+        let sync_latch = &SyncLatch::default();
+        let (has_failed, failure_seen) = std::sync::mpsc::channel();
+        let (resume, resumed) = std::sync::mpsc::channel();
         std::thread::scope(|scope| {
             let first = scope.spawn(move || {
-                told.watch(|| {
+                sync_latch.watch(|| {
                     // The kernel has reported the error to this thread only, which is slow to
                     // return it.
                     has_failed.send(()).unwrap();
-                    may_go_on.recv().unwrap();
+                    resumed.recv().unwrap();
                     Err(io::ErrorKind::Other.into())
                 })
             });
-            heard.recv().unwrap();
-            assert!(told.0.is_locked(), "a concurrent sync must wait");
-            go_on.send(()).unwrap();
+            failure_seen.recv().unwrap();
+            assert!(sync_latch.0.is_locked(), "a concurrent sync must wait");
+            resume.send(()).unwrap();
             assert!(first.join().unwrap().is_err());
         });
-        assert!(told.watch(|| Ok(())).is_err(), "later syncs must fail too");
+        assert!(sync_latch.watch(|| Ok(())).is_err(), "later syncs must fail too");
     }
 
     #[test]
-    fn kernel_versions_are_told_apart() {
+    fn kernel_versions_are_parsed() {
         assert_eq!(kernel_version("6.18.44-fc"), Some((6, 18)));
         assert_eq!(kernel_version("5.4"), Some((5, 4)));
         assert_eq!(kernel_version("unknown"), None);

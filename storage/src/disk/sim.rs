@@ -820,7 +820,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroes_that_were_synced_survive_what_is_written_behind_them() {
+    fn synced_zeroes_survive_a_torn_write_after_them() {
         for seed in 0..200 {
             let (disk, file) = disk_with_file(seed);
             disk.sync_dir(Path::new("d")).unwrap();
@@ -852,7 +852,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_and_a_full_disk_happen_when_asked_for_and_pass() {
+    fn injected_failures_and_a_full_disk_are_temporary() {
         let (disk, file) = disk_with_file(1);
         disk.fail_after(SimOp::Sync, 1, io::ErrorKind::Other);
         file.sync().unwrap();

@@ -14,7 +14,7 @@ fn many(term: u64) -> [(u64, HardState); 10] {
 
 /// The formats of the first release: these strings never change.
 #[test]
-fn the_bytes_of_a_header_and_of_a_record_are_these() {
+fn header_and_record_match_golden_bytes() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     assert_eq!(hex(&encode_header(3)), "485748415244000103000000000000007fd5909900000000");
     let record = encode_record(Kind::Put, &[(7, state(5))], 3, 9, 8);
@@ -59,7 +59,7 @@ fn what_was_put_and_removed_is_there_after_reopening() {
 }
 
 #[test]
-fn what_was_noted_only_grows_leaves_votes_alone_and_goes_with_its_group() {
+fn progress_is_monotonic_keeps_votes_and_is_removed_with_its_group() {
     let (_, disk) = sim(1);
     let (mut journal, _) = open(&disk);
     let reached =
@@ -202,7 +202,7 @@ fn a_wiped_file_is_noticed() {
 }
 
 #[test]
-fn an_interrupted_creation_is_begun_again() {
+fn interrupted_creation_is_restarted() {
     for seed in 0..100 {
         let (sim, disk) = sim(seed);
         sim.fail_after(SimOp::Sync, u32::try_from(seed % 4).unwrap(), io::ErrorKind::Other);
@@ -214,7 +214,7 @@ fn an_interrupted_creation_is_begun_again() {
 }
 
 #[test]
-fn any_bytes_at_all_open_or_are_refused_without_a_panic() {
+fn opening_corrupt_files_never_panics() {
     let mut random = 1_u64;
     for round in 0..300 {
         let (_, disk) = sim(8);

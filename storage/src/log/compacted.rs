@@ -41,7 +41,7 @@ use crate::error::{IoContext, StorageError};
 const DIR_NAME: &str = "compacted";
 const EXTENSION: &str = "log";
 /// Maximum attempts of a read whose files are replaced concurrently.
-const LOOKS_MAX: usize = 10;
+const READ_ATTEMPTS_MAX: usize = 10;
 
 /// The single writer of a partition's compacted part.
 ///
@@ -339,7 +339,7 @@ impl CompactedReader {
         to: u64,
         bytes_max: u64,
     ) -> Result<Vec<StoredEntry>, StorageError> {
-        self.look(|state| {
+        self.read_with_retry(|state| {
             let infos = state.infos();
             let first = infos.partition_point(|info| info.end_offset <= from);
             let (mut out, mut left) = (Vec::new(), bytes_max);
@@ -376,7 +376,7 @@ impl CompactedReader {
         timestamp_ms: i64,
         from: u64,
     ) -> Result<Option<StoredEntry>, StorageError> {
-        self.look(|state| {
+        self.read_with_retry(|state| {
             for (info, segment) in state.infos().iter().zip(&state.segments) {
                 if info.max_timestamp_ms < timestamp_ms || info.end_offset <= from {
                     continue;
@@ -396,13 +396,18 @@ impl CompactedReader {
     }
 
     /// Runs `read`, and retries if it failed while the segments were being replaced.
-    fn look<T>(&self, read: impl Fn(&State) -> Result<T, StorageError>) -> Result<T, StorageError> {
-        let mut looks = 0;
+    fn read_with_retry<T>(
+        &self,
+        read: impl Fn(&State) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let mut attempts = 0;
         loop {
             let state = self.shared.state();
             let outcome = read(&state);
-            looks += 1;
-            if outcome.is_ok() || looks == LOOKS_MAX || self.shared.state().version == state.version
+            attempts += 1;
+            if outcome.is_ok()
+                || attempts == READ_ATTEMPTS_MAX
+                || self.shared.state().version == state.version
             {
                 return outcome;
             }

@@ -137,14 +137,14 @@ impl FrameHeader {
     pub(super) fn unknown_version(bytes: &[u8], identity: u64) -> Option<u32> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         let is_known = PayloadSum::decode(bytes[4], 0).is_some();
-        (is_sealed(bytes, identity) && !is_known).then(|| u32::from(bytes[4]))
+        (is_valid_header(bytes, identity) && !is_known).then(|| u32::from(bytes[4]))
     }
 
     /// The header in `bytes`, if it is a valid one of the segment with `identity`.
     pub(super) fn decode(bytes: &[u8], identity: u64) -> Option<Self> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         let payload_sum = PayloadSum::decode(bytes[4], u32_at(bytes, 72))?;
-        is_sealed(bytes, identity).then(|| Self {
+        is_valid_header(bytes, identity).then(|| Self {
             identity,
             meta: EntryMeta {
                 index: u64_at(bytes, 16),
@@ -174,7 +174,7 @@ impl FrameHeader {
 }
 
 /// Checks the magic, segment identity and checksum of a frame header of any version.
-fn is_sealed(bytes: &[u8; FRAME_HEADER_BYTES], identity: u64) -> bool {
+fn is_valid_header(bytes: &[u8; FRAME_HEADER_BYTES], identity: u64) -> bool {
     u32_at(bytes, 0) == FRAME_MAGIC
         && u64_at(bytes, 8) == identity
         && u32_at(bytes, 76) == crc32(&bytes[..76])
@@ -330,7 +330,7 @@ mod tests {
 
     /// Formats that were released: these strings never change.
     #[test]
-    fn the_bytes_of_both_headers_are_these() {
+    fn headers_match_golden_bytes() {
         assert_eq!(hex(&frame().encode()), GOLDEN_FRAME);
         let payload_sum = PayloadSum::Crc32(crc32fast::hash(b"hello"));
         assert_eq!(hex(&FrameHeader { payload_sum, ..frame() }.encode()), GOLDEN_FRAME_1);
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroes_and_frames_of_other_segments_are_no_frames() {
+    fn zeroes_and_foreign_frames_do_not_decode() {
         assert_eq!(FrameHeader::decode(&[0; FRAME_HEADER_BYTES], 0), None);
         assert_eq!(FrameHeader::decode(&frame().encode(), frame().identity + 1), None);
         assert_eq!(FrameHeader::decode(&frame().encode()[1..], frame().identity), None);

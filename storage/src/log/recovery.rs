@@ -26,7 +26,7 @@ use super::spare::is_spare;
 use super::state::State;
 use super::summary::{self, Sealed};
 use super::types::{DurableFloor, LogStart, RecoveryReport};
-use super::{Active, Log, begin};
+use super::{Active, Log, start_file};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
@@ -46,7 +46,7 @@ pub(super) fn prepare_creation(disk: &dyn Disk, dir: &Path) -> Result<u64, Stora
             }
             next_sequence = next_sequence.max(sequence.saturating_add(1));
             leftovers.push(path);
-        } else if [begin::FILE, summary::FILE].contains(&name.as_str())
+        } else if [start_file::FILE, summary::FILE].contains(&name.as_str())
             || is_spare(&name)
             || parse_file_name(&name, "index").is_some()
         {
@@ -82,7 +82,7 @@ pub(super) fn open(
     let durable_floor = durable_floor.within(dir, headers)?;
     let mut recovery = Recovery::new(&*disk, dir, &options, durable_floor);
     let broken = recovery.check_all(&found.candidates)?;
-    recovery.write_tail_again()?;
+    recovery.rewrite_tail()?;
     let last_index = recovery.end().first_index - 1;
     if last_index < durable_floor {
         let detail = format!("the log ends at {last_index}, but {durable_floor} had been durable");
@@ -161,7 +161,7 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageEr
     }
     let not_found = || StorageError::NotFound { dir: dir.to_path_buf() };
     let newest = *files.keys().next_back().ok_or_else(not_found)?;
-    let begins_at = begin::read(disk, dir)?;
+    let begins_at = start_file::read(disk, dir)?;
     let mut sealed = if names.iter().any(|name| name == summary::FILE) {
         summary::read(disk, dir)
     } else {
@@ -259,13 +259,13 @@ fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, Sto
 }
 
 /// A segment and its intact frames.
-struct Whole<'a> {
+struct IntactSegment<'a> {
     candidate: &'a Candidate,
     header: SegmentHeader,
     scan: Scan,
 }
 
-impl Whole<'_> {
+impl IntactSegment<'_> {
     /// Returns the position of the entries after `index`. If that is all of them, returns 0,
     /// because the header is no more durable than the first entry.
     fn position_after(&self, file: &Arc<dyn DiskFile>, index: u64) -> io::Result<u64> {
@@ -286,7 +286,7 @@ impl Whole<'_> {
 
 /// The first index of a torn tail.
 #[derive(Clone, Copy)]
-struct Broken {
+struct TornTail {
     index: u64,
 }
 
@@ -296,7 +296,7 @@ struct Recovery<'a> {
     options: &'a LogOptions,
     durable_floor: u64,
     report: RecoveryReport,
-    whole: Vec<Whole<'a>>,
+    whole: Vec<IntactSegment<'a>>,
     /// Positions in `whole` of the segments that need an index file.
     rebuilt: Vec<usize>,
     /// Number of segments that the summary covered.
@@ -318,7 +318,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Checks the segments in order, up to the first invalid entry.
-    fn check_all(&mut self, candidates: &'a [Candidate]) -> Result<Option<Broken>, StorageError> {
+    fn check_all(&mut self, candidates: &'a [Candidate]) -> Result<Option<TornTail>, StorageError> {
         for (at, candidate) in candidates.iter().enumerate() {
             let later = &candidates[at + 1..];
             let Some(header) = candidate.header else {
@@ -337,7 +337,9 @@ impl<'a> Recovery<'a> {
                     let detail = "does not continue the segment before it";
                     return Err(StorageError::corrupt(&candidate.path, end, detail));
                 }
-                return self.judge(end, &candidates[at..], None, &candidate.path).map(Some);
+                return self
+                    .classify_break(end, &candidates[at..], None, &candidate.path)
+                    .map(Some);
             }
             let successor = later.iter().find_map(|later| later.header);
             if let Some(broken) = self.check_one(candidate, header, successor, later)? {
@@ -353,7 +355,7 @@ impl<'a> Recovery<'a> {
         &mut self,
         candidate: &Candidate,
         later: &[Candidate],
-    ) -> Result<Option<Broken>, StorageError> {
+    ) -> Result<Option<TornTail>, StorageError> {
         let end = self.end().first_index;
         let first_index = candidate.first_index;
         let log_identity = self.whole.first().map_or(0, |first| first.header.log_identity);
@@ -369,7 +371,7 @@ impl<'a> Recovery<'a> {
         if claim.is_none() && first_index <= end {
             return Ok(None);
         }
-        self.judge(end, later, None, &candidate.path).map(Some)
+        self.classify_break(end, later, None, &candidate.path).map(Some)
     }
 
     fn check_one(
@@ -378,14 +380,14 @@ impl<'a> Recovery<'a> {
         header: SegmentHeader,
         successor: Option<SegmentHeader>,
         later: &[Candidate],
-    ) -> Result<Option<Broken>, StorageError> {
+    ) -> Result<Option<TornTail>, StorageError> {
         let limit = successor.map_or(u64::MAX, |successor| successor.start.first_index);
         // Like an index file, a summary entry proves that the segment is durable up to the recorded
         // end.
         if let Some(scan) = &candidate.summary
             && scan.info.end_index == limit
         {
-            self.whole.push(Whole { candidate, header, scan: scan.clone() });
+            self.whole.push(IntactSegment { candidate, header, scan: scan.clone() });
             self.summarized += 1;
             return Ok(None);
         }
@@ -395,7 +397,7 @@ impl<'a> Recovery<'a> {
         if let Some(scan) = from_file.filter(|scan| scan.info.end_index == limit) {
             // The index file exists, so everything up to its end is durable.
             let whole = scan.info.bytes <= file.len();
-            self.whole.push(Whole { candidate, header, scan });
+            self.whole.push(IntactSegment { candidate, header, scan });
             if !whole {
                 let detail = "the file is shorter than its index says";
                 return Err(StorageError::corrupt(
@@ -412,11 +414,11 @@ impl<'a> Recovery<'a> {
         if successor.is_some() {
             self.rebuilt.push(self.whole.len());
         }
-        self.whole.push(Whole { candidate, header, scan });
+        self.whole.push(IntactSegment { candidate, header, scan });
         if end_index == limit {
             return Ok(None);
         }
-        refuse_unknown_frame(&*file, candidate, &header, end_position)?;
+        reject_unknown_frame(&*file, candidate, &header, end_position)?;
         let blank = if header.recycled {
             // Stale data follows the end. The tail is torn only if a frame of this segment is among
             // it.
@@ -430,7 +432,7 @@ impl<'a> Recovery<'a> {
             return Ok(None);
         }
         let broken_here = Some((candidate, header.identity(), end_position));
-        self.judge(end_index, later, broken_here, &candidate.path).map(Some)
+        self.classify_break(end_index, later, broken_here, &candidate.path).map(Some)
     }
 
     fn scan(
@@ -448,7 +450,7 @@ impl<'a> Recovery<'a> {
 
     /// Rewrites and syncs the entries that are not known to be durable. A sync alone is not enough:
     /// after a failed sync, unwritten pages stay marked clean, even for the next process.
-    fn write_tail_again(&self) -> Result<(), StorageError> {
+    fn rewrite_tail(&self) -> Result<(), StorageError> {
         let claims =
             self.whole.iter().map(|whole| whole.scan.claim.max(whole.header.durable_index));
         let durable = claims.fold(self.durable_floor, u64::max);
@@ -470,13 +472,13 @@ impl<'a> Recovery<'a> {
 
     /// Classifies a missing or invalid entry `index`: corruption if there is evidence that it had
     /// been durable, otherwise a torn tail.
-    fn judge(
+    fn classify_break(
         &self,
         index: u64,
         later: &[Candidate],
         broken: Option<(&Candidate, u64, u64)>,
         path: &Path,
-    ) -> Result<Broken, StorageError> {
+    ) -> Result<TornTail, StorageError> {
         let corrupt = |by: &str| {
             let detail = format!("no valid frame, but {by} shows that the entry had been durable");
             Err(StorageError::corrupt(path, index, detail))
@@ -508,7 +510,7 @@ impl<'a> Recovery<'a> {
                 return corrupt("a later segment's index file");
             }
         }
-        Ok(Broken { index })
+        Ok(TornTail { index })
     }
 
     /// Returns the end of the intact entries found so far.
@@ -527,13 +529,13 @@ impl<'a> Recovery<'a> {
     /// old bytes before anything replaces them.
     fn settle(
         &mut self,
-        broken: Option<Broken>,
+        broken: Option<TornTail>,
         log_identity: u64,
         sequence: u64,
     ) -> Result<(State, Active), StorageError> {
         let start = self.end();
         let mut cut = None;
-        if let Some(Broken { index }) = broken {
+        if let Some(TornTail { index }) = broken {
             self.report.cut_from = Some(index);
             // A segment without intact entries is hidden entirely.
             self.whole.retain(|whole| whole.scan.info.first_index < start.first_index);
@@ -579,7 +581,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Reopens the last segment for appending.
-    fn activate(&self, whole: &Whole<'_>) -> Result<Active, StorageError> {
+    fn activate(&self, whole: &IntactSegment<'_>) -> Result<Active, StorageError> {
         let path = whole.candidate.path.clone();
         let position = whole.scan.info.bytes;
         // Map it at full capacity, since it will grow.
@@ -611,7 +613,7 @@ impl<'a> Recovery<'a> {
 
 /// Fails if a newer release wrote the frame at `position`. Such a frame is not damaged and must not
 /// be truncated.
-fn refuse_unknown_frame(
+fn reject_unknown_frame(
     file: &dyn DiskFile,
     candidate: &Candidate,
     header: &SegmentHeader,

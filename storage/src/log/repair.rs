@@ -22,7 +22,7 @@ use super::options::LogOptions;
 use super::scan::Found;
 use super::segment::{self, Cursor, parse_file_name};
 use super::types::{DurableFloor, LogStart, StoredEntry};
-use super::{begin, index, recovery, summary};
+use super::{index, recovery, start_file, summary};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
@@ -70,7 +70,7 @@ pub struct Repair {
     dir: PathBuf,
     options: LogOptions,
     log_identity: u64,
-    segments: Vec<Piece>,
+    segments: Vec<SegmentFile>,
     /// Position of the current segment in `segments`.
     at: usize,
     /// The end of the segments before it.
@@ -84,7 +84,7 @@ pub struct Repair {
 
 /// A segment file, or a placeholder for a lost one.
 #[derive(Debug)]
-struct Piece {
+struct SegmentFile {
     path: PathBuf,
     sequence: u64,
     first_index: u64,
@@ -114,11 +114,11 @@ impl Repair {
         options: LogOptions,
         durable_floor: impl Into<DurableFloor>,
     ) -> Result<Self, StorageError> {
-        let begins_at = begin::read(&*disk, dir)?;
+        let begins_at = start_file::read(&*disk, dir)?;
         let mut pieces = Vec::new();
         for (sequence, (first_index, path)) in segment_files(&*disk, dir)? {
             if sequence >= begins_at.unwrap_or(0) {
-                pieces.push(read_piece(&*disk, path, sequence, first_index)?);
+                pieces.push(read_segment_file(&*disk, path, sequence, first_index)?);
             }
         }
         let log_identity = pieces.iter().rev().find_map(|p| p.header.map(|h| h.log_identity));
@@ -254,7 +254,7 @@ impl Repair {
     }
 
     /// Returns the segment after the current one.
-    fn successor(&self) -> Option<&Piece> {
+    fn successor(&self) -> Option<&SegmentFile> {
         self.segments.get(self.at + 1)
     }
 
@@ -285,7 +285,7 @@ impl Repair {
             // The next segment's file is missing.
             let sequence = piece.sequence + 1;
             let name = segment::file_name(sequence, end.first_index);
-            let lost = Piece {
+            let lost = SegmentFile {
                 path: self.dir.join(name),
                 sequence,
                 first_index: end.first_index,
@@ -535,7 +535,7 @@ fn segment_files(
         .collect())
 }
 
-impl Piece {
+impl SegmentFile {
     fn open(&self, disk: &dyn Disk) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
         if self.is_lost {
             return Ok(None);
@@ -544,12 +544,12 @@ impl Piece {
     }
 }
 
-fn read_piece(
+fn read_segment_file(
     disk: &dyn Disk,
     path: PathBuf,
     sequence: u64,
     first_index: u64,
-) -> Result<Piece, StorageError> {
+) -> Result<SegmentFile, StorageError> {
     let file = disk.open(&path, 1).io_context("open", &path)?;
     let header = match recovery::read_header(&*file, &path)? {
         DecodedSegmentHeader::Valid(header) => {
@@ -561,17 +561,17 @@ fn read_piece(
             return Err(StorageError::UnsupportedVersion { path, version, version_max });
         }
     };
-    Ok(Piece { path, sequence, first_index, header, is_lost: false })
+    Ok(SegmentFile { path, sequence, first_index, header, is_lost: false })
 }
 
 /// The segments that are part of the log. As in recovery, a later segment hides what earlier ones
 /// hold at or after its first index; here one with a damaged header does so too.
 fn visible(
     disk: &dyn Disk,
-    pieces: Vec<Piece>,
+    pieces: Vec<SegmentFile>,
     log_identity: u64,
-) -> Result<Vec<Piece>, StorageError> {
-    let mut visible: Vec<Piece> = Vec::new();
+) -> Result<Vec<SegmentFile>, StorageError> {
+    let mut visible: Vec<SegmentFile> = Vec::new();
     for piece in pieces {
         if piece.header.is_none() && was_never_created(disk, &piece, log_identity)? {
             continue;
@@ -588,7 +588,7 @@ fn visible(
 /// Returns whether a crash left this file blank.
 fn was_never_created(
     disk: &dyn Disk,
-    piece: &Piece,
+    piece: &SegmentFile,
     log_identity: u64,
 ) -> Result<bool, StorageError> {
     let Some(file) = piece.open(disk)? else { return Ok(true) };
@@ -601,7 +601,7 @@ fn was_never_created(
 /// Returns the highest index that any evidence shows to have been durable.
 fn durable_index(
     disk: &dyn Disk,
-    segments: &[Piece],
+    segments: &[SegmentFile],
     floor: u64,
     log_identity: u64,
 ) -> Result<u64, StorageError> {

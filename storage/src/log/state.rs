@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::begin;
 use super::open_sealed::OpenSealed;
 use super::options::LogOptions;
 use super::scan::Scan;
 use super::segment::Segment;
 use super::spare::{RecycledFiles, Spare};
+use super::start_file;
 use super::types::{EntryMeta, Epoch, LogStart, SegmentInfo};
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -56,7 +56,7 @@ impl Shared {
         dir: &Path,
         sequence: u64,
     ) -> Result<StagedNewest<'_>, StorageError> {
-        self.start.stage(sequence, || begin::stage(&*self.disk, dir, sequence))
+        self.start.stage(sequence, || start_file::stage(&*self.disk, dir, sequence))
     }
 
     /// Removes the files of dropped segments. Best effort: leftovers are hidden, and the next

@@ -162,7 +162,7 @@ pub(super) fn write(
 
 /// Reads a half. Returns `Corrupt` if a record that had been durable is damaged.
 pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, StorageError> {
-    let (bytes, unreadable) = read_what_can_be(file);
+    let (bytes, unreadable) = read_tolerantly(file);
     let Some(id) = id_of(&bytes, path)? else { return Ok(Contents::default()) };
     let mut records = Vec::new();
     let (mut position, mut sequence) = (FIRST_RECORD, 0);
@@ -183,13 +183,13 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
     } else {
         return Ok(Contents { generation: id.generation, bytes, records });
     };
-    let mend = "If the machine has not lost power since the broker last ran, this file may be removed: the logs hold all of its data";
-    Err(StorageError::corrupt(path, sequence, format!("{detail}. {mend}")))
+    let advice = "If the machine has not lost power since the broker last ran, this file may be removed: the logs hold all of its data";
+    Err(StorageError::corrupt(path, sequence, format!("{detail}. {advice}")))
 }
 
 /// Returns the file's bytes and its unreadable ranges. A bad sector among stale records is
 /// harmless.
-fn read_what_can_be(file: &dyn DiskFile) -> (Vec<u8>, Vec<Range<usize>>) {
+fn read_tolerantly(file: &dyn DiskFile) -> (Vec<u8>, Vec<Range<usize>>) {
     let len = usize::try_from(file.len()).unwrap_or(usize::MAX);
     let (mut bytes, mut unreadable) = (Vec::with_capacity(len), Vec::new());
     while bytes.len() < len {
@@ -264,20 +264,20 @@ fn pieces_of(body: &[u8], count: u32) -> Vec<Piece<'_>> {
     let mut rest = body;
     let mut table = Vec::new();
     for _ in 0..count {
-        let Some((header, behind)) = rest.split_at_checked(PIECE_HEADER_BYTES) else { break };
+        let Some((header, after)) = rest.split_at_checked(PIECE_HEADER_BYTES) else { break };
         let (offset, len, path_len) = (le_u64(header), le_u32(&header[8..]), le_u32(&header[12..]));
-        let Some((path, behind)) = behind.split_at_checked(path_len as usize) else { break };
+        let Some((path, after)) = after.split_at_checked(path_len as usize) else { break };
         table.push((offset, len as usize, path));
-        rest = behind;
+        rest = after;
     }
     let mut pieces = Vec::with_capacity(table.len());
     for (offset, len, path) in table {
-        let (Ok(path), Some((bytes, behind))) = (str::from_utf8(path), rest.split_at_checked(len))
+        let (Ok(path), Some((bytes, after))) = (str::from_utf8(path), rest.split_at_checked(len))
         else {
             break;
         };
         pieces.push(Piece { path: Path::new(path), offset, bytes });
-        rest = behind;
+        rest = after;
     }
     pieces
 }

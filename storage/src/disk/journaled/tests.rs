@@ -161,10 +161,10 @@ impl World {
             assert!(len >= model.synced, "file {number} lost its end");
             assert!(bytes[..model.synced] == model.bytes[..model.synced], "file {number}");
             // Crash garbage is random, so a run of equal bytes comes from another incarnation.
-            let is_anothers = |run: &[u8]| {
+            let is_foreign = |run: &[u8]| {
                 ![0, model.incarnation].contains(&run[0]) && run.iter().all(|byte| *byte == run[0])
             };
-            assert!(!bytes.windows(8).any(is_anothers), "file {number} holds bytes of another");
+            assert!(!bytes.windows(8).any(is_foreign), "file {number} holds bytes of another");
         }
     }
 }
@@ -172,7 +172,7 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
     #[test]
-    fn what_was_synced_survives_and_nothing_comes_back_under_another_name(
+    fn synced_data_survives_and_never_leaks_into_another_file(
         seed in any::<u64>(),
         steps in prop::collection::vec(step(), 1..120),
     ) {
@@ -246,7 +246,7 @@ fn journaled(records: usize) -> World {
 }
 
 #[test]
-fn a_group_is_synced_by_one_sync_and_its_files_are_not() {
+fn group_sync_syncs_only_the_journal() {
     let mut world = journaled(0);
     world.write(0, 50);
     world.write(1, 50);
@@ -260,7 +260,7 @@ fn a_group_is_synced_by_one_sync_and_its_files_are_not() {
 }
 
 #[test]
-fn what_is_large_or_new_is_synced_in_its_place() {
+fn large_writes_and_new_files_bypass_the_journal() {
     let mut world = journaled(0);
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let before = world.sim.open(&journal, 0).unwrap().len();
@@ -310,7 +310,7 @@ fn pieces() -> [Piece<'static>; 2] {
 }
 
 #[test]
-fn any_bytes_at_all_are_read_or_refused() {
+fn arbitrary_corruption_never_panics() {
     for seed in 0..500_u64 {
         let world = journaled(4);
         let journal = Path::new(ROOT).join(FILE_NAMES[0]);
@@ -324,7 +324,7 @@ fn any_bytes_at_all_are_read_or_refused() {
 }
 
 #[test]
-fn after_any_sync_that_failed_no_half_is_used_again_and_the_next_start_puts_all_back() {
+fn failed_sync_blocks_reuse_and_the_next_start_replays() {
     let root = Path::new(ROOT);
     for by_directory in [false, true] {
         let mut world = journaled(2);
@@ -340,8 +340,11 @@ fn after_any_sync_that_failed_no_half_is_used_again_and_the_next_start_puts_all_
             world.sim.sync_tree(root).unwrap_err();
         }
         world.disk.settle_full_half(Duration::ZERO).unwrap_err();
-        let said = world.disk.settle_all().unwrap_err().to_string();
-        assert!(said.contains("simulated failure of Sync"), "the first cause is named: {said}");
+        let message = world.disk.settle_all().unwrap_err().to_string();
+        assert!(
+            message.contains("simulated failure of Sync"),
+            "the first cause is named: {message}"
+        );
         world.write(0, 50);
         world.write(1, 50);
         assert!(!world.sync(&[0, 1]), "nothing is acknowledged any more");
@@ -352,7 +355,7 @@ fn after_any_sync_that_failed_no_half_is_used_again_and_the_next_start_puts_all_
 }
 
 #[test]
-fn a_file_that_was_closed_is_synced_by_what_it_was_written_through() {
+fn closed_file_is_synced_through_its_original_handle() {
     for records in 1..20 {
         let mut world = journaled(records);
         world.sim.set_syncs_as_a_whole(false);
@@ -367,7 +370,7 @@ fn a_file_that_was_closed_is_synced_by_what_it_was_written_through() {
 }
 
 #[test]
-fn what_was_removed_takes_no_room_until_the_journal_is_settled() {
+fn removed_file_is_released_before_the_journal_is_settled() {
     let mut world = journaled(2);
     let lease = world.files[0].file.lease().unwrap();
     let nothing = world.sim.create(Path::new("nothing"), 0).unwrap();
@@ -378,7 +381,7 @@ fn what_was_removed_takes_no_room_until_the_journal_is_settled() {
 }
 
 #[test]
-fn all_is_settled_when_a_node_stops_and_nothing_has_to_be_put_back() {
+fn settle_all_leaves_nothing_to_replay() {
     let world = journaled(3);
     world.disk.settle_all().unwrap();
     let held = |name: &str| {
@@ -390,7 +393,7 @@ fn all_is_settled_when_a_node_stops_and_nothing_has_to_be_put_back() {
 }
 
 #[test]
-fn what_another_has_taken_to_sync_is_not_taken_for_durable() {
+fn writes_in_a_concurrent_sync_are_not_assumed_durable() {
     let mut world = journaled(0);
     world.write(0, 50);
     world.write(1, 50);
@@ -403,7 +406,7 @@ fn what_another_has_taken_to_sync_is_not_taken_for_durable() {
 }
 
 #[test]
-fn bytes_that_look_like_records_are_bytes() {
+fn payloads_cannot_forge_records() {
     let mut world = journaled(0);
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let generation =
@@ -440,7 +443,7 @@ fn bytes_that_look_like_records_are_bytes() {
 }
 
 #[test]
-fn one_damaged_header_is_none_and_two_are_a_power_loss_between_generations() {
+fn one_damaged_header_is_tolerated_and_two_mean_an_empty_half() {
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let held = |world: &World| {
         record::read(&*world.sim.open(&journal, 0).unwrap(), &journal).unwrap().pieces().count()
@@ -453,7 +456,7 @@ fn one_damaged_header_is_none_and_two_are_a_power_loss_between_generations() {
 }
 
 #[test]
-fn a_bad_sector_is_damage_only_where_a_record_may_stand() {
+fn bad_sector_after_the_records_is_ignored() {
     let world = journaled(2);
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let file = world.sim.open(&journal, 0).unwrap();
@@ -469,7 +472,7 @@ fn a_bad_sector_is_damage_only_where_a_record_may_stand() {
 }
 
 #[test]
-fn a_directory_has_the_names_of_what_is_below_it() {
+fn directory_is_kept_while_a_file_below_it_is_journaled() {
     let mut world = journaled(0);
     assert!(!world.disk.is_name_kept(&Path::new(ROOT).join("group")));
     world.write(0, 50);

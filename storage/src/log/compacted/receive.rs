@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use super::writer::{NewFile, StagedCompaction, Unnamed};
+use super::writer::{NewFile, StagedCompaction, UnlistedFiles};
 use super::{CompactedManifest, Shared, open_segment};
 use crate::error::StorageError;
 
 /// Receives the files of a manifest in order. Dropping it before `finish` removes them.
 #[derive(Debug)]
 pub struct CompactedReceiver {
-    files: Unnamed,
+    files: UnlistedFiles,
     theirs: CompactedManifest,
     /// Number of complete segments.
     done: usize,
@@ -34,7 +34,7 @@ pub struct Wanted {
 impl CompactedReceiver {
     pub(super) fn new(shared: Arc<Shared>, theirs: CompactedManifest) -> Self {
         let ours = CompactedManifest { segments: Vec::new(), ..theirs };
-        Self { files: Unnamed::new(shared), theirs, done: 0, current: None, ours }
+        Self { files: UnlistedFiles::new(shared), theirs, done: 0, current: None, ours }
     }
 
     /// Returns the range to fetch next, or `None` when the transfer is complete.

@@ -13,7 +13,7 @@ impl CompactedReader {
     /// one frame over the limit. Start with 0 and continue with `next_index`. Corruption is
     /// reported as a finding; an error means that a read failed.
     pub fn scrub(&self, from: u64, bytes_max: u64) -> Result<ScrubStep, StorageError> {
-        self.look(|state| {
+        self.read_with_retry(|state| {
             let mut step = ScrubStep::default();
             let mut next = from;
             for (info, segment) in state.infos().iter().zip(&state.segments) {

@@ -236,7 +236,7 @@ fn compacted_world() -> World {
 }
 
 #[test]
-fn files_that_no_manifest_names_are_removed_and_dropped_writers_leave_none() {
+fn unlisted_and_abandoned_files_are_removed() {
     let mut world = compacted_world();
     let dir = Path::new(DIR).join(DIR_NAME);
     let before = world.disk.list(&dir).unwrap();
@@ -254,7 +254,7 @@ fn files_that_no_manifest_names_are_removed_and_dropped_writers_leave_none() {
 }
 
 #[test]
-fn a_manifest_whose_name_was_not_durable_yet_is_made_so_before_the_log_is_cut() {
+fn manifest_is_made_durable_before_the_log_prefix_is_dropped() {
     for seed in 0..20 {
         let mut world = World::new(seed);
         world.append(&(0..60).map(|n| n % 11).collect::<Vec<_>>());
@@ -298,7 +298,7 @@ fn a_missing_short_or_foreign_file_is_corrupt_and_a_flipped_bit_is_found() {
 }
 
 #[test]
-fn a_scrub_in_steps_of_any_size_finds_what_is_damaged_and_goes_on() {
+fn scrub_finds_corruption_with_any_step_size() {
     let world = compacted_world();
     let manifest = world.part.manifest().unwrap();
     let reader = world.part.reader();
@@ -346,7 +346,7 @@ fn what_was_staged_before_a_replacement_is_not_current_after_it() {
 }
 
 #[test]
-fn an_unsound_manifest_is_told_from_a_sound_one() {
+fn inconsistent_manifests_are_detected() {
     let sound = compacted_world().part.manifest().unwrap();
     assert!(sound.is_sound() && sound.segments.len() > 1);
     let mut swapped = sound.clone();

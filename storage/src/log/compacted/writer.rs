@@ -20,12 +20,12 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// Files that no manifest lists yet; removed on drop.
 #[derive(Debug)]
-pub(super) struct Unnamed {
+pub(super) struct UnlistedFiles {
     shared: Arc<Shared>,
     paths: Vec<PathBuf>,
 }
 
-impl Unnamed {
+impl UnlistedFiles {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self { shared, paths: Vec::new() }
     }
@@ -43,7 +43,7 @@ impl Unnamed {
     }
 }
 
-impl Drop for Unnamed {
+impl Drop for UnlistedFiles {
     fn drop(&mut self) {
         if self.shared.is_closed.load(Ordering::Acquire) {
             // The next `open` removes these files, and may already have reused their names.
@@ -87,7 +87,7 @@ impl NewFile {
 /// Dropping it before `finish` removes its files.
 #[derive(Debug)]
 pub struct CompactedWriter {
-    files: Unnamed,
+    files: UnlistedFiles,
     segment_bytes: u64,
     /// The version of the state that is being replaced.
     version: u64,
@@ -121,7 +121,7 @@ impl NewSegment {
 impl CompactedWriter {
     pub(super) fn new(shared: Arc<Shared>, segment_bytes: u64) -> Self {
         let version = shared.state().version;
-        let files = Unnamed::new(shared);
+        let files = UnlistedFiles::new(shared);
         Self { files, segment_bytes, version, done: Vec::new(), current: None }
     }
 
@@ -227,13 +227,13 @@ impl CompactedWriter {
 /// A durable replacement that is not installed yet. Dropping it removes its files.
 #[derive(Debug)]
 pub struct StagedCompaction {
-    files: Unnamed,
+    files: UnlistedFiles,
     version: u64,
     manifest: CompactedManifest,
 }
 
 impl StagedCompaction {
-    pub(super) fn received(files: Unnamed, manifest: CompactedManifest) -> Self {
+    pub(super) fn received(files: UnlistedFiles, manifest: CompactedManifest) -> Self {
         let version = files.shared().state().version;
         Self { files, version, manifest }
     }

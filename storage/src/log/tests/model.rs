@@ -407,7 +407,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn the_log_is_the_vector_whatever_happens(
+    fn log_matches_the_model(
         seed in any::<u64>(),
         steps in prop::collection::vec(step(), 1..80),
     ) {
@@ -415,7 +415,7 @@ proptest! {
     }
 
     #[test]
-    fn the_same_behind_a_journal(
+    fn journaled_log_matches_the_model(
         seed in any::<u64>(),
         steps in prop::collection::vec(step(), 1..80),
     ) {

@@ -50,7 +50,7 @@ fn a_read_is_bounded_in_bytes_but_never_empty() {
 }
 
 #[test]
-fn reading_outside_of_the_log_says_which_side() {
+fn out_of_range_reads_return_compacted_or_unavailable() {
     let (_, disk) = sim(1);
     let log = mixed(&disk);
     let reader = log.reader();

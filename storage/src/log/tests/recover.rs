@@ -44,7 +44,7 @@ fn synced_entries_survive_every_crash_and_the_rest_is_a_prefix() {
 }
 
 #[test]
-fn a_log_that_was_shortened_is_corrupt_if_it_was_noted_how_far_it_had_been_durable() {
+fn log_shortened_below_its_saved_durable_position_is_corrupt() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 4, 1);
@@ -85,7 +85,7 @@ fn a_log_that_was_shortened_is_corrupt_if_it_was_noted_how_far_it_had_been_durab
 }
 
 #[test]
-fn a_look_finds_the_end_that_an_opening_would_and_cuts_nothing() {
+fn look_finds_the_same_end_as_open_and_changes_nothing() {
     let mut torn = 0;
     for seed in 0..100 {
         let (sim, disk) = sim(seed);
@@ -306,7 +306,7 @@ fn a_log_opens_the_same_with_any_summary() {
 }
 
 #[test]
-fn an_index_file_spares_the_walk_over_its_segment() {
+fn segments_with_an_index_file_are_not_scanned() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 23, 1);
@@ -331,7 +331,7 @@ fn an_interrupted_creation_is_replaced() {
 }
 
 #[test]
-fn any_bytes_at_all_open_or_are_refused_without_a_panic() {
+fn opening_corrupt_files_never_panics() {
     let mut random = 7_u64;
     for round in 0..400_u64 {
         let (sim, disk) = sim(round);

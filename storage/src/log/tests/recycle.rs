@@ -27,7 +27,7 @@ fn recycled(disk: &Arc<dyn Disk>) -> Log {
 }
 
 #[test]
-fn a_log_that_drops_many_small_segments_uses_all_their_files_again() {
+fn many_small_segments_are_all_recycled() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     (0..5).for_each(|_| fill_until_roll(&mut log));
@@ -37,7 +37,7 @@ fn a_log_that_drops_many_small_segments_uses_all_their_files_again() {
 }
 
 #[test]
-fn what_stands_behind_the_end_of_a_recycled_segment_is_no_torn_tail() {
+fn stale_frames_in_a_recycled_segment_are_not_a_torn_tail() {
     let (_, disk) = sim(1);
     let mut log = recycled(&disk);
     sync(&mut log);
@@ -92,7 +92,7 @@ fn old_frames_are_never_accepted_whatever_a_crash_leaves_of_the_new_ones() {
 }
 
 #[test]
-fn rot_in_a_recycled_segment_is_reported_and_never_cut() {
+fn corruption_in_a_recycled_segment_is_reported_not_truncated() {
     let (sim, disk) = sim(1);
     let mut log = recycled(&disk);
     let first = log.last_index();
@@ -113,7 +113,7 @@ fn rot_in_a_recycled_segment_is_reported_and_never_cut() {
 }
 
 #[test]
-fn a_file_is_written_over_only_when_nobody_holds_a_slice_of_it() {
+fn file_is_recycled_only_when_no_slice_refers_to_it() {
     let dir = tempfile::tempdir().unwrap();
     let real: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let inode = |log: &Log| std::fs::metadata(&log.active.segment.path).unwrap().ino();
@@ -147,7 +147,7 @@ fn a_file_is_written_over_only_when_nobody_holds_a_slice_of_it() {
 }
 
 #[test]
-fn a_reader_that_comes_too_late_is_told_so_and_sees_nothing_new_under_an_old_name() {
+fn reading_a_recycled_segment_returns_compacted() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill_until_roll(&mut log);
@@ -192,7 +192,7 @@ fn a_pool_bounds_the_spares_of_all_its_logs_and_gets_them_back() {
 }
 
 #[test]
-fn a_spare_that_cannot_be_used_costs_nothing_but_itself() {
+fn unusable_spare_is_discarded_without_data_loss() {
     for op in [SimOp::Open, SimOp::Write, SimOp::Rename] {
         let (sim, disk) = sim(1);
         let mut log = create(&disk);

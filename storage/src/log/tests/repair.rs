@@ -47,7 +47,7 @@ fn damage(sim: &SimDisk, path: &Path, offset: u64) {
 }
 
 #[test]
-fn only_the_damaged_entries_are_asked_for() {
+fn only_damaged_entries_are_requested() {
     let (sim, disk, donor) = twins(1);
     let segments = files(&disk, "log");
     // The payload of the second frame of the third segment.
@@ -66,7 +66,7 @@ fn only_the_damaged_entries_are_asked_for() {
 }
 
 #[test]
-fn a_whole_log_needs_nothing() {
+fn intact_log_needs_no_repair() {
     let (_, disk, donor) = twins(2);
     let repair = begin(&disk, 40).unwrap();
     assert_eq!((repair.gap(), repair.segments_repaired()), (None, 0));
@@ -74,7 +74,7 @@ fn a_whole_log_needs_nothing() {
 }
 
 #[test]
-fn a_lost_end_is_not_made_up() {
+fn lost_tail_cannot_be_repaired() {
     let (_, disk, donor) = twins(3);
     let newest = files(&disk, "log").pop().unwrap();
     disk.remove_file(&newest).unwrap();
@@ -86,7 +86,7 @@ fn a_lost_end_is_not_made_up() {
 }
 
 #[test]
-fn behind_a_damaged_header_only_committed_entries_are_taken() {
+fn gap_before_a_damaged_header_accepts_only_committed_entries() {
     let (sim, disk, donor) = twins(3);
     let segments = files(&disk, "log");
     let first = donor.segments()[2].first_index;
@@ -149,7 +149,7 @@ fn a_part_of_a_gap_from_another_history_is_refused() {
 }
 
 #[test]
-fn a_torn_tail_is_no_damage() {
+fn torn_tail_needs_no_repair() {
     let (sim, disk, _) = twins(5);
     let mut log = open(&disk).0;
     fill(&mut log, 4, 2);
@@ -177,7 +177,7 @@ fn a_torn_tail_is_no_damage() {
 
 /// Applies random damage and repairs it, with crashes during the repair.
 #[test]
-fn whatever_is_damaged_is_whole_after_repair_and_a_crash_in_it() {
+fn random_damage_is_repaired_despite_crashes() {
     let (mut repaired, mut refused, mut crashed) = (0, 0, 0);
     for seed in 0..400 {
         let mut random = SmallRng::seed_from_u64(seed);

@@ -39,7 +39,7 @@ fn a_scrub_reads_every_sealed_byte_once_in_steps_as_small_as_asked_for() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_sealed_segment_is_a_finding_and_the_other_segments_are_looked_at() {
+fn scrub_reports_every_flipped_bit_and_continues() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 23, 1);
@@ -65,7 +65,7 @@ fn every_flipped_bit_of_a_sealed_segment_is_a_finding_and_the_other_segments_are
 }
 
 #[test]
-fn readers_and_a_scrub_see_whole_entries_while_segments_retire_ends_are_cut_and_files_are_reused() {
+fn reads_stay_intact_during_retention_truncation_and_recycling() {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = LogOptions { segment_bytes: 16 << 10, ..options() };
@@ -132,7 +132,7 @@ fn readers_and_a_scrub_see_whole_entries_while_segments_retire_ends_are_cut_and_
 }
 
 #[test]
-fn logs_open_without_a_sync_of_their_own_behind_one_for_all() {
+fn logs_skip_their_own_sync_after_a_tree_sync() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 9, 1);
@@ -159,7 +159,7 @@ fn logs_open_without_a_sync_of_their_own_behind_one_for_all() {
 }
 
 #[test]
-fn what_a_failed_sync_left_in_memory_only_is_durable_once_the_next_process_has_opened_the_log() {
+fn open_makes_entries_durable_after_a_failed_sync() {
     for seed in 0..100 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);

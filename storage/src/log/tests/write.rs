@@ -67,7 +67,7 @@ fn creating_a_log_where_there_is_one_is_refused() {
 }
 
 #[test]
-fn a_full_segment_rolls_and_says_so_before() {
+fn will_roll_predicts_every_roll() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let mut rolls = 0;
@@ -101,7 +101,7 @@ fn a_payload_larger_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn rolling_by_hand_seals_what_is_there_and_nothing_if_it_is_empty() {
+fn explicit_roll_seals_only_a_non_empty_segment() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     log.roll().unwrap();
@@ -127,7 +127,7 @@ fn a_new_segment_size_holds_from_the_next_roll_on() {
 }
 
 #[test]
-fn truncated_entries_are_gone_and_their_places_are_used_again() {
+fn truncated_indexes_are_reused() {
     for from in 1..=12 {
         let (_, disk) = sim(from);
         let mut log = create(&disk);
@@ -170,7 +170,7 @@ fn truncating_outside_of_the_log_is_refused() {
 }
 
 #[test]
-fn a_truncation_stands_after_every_crash() {
+fn truncation_survives_every_crash() {
     for seed in 0..100 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);
@@ -185,7 +185,7 @@ fn a_truncation_stands_after_every_crash() {
 }
 
 #[test]
-fn a_sync_point_of_before_a_truncation_proves_nothing_after() {
+fn truncation_invalidates_earlier_sync_points() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 8, 1);
@@ -241,7 +241,7 @@ fn the_active_segment_is_never_dropped() {
 }
 
 #[test]
-fn a_reset_drops_everything_and_stands_after_every_crash() {
+fn reset_drops_everything_and_survives_every_crash() {
     for seed in 0..50 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);
@@ -258,7 +258,7 @@ fn a_reset_drops_everything_and_stands_after_every_crash() {
 }
 
 #[test]
-fn what_a_reset_dropped_does_not_come_back_when_the_new_header_rots() {
+fn reset_entries_do_not_reappear_if_the_new_header_is_corrupt() {
     let (_sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 11, 1);
@@ -295,7 +295,7 @@ fn what_a_reset_dropped_does_not_come_back_when_the_new_header_rots() {
 }
 
 #[test]
-fn zeroes_stand_ahead_of_small_frames_but_not_of_large_ones_nor_in_a_log_with_next_to_nothing() {
+fn zero_fill_skips_large_frames_and_nearly_empty_logs() {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
@@ -359,7 +359,7 @@ fn a_failed_roll_may_be_tried_again_whatever_failed() {
 }
 
 #[test]
-fn a_failed_roll_whose_file_stays_behind_hides_nothing() {
+fn leftover_file_of_a_failed_roll_hides_nothing() {
     for seed in 0..20 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);
@@ -462,7 +462,7 @@ fn many_logs_become_durable_in_one_group() {
 }
 
 #[test]
-fn offsets_and_indexes_at_the_end_of_their_numbers_are_errors_not_panics() {
+fn offset_and_index_overflow_are_errors_not_panics() {
     let (_, disk) = sim(1);
     let start = LogStart { first_index: 1, prev_term: 0, next_offset: u64::MAX - 1 };
     let mut log = Log::create(Arc::clone(&disk), Path::new(DIR), start, options()).unwrap();
@@ -478,7 +478,7 @@ fn offsets_and_indexes_at_the_end_of_their_numbers_are_errors_not_panics() {
 }
 
 #[test]
-fn a_checksum_that_the_caller_knows_is_the_frames_own() {
+fn caller_supplied_checksum_is_stored_unverified() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let body = payload(1);
@@ -492,7 +492,7 @@ fn a_checksum_that_the_caller_knows_is_the_frames_own() {
 }
 
 #[test]
-fn payloads_that_are_not_to_be_verified_are_not() {
+fn payload_verification_can_be_skipped() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let body = payload(1);
@@ -507,7 +507,7 @@ fn payloads_that_are_not_to_be_verified_are_not() {
 /// A failed write may have written the whole frame. If that frame stayed in the log, recovery would
 /// conclude that the next segment had lost a durable header.
 #[test]
-fn what_a_failed_write_left_is_hidden_before_anything_stands_in_its_place() {
+fn frame_of_a_failed_write_is_hidden_before_it_is_replaced() {
     for seed in 0..1_000 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);

@@ -77,7 +77,7 @@ pub(crate) async fn run(args: &AskArgs) -> anyhow::Result<String> {
         Output::Text => {
             let Percentiles { count, p50, p99, max, .. } = &report.latency_us;
             format!(
-                "{count} questions, {:.0} a second\nanswers after p50 {p50}, p99 {p99}, at most {max} us\n",
+                "{count} requests, {:.0} per second\nlatency p50 {p50}, p99 {p99}, max {max} us\n",
                 report.questions_per_second
             )
         }

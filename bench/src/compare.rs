@@ -278,7 +278,7 @@ async fn connect(args: &CompareArgs) -> anyhow::Result<Vec<Box<dyn Side>>> {
             }
             "redis-everysec" | "redis-always" => redis::connect(server, &mut sides).await,
             "rabbitmq" => rabbitmq::connect(server, &mut sides).await,
-            other => bail!("there is no setting '{other}'; see --server in the help"),
+            other => bail!("unknown setting '{other}'; see --server in the help"),
         };
         connected.with_context(|| format!("cannot connect to {}", server.setting))?;
     }

@@ -149,9 +149,9 @@ impl Table {
 
     /// Keeps the results of an earlier run, except for the workloads in `but`.
     pub(super) fn keep(&mut self, earlier: Self, but: &[&Workload]) {
-        let measured_anew =
+        let is_remeasured =
             |slot: &Measurement| but.iter().any(|workload| workload.name == slot.workload);
-        self.slots.extend(earlier.slots.into_iter().filter(|slot| !measured_anew(slot)));
+        self.slots.extend(earlier.slots.into_iter().filter(|slot| !is_remeasured(slot)));
     }
 
     /// Describes a workload's rounds, machine, note and build.

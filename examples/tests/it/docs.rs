@@ -1,14 +1,13 @@
-//! What holds for the repository's pages: their links lead somewhere, and every page can be found.
+//! Checks the Markdown files: links resolve, and every page is linked from somewhere.
 //!
-//! Owns: rules over Markdown files, each with an example that breaks it. Never: whether a page is right about the product; tests
-//! beside the code hold that.
+//! Each rule has a test with an example that violates it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::architecture::{File, files, none, root};
 
-/// The page without its code, in which nothing is a link.
+/// Returns the text without code blocks and inline code, which cannot contain links.
 fn without_code(text: &str) -> String {
     let mut prose = String::new();
     let mut fence = None;
@@ -24,12 +23,12 @@ fn without_code(text: &str) -> String {
             (Some(_), _) => {}
         }
     }
-    // Of what stands between backticks in a paragraph, every second part is code.
+    // After splitting a paragraph at backticks, every second part is code.
     let spans = |paragraph: &str| paragraph.split('`').step_by(2).collect::<Vec<_>>().join(" ");
     prose.split("\n\n").map(spans).collect::<Vec<_>>().join("\n\n")
 }
 
-/// Where the page's links lead: `[text](target)`, `[name]: target`, and `href` and `src` of HTML.
+/// Returns a page's link targets: `[text](target)`, `[name]: target`, and HTML `href` and `src`.
 fn targets(text: &str) -> Vec<String> {
     let prose = without_code(text);
     let inline = [("](", ')'), ("href=\"", '"'), ("src=\"", '"')].into_iter().flat_map(
@@ -45,7 +44,7 @@ fn targets(text: &str) -> Vec<String> {
     inline.chain(defined).map(|target| target.trim_matches(['<', '>']).to_owned()).collect()
 }
 
-/// The names by which links reach the page's headings, as GitHub and most other viewers make them.
+/// Returns the anchors of a page's headings, as GitHub and most other viewers generate them.
 fn anchors(text: &str) -> Vec<String> {
     let mut seen = BTreeMap::new();
     let mut is_code = false;
@@ -70,7 +69,8 @@ fn anchors(text: &str) -> Vec<String> {
     anchors
 }
 
-/// The path from the root that `target` means on the page `from`; `None` if it leaves the repository.
+/// Resolves `target` on the page `from` to a path from the root. Returns `None` if it leaves the
+/// repository.
 fn resolve(from: &str, target: &str) -> Option<String> {
     let folder = from.rsplit_once('/').map_or("", |(folder, _)| folder);
     let (folder, target) = match target.strip_prefix('/') {
@@ -88,7 +88,8 @@ fn resolve(from: &str, target: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Links of the page that lead nowhere. `exists` answers for paths from the root, `pages` are all Markdown files.
+/// Reports a page's broken links. `exists` takes a path from the root, and `pages` holds all
+/// Markdown files.
 fn broken_links(page: &File, pages: &[File], exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for link in targets(&page.text) {
@@ -116,7 +117,7 @@ fn broken_links(page: &File, pages: &[File], exists: impl Fn(&str) -> bool) -> V
     problems
 }
 
-/// Pages below `docs/` that comments and messages of this file name, and that do not exist.
+/// Reports pages under `docs/` that this file refers to but that do not exist.
 fn pages_that_are_gone(file: &File, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for (at, _) in file.text.match_indices("docs/") {
@@ -129,7 +130,8 @@ fn pages_that_are_gone(file: &File, exists: impl Fn(&str) -> bool) -> Vec<String
     problems
 }
 
-/// Tests that the page names and that no source file has. Their names are sentences: other names have fewer words.
+/// Reports tests that the page mentions but no source file defines. An identifier of four or more
+/// words is assumed to be a test name.
 fn tests_that_are_gone(page: &File, sources: &[File]) -> Vec<String> {
     let is_test = |name: &&str| {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -143,8 +145,8 @@ fn tests_that_are_gone(page: &File, sources: &[File]) -> Vec<String> {
     missing.map(|name| format!("{}: there is no test {name}", page.path)).collect()
 }
 
-/// Pages below `docs/` that no other page and no source file mentions. Decisions are found by their number, so a link to their
-/// folder is enough for them.
+/// Reports pages under `docs/` that no other page or source file mentions. For ADRs, a link to
+/// their directory is enough.
 fn unlinked(pages: &[File], mentions: &[File]) -> Vec<String> {
     pages
         .iter()
@@ -173,7 +175,7 @@ fn every_link_leads_to_a_file_and_to_a_heading_that_exist() {
 #[test]
 fn pages_that_code_names_exist() {
     let code = files(&[".rs", ".toml", ".py", ".proto", ".yml"]);
-    // The examples below name pages that do not exist.
+    // The examples below refer to pages that do not exist.
     let code = code.iter().filter(|file| !file.path.ends_with("tests/it/docs.rs"));
     none(code.flat_map(|file| pages_that_are_gone(file, is_there)).collect());
 }

@@ -93,8 +93,8 @@ fn resolve(from: &str, target: &str) -> Option<String> {
 fn broken_links(page: &File, pages: &[File], exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for link in targets(&page.text) {
-        let is_elsewhere = link.split(['/', '#']).next().is_some_and(|start| start.contains(':'));
-        if is_elsewhere || link.starts_with("//") {
+        let is_external = link.split(['/', '#']).next().is_some_and(|start| start.contains(':'));
+        if is_external || link.starts_with("//") {
             continue;
         }
         let (target, anchor) = link.split_once('#').unwrap_or((&link, ""));
@@ -106,9 +106,11 @@ fn broken_links(page: &File, pages: &[File], exists: impl Fn(&str) -> bool) -> V
             problems.push(format!("{}: '{link}' leads to no file", page.path));
             continue;
         };
-        let aim = pages.iter().find(|other| other.path == path);
+        let target_page = pages.iter().find(|other| other.path == path);
         if !anchor.is_empty()
-            && aim.is_some_and(|aim| !anchors(&aim.text).iter().any(|name| name == anchor))
+            && target_page.is_some_and(|target_page| {
+                !anchors(&target_page.text).iter().any(|name| name == anchor)
+            })
         {
             problems
                 .push(format!("{}: '{link}' names a heading that {path} does not have", page.path));
@@ -118,7 +120,7 @@ fn broken_links(page: &File, pages: &[File], exists: impl Fn(&str) -> bool) -> V
 }
 
 /// Reports pages under `docs/` that this file refers to but that do not exist.
-fn pages_that_are_gone(file: &File, exists: impl Fn(&str) -> bool) -> Vec<String> {
+fn missing_pages(file: &File, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for (at, _) in file.text.match_indices("docs/") {
         let end = |c: char| !(c.is_ascii_alphanumeric() || ['/', '-', '_', '.'].contains(&c));
@@ -132,7 +134,7 @@ fn pages_that_are_gone(file: &File, exists: impl Fn(&str) -> bool) -> Vec<String
 
 /// Reports tests that the page mentions but no source file defines. An identifier of four or more
 /// words is assumed to be a test name.
-fn tests_that_are_gone(page: &File, sources: &[File]) -> Vec<String> {
+fn missing_tests(page: &File, sources: &[File]) -> Vec<String> {
     let is_test = |name: &&str| {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
         name.matches('_').count() >= 3 && name.chars().all(is_part)
@@ -161,7 +163,7 @@ fn unlinked(pages: &[File], mentions: &[File]) -> Vec<String> {
         .collect()
 }
 
-fn is_there(path: &str) -> bool {
+fn path_exists(path: &str) -> bool {
     root().join(Path::new(path)).exists()
 }
 
@@ -169,22 +171,22 @@ fn is_there(path: &str) -> bool {
 fn every_link_leads_to_a_file_and_to_a_heading_that_exist() {
     let pages = files(&[".md"]);
     assert!(pages.iter().any(|page| !targets(&page.text).is_empty()), "no links were found");
-    none(pages.iter().flat_map(|page| broken_links(page, &pages, is_there)).collect());
+    none(pages.iter().flat_map(|page| broken_links(page, &pages, path_exists)).collect());
 }
 
 #[test]
-fn pages_that_code_names_exist() {
+fn pages_referenced_from_code_exist() {
     let code = files(&[".rs", ".toml", ".py", ".proto", ".yml"]);
     // The examples below refer to pages that do not exist.
     let code = code.iter().filter(|file| !file.path.ends_with("tests/it/docs.rs"));
-    none(code.flat_map(|file| pages_that_are_gone(file, is_there)).collect());
+    none(code.flat_map(|file| missing_pages(file, path_exists)).collect());
 }
 
 #[test]
 fn the_tests_in_the_table_of_faults_exist() {
     let pages = files(&["internals.md"]);
     let [page] = &pages[..] else { panic!("docs/internals.md has the table of faults") };
-    none(tests_that_are_gone(page, &files(&[".rs"])));
+    none(missing_tests(page, &files(&[".rs"])));
 }
 
 #[test]
@@ -193,7 +195,7 @@ fn every_page_is_linked() {
 }
 
 /// Each rule must be able to fail.
-mod each_rule_finds_its_offender {
+mod each_rule_detects_a_violation {
     use super::*;
 
     fn file(path: &str, text: &str) -> File {
@@ -210,7 +212,7 @@ mod each_rule_finds_its_offender {
     }
 
     #[test]
-    fn a_link_that_leads_nowhere() {
+    fn broken_link() {
         for text in
             ["[a](gone.md)", "[a]: gone.md\n", "<img src=\"gone.png\">", "[a](../../README.md)"]
         {
@@ -229,7 +231,7 @@ mod each_rule_finds_its_offender {
     }
 
     #[test]
-    fn a_heading_that_is_not_there() {
+    fn missing_heading() {
         for name in ["gone", "no-heading", "twice-2"] {
             assert_eq!(broken(&format!("[a](adr/other.md#{name})")), 1, "{name}");
         }
@@ -240,20 +242,17 @@ mod each_rule_finds_its_offender {
     }
 
     #[test]
-    fn a_comment_that_names_a_page_that_is_gone() {
+    fn comment_that_refers_to_a_missing_page() {
         let comment = file("a.rs", "// See docs/a.md, docs/adr/ and docs/b-c.md.\n");
-        assert_eq!(pages_that_are_gone(&comment, |path| path == "docs/a.md").len(), 1);
-        assert!(pages_that_are_gone(&comment, |_| true).is_empty());
+        assert_eq!(missing_pages(&comment, |path| path == "docs/a.md").len(), 1);
+        assert!(missing_pages(&comment, |_| true).is_empty());
     }
 
     #[test]
-    fn a_test_that_is_gone() {
+    fn missing_test() {
         let page = file("docs/a.md", "`a_name` and `the_log_is_whole` in `a_b_c_d.rs`\n");
-        assert_eq!(
-            tests_that_are_gone(&page, &[file("a.rs", "fn the_log_is_wholesome() {}")]).len(),
-            1
-        );
-        assert!(tests_that_are_gone(&page, &[file("a.rs", "fn the_log_is_whole() {}")]).is_empty());
+        assert_eq!(missing_tests(&page, &[file("a.rs", "fn the_log_is_wholesome() {}")]).len(), 1);
+        assert!(missing_tests(&page, &[file("a.rs", "fn the_log_is_whole() {}")]).is_empty());
     }
 
     #[test]

@@ -1,45 +1,46 @@
-//! The house rules that no compiler holds: which crate may know which, what every file must and must not contain.
+//! Checks conventions that rustfmt and clippy cannot: dependencies between crates and layers, and
+//! the contents of source files.
 //!
-//! Owns: rules over the repository's own text, each with an example that breaks it. Never: formatting and lints
-//! (rustfmt and clippy have those).
+//! Each rule has a test with an example that violates it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Lines a source file may have before its tests begin.
+/// The maximum length of a source file, excluding its test module.
 const FILE_LINES_MAX: usize = 800;
 
 /// Files that may be longer, each with its reason. Keep this empty if you can.
 const LONG_FILES: &[(&str, &str)] = &[];
 
-/// What each crate may depend on among ours; `client`, `cli` and the rest may start a broker in their tests only.
+/// The workspace crates that each crate may depend on. `client`, `cli` and the rest may use the
+/// broker only in their tests.
 const OURS: &[(&str, &[&str])] = &[
-    // A workspace of its own: a tool that only checks.
+    // A checking tool, in a separate workspace.
     ("scripts/public-api.d", &[]),
-    // Behind a feature, for programs that know its modules as proto's.
+    // Behind a feature that re-exports transport's modules at their old paths.
     ("proto", &["transport"]),
-    // A workspace of its own: it brings a protobuf compiler.
+    // A separate workspace, because it builds a protobuf compiler.
     ("proto/generate", &[]),
     ("storage", &[]),
     ("transport", &[]),
     ("broker", &["proto", "storage", "transport"]),
-    // They stand in for crates of others.
+    // Stand-ins for third-party crates.
     ("broker/raft/messages", &[]),
     ("broker/raft/protobuf", &[]),
     ("client", &["derive", "proto", "transport"]),
     ("client/derive", &[]),
-    // For users' tests: the only one beside the benchmarks that brings brokers and clients together.
+    // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
     ("cli", &["client"]),
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
     ("bench", &["client", "proto", "storage"]),
-    // A workspace of its own, because it needs a nightly compiler.
+    // A separate workspace, because it needs a nightly compiler.
     ("fuzz", &["proto", "storage"]),
 ];
 
-/// Crates from outside that a crate of ours must not know.
+/// Third-party crates that each workspace crate must not depend on.
 const FOREIGN: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "prost", "raft", "tokio", "protobuf", "axum"]),
     ("proto", &["raft", "tokio", "protobuf", "axum"]),
@@ -50,7 +51,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ("examples", &["tonic", "prost", "raft", "protobuf"]),
 ];
 
-/// A text file of the repository: path from the root, with slashes.
+/// A text file in the repository. `path` is relative to the root and uses slashes.
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) text: String,
@@ -60,7 +61,8 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("examples/ lies in the root").to_owned()
 }
 
-/// Every file with one of these endings, but for build output, generated code and hidden folders.
+/// Returns every file with one of these suffixes, skipping build output, generated code and hidden
+/// directories.
 pub(crate) fn files(endings: &[&str]) -> Vec<File> {
     let root = root();
     let mut found = Vec::new();
@@ -85,7 +87,7 @@ pub(crate) fn files(endings: &[&str]) -> Vec<File> {
     found
 }
 
-/// The part of a source file before its test module.
+/// Returns the numbered lines of a source file before its test module.
 pub(crate) fn before_tests(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut lines = text.lines().enumerate().peekable();
     std::iter::from_fn(move || {
@@ -101,12 +103,12 @@ pub(crate) fn before_tests(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// The code of a line: without its comment, and empty within a line that is only a comment or text of one.
+/// Returns a line without its comment.
 pub(crate) fn code(line: &str) -> &str {
     line.split("//").next().unwrap_or_default()
 }
 
-/// Whether `word` stands in `line` with nothing that could be part of an identifier around it.
+/// Returns whether `line` contains `word` as a whole identifier.
 fn has_word(line: &str, word: &str) -> bool {
     let part = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {
@@ -115,7 +117,7 @@ fn has_word(line: &str, word: &str) -> bool {
     })
 }
 
-/// Whether the line names the crate `name`: a path that begins with it, or a `use` or `extern crate` of it.
+/// Returns whether the line refers to the crate `name`, in a path or a `use`.
 fn names_crate(line: &str, name: &str) -> bool {
     let code = code(line);
     code.match_indices(&format!("{name}::")).any(|(at, _)| {
@@ -135,7 +137,7 @@ fn opening_comment(file: &File) -> Option<String> {
 }
 
 fn leftovers(file: &File) -> Vec<String> {
-    // Spelled in pieces, so that this file does not break its own rule.
+    // Split into pieces, so that this file does not violate its own rule.
     let words = [concat!("to", "do!"), concat!("db", "g!"), concat!("unimple", "mented!")];
     let mut problems = Vec::new();
     for (number, line) in file.text.lines().enumerate() {
@@ -149,7 +151,7 @@ fn leftovers(file: &File) -> Vec<String> {
     problems
 }
 
-/// The mapping, and the buffer that keeps payloads whole (ADR 15).
+/// The files that may contain unsafe code: memory mapping, and the zero-copy gRPC buffer (ADR 15).
 const UNSAFE_FILES: [&str; 2] = ["storage/src/mapping.rs", "transport/src/grpc.rs"];
 
 fn unsafe_elsewhere(file: &File) -> Vec<String> {
@@ -181,7 +183,8 @@ fn too_long(file: &File) -> Option<String> {
     })
 }
 
-/// Inside the broker: `doors -> service -> groups -> cluster -> replica -> storage`, and who may name tonic, axum and the raft crate.
+/// Checks the broker's layering (`protocols -> service -> groups -> cluster -> replica ->
+/// storage`), and which modules may use tonic, axum and the raft crate.
 fn broker_layers(file: &File) -> Vec<String> {
     let Some(path) = file.path.strip_prefix("broker/src/") else { return Vec::new() };
     let replica = path.starts_with("replica/");
@@ -250,7 +253,8 @@ fn storage_words(file: &File) -> Vec<String> {
         .collect()
 }
 
-/// Which crates a manifest depends on outside its tests, unless a feature asks for more: the drivers of other brokers.
+/// Returns a manifest's normal and build dependencies, except optional ones such as the drivers for
+/// other brokers.
 fn dependencies(manifest: &str) -> Vec<String> {
     let manifest: toml::Table = manifest.parse().expect("a manifest is TOML");
     ["dependencies", "build-dependencies"]

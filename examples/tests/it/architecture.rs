@@ -133,7 +133,7 @@ pub(crate) fn is_test_file(path: &str) -> bool {
 
 fn opening_comment(file: &File) -> Option<String> {
     (!file.text.starts_with("//!"))
-        .then(|| format!("{}: does not open with //! (what it is, owns, never does)", file.path))
+        .then(|| format!("{}: must start with a //! comment that describes the module", file.path))
 }
 
 fn leftovers(file: &File) -> Vec<String> {
@@ -200,43 +200,52 @@ fn broker_layers(file: &File) -> Vec<String> {
         let within = |module: &str| code(line).contains(&format!("crate::{module}"));
         // The instruction benchmark is a client of the broker that it starts.
         let speaks_grpc = path.starts_with("rpc/") || path.starts_with("bin/instructions/");
-        forbid(names("tonic") && !speaks_grpc, "only rpc/ names tonic");
+        forbid(names("tonic") && !speaks_grpc, "only rpc/ may use tonic");
         let is_http = path == "http.rs" || path.starts_with("web/");
-        forbid(names("axum") && !is_http, "only http.rs and web/ name axum");
+        forbid(names("axum") && !is_http, "only http.rs and web/ may use axum");
         let is_grpc = path.starts_with("rpc/") && !path.starts_with("rpc/peers/");
         let is_door = is_grpc || is_http || path.starts_with("kafka/");
-        forbid(is_door && (within("cluster") || within("replica")), "doors name service only");
+        forbid(
+            is_door && (within("cluster") || within("replica")),
+            "protocols must go through service/",
+        );
         let names_door = ["rpc", "kafka", "web", "http"].into_iter().any(within);
-        forbid(path.starts_with("service/") && names_door, "service names no door");
+        forbid(
+            path.starts_with("service/") && names_door,
+            "service/ must not use a protocol module",
+        );
         let copies =
             [".view()", ".member_view()", ".watch_view()"].map(|it| code(line).contains(it));
         forbid(
             copies.contains(&true) && !["main.rs", "cluster/copied_view.rs"].contains(&path),
-            "this copies all topics and leaders; take the shared view",
+            "this copies all topics and leaders; use the shared view",
         );
         let by_hand = is_http && has_word(code(line), "PreEscaped");
-        forbid(by_hand, "markup is written by templates, which escape what users wrote");
+        forbid(by_hand, "use a template, which escapes user input");
         let raft = names("raft") || names("protobuf");
         forbid(
             raft && !replica && !metadata_group,
-            "only replica/ and the metadata group name raft",
+            "only replica/ and the metadata group may use raft",
         );
         let below = replica || path.starts_with("cluster/");
         forbid(
             (below || path.starts_with("access/")) && within("service"),
-            "nothing below names service",
+            "lower layers must not use service/",
         );
-        forbid(below && (within("rpc") || within("http")), "cluster and replica never name rpc");
-        forbid(replica && within("cluster"), "replica never names cluster");
+        forbid(below && (within("rpc") || within("http")), "cluster and replica must not use rpc");
+        forbid(replica && within("cluster"), "replica must not use cluster");
         let above = ["rpc", "kafka", "web", "service", "groups", "cluster", "replica"];
         let is_budget = path.starts_with("budget/");
-        forbid(is_budget && above.into_iter().any(within), "budget names no layer that uses it");
+        forbid(
+            is_budget && above.into_iter().any(within),
+            "budget must not use the layers above it",
+        );
         let groups = path.starts_with("groups/");
-        forbid(below && within("groups"), "cluster and replica never name groups");
-        forbid(groups && (within("rpc") || within("http")), "groups never names rpc");
+        forbid(below && within("groups"), "cluster and replica must not use groups");
+        forbid(groups && (within("rpc") || within("http")), "groups must not use rpc");
         let engine = path.starts_with("groups/engine/");
         let outside = names("tokio") || within("env") || within("cluster") || within("replica");
-        forbid(engine && outside, "the groups' engine knows no runtime, clock or node");
+        forbid(engine && outside, "the group engine must not use a runtime, clock or node");
     }
     problems
 }
@@ -248,7 +257,7 @@ fn storage_words(file: &File) -> Vec<String> {
     before_tests(&file.text)
         .filter(|(_, line)| ["tokio", "tonic", "raft"].iter().any(|name| names_crate(line, name)))
         .map(|(number, _)| {
-            format!("{}:{number}: storage names no runtime, tonic or raft", file.path)
+            format!("{}:{number}: storage must not use tokio, tonic or raft", file.path)
         })
         .collect()
 }
@@ -271,7 +280,7 @@ fn crate_directions(name: &str, manifest: &str) -> Vec<String> {
         rows.iter().find(|(row, _)| *row == name).map(|(_, list)| list.to_vec())
     };
     let Some(allowed) = table(OURS) else {
-        return vec![format!("{name}: a crate this test does not know; say what it may depend on")];
+        return vec![format!("{name}: unknown crate; add it to WORKSPACE_DEPENDENCIES")];
     };
     let foreign = table(FOREIGN).unwrap_or_default();
     let mut problems = Vec::new();
@@ -315,7 +324,7 @@ fn source_files_fit_a_head() {
     for (path, _) in LONG_FILES {
         assert!(
             files.iter().any(|file| file.path == *path),
-            "{path} is excused but does not exist"
+            "{path} is in LONG_FILES but does not exist"
         );
     }
 }

@@ -14,7 +14,7 @@ const LONG_FILES: &[(&str, &str)] = &[];
 
 /// The workspace crates that each crate may depend on. `client`, `cli` and the rest may use the
 /// broker only in their tests.
-const OURS: &[(&str, &[&str])] = &[
+const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     // A checking tool, in a separate workspace.
     ("scripts/public-api.d", &[]),
     // Behind a feature that re-exports transport's modules at their old paths.
@@ -41,7 +41,7 @@ const OURS: &[(&str, &[&str])] = &[
 ];
 
 /// Third-party crates that each workspace crate must not depend on.
-const FOREIGN: &[(&str, &[&str])] = &[
+const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "prost", "raft", "tokio", "protobuf", "axum"]),
     ("proto", &["raft", "tokio", "protobuf", "axum"]),
     ("client", &["raft", "protobuf", "axum"]),
@@ -204,14 +204,14 @@ fn broker_layers(file: &File) -> Vec<String> {
         let is_http = path == "http.rs" || path.starts_with("web/");
         forbid(names("axum") && !is_http, "only http.rs and web/ may use axum");
         let is_grpc = path.starts_with("rpc/") && !path.starts_with("rpc/peers/");
-        let is_door = is_grpc || is_http || path.starts_with("kafka/");
+        let is_protocol = is_grpc || is_http || path.starts_with("kafka/");
         forbid(
-            is_door && (within("cluster") || within("replica")),
+            is_protocol && (within("cluster") || within("replica")),
             "protocols must go through service/",
         );
-        let names_door = ["rpc", "kafka", "web", "http"].into_iter().any(within);
+        let uses_protocol = ["rpc", "kafka", "web", "http"].into_iter().any(within);
         forbid(
-            path.starts_with("service/") && names_door,
+            path.starts_with("service/") && uses_protocol,
             "service/ must not use a protocol module",
         );
         let copies =
@@ -250,7 +250,7 @@ fn broker_layers(file: &File) -> Vec<String> {
     problems
 }
 
-fn storage_words(file: &File) -> Vec<String> {
+fn storage_imports(file: &File) -> Vec<String> {
     if !file.path.starts_with("storage/src/") {
         return Vec::new();
     }
@@ -279,10 +279,10 @@ fn crate_directions(name: &str, manifest: &str) -> Vec<String> {
     let table = |rows: &[(&str, &[&'static str])]| -> Option<Vec<&'static str>> {
         rows.iter().find(|(row, _)| *row == name).map(|(_, list)| list.to_vec())
     };
-    let Some(allowed) = table(OURS) else {
+    let Some(allowed) = table(WORKSPACE_DEPENDENCIES) else {
         return vec![format!("{name}: unknown crate; add it to WORKSPACE_DEPENDENCIES")];
     };
-    let foreign = table(FOREIGN).unwrap_or_default();
+    let foreign = table(FORBIDDEN_DEPENDENCIES).unwrap_or_default();
     let mut problems = Vec::new();
     for dependency in dependencies(manifest) {
         match dependency.strip_prefix("highwater-") {
@@ -303,7 +303,7 @@ pub(crate) fn none(problems: Vec<String>) {
 }
 
 #[test]
-fn every_source_file_says_what_it_is() {
+fn every_source_file_has_a_module_comment() {
     none(files(&[".rs"]).iter().filter_map(opening_comment).collect());
 }
 
@@ -318,7 +318,7 @@ fn unsafe_code_lives_in_two_files() {
 }
 
 #[test]
-fn source_files_fit_a_head() {
+fn source_files_stay_within_the_line_limit() {
     let files = files(&[".rs"]);
     none(files.iter().filter_map(too_long).collect());
     for (path, _) in LONG_FILES {
@@ -330,13 +330,13 @@ fn source_files_fit_a_head() {
 }
 
 #[test]
-fn the_brokers_layers_look_down_only() {
+fn broker_layers_depend_only_on_lower_layers() {
     none(files(&[".rs"]).iter().flat_map(broker_layers).collect());
 }
 
 #[test]
-fn storage_knows_no_runtime_and_no_network() {
-    none(files(&[".rs"]).iter().flat_map(storage_words).collect());
+fn storage_uses_no_runtime_or_network() {
+    none(files(&[".rs"]).iter().flat_map(storage_imports).collect());
 }
 
 #[test]
@@ -345,12 +345,12 @@ fn crates_depend_in_one_direction() {
         .into_iter()
         .filter_map(|file| Some((file.path.strip_suffix("/Cargo.toml")?.to_owned(), file.text)))
         .collect();
-    assert!(manifests.len() >= OURS.len(), "found only {:?}", manifests.keys());
+    assert!(manifests.len() >= WORKSPACE_DEPENDENCIES.len(), "found only {:?}", manifests.keys());
     none(manifests.iter().flat_map(|(name, text)| crate_directions(name, text)).collect());
 }
 
 /// Each rule must be able to fail.
-mod each_rule_finds_its_offender {
+mod each_rule_detects_a_violation {
     use super::*;
 
     fn file(path: &str, text: &str) -> File {
@@ -389,7 +389,7 @@ mod each_rule_finds_its_offender {
     }
 
     #[test]
-    fn a_layer_that_looks_up() {
+    fn layer_that_imports_a_higher_one() {
         let broken = [
             ("broker/src/cluster/node.rs", "use tonic::Status;"),
             ("broker/src/replica/core.rs", "use crate::cluster::NodeId;"),
@@ -424,9 +424,9 @@ mod each_rule_finds_its_offender {
     }
 
     #[test]
-    fn a_log_that_knows_tokio() {
-        assert_eq!(storage_words(&file("storage/src/log.rs", "use tokio::fs;")).len(), 1);
-        assert!(storage_words(&file("storage/src/log.rs", "use std::fs;")).is_empty());
+    fn storage_that_imports_tokio() {
+        assert_eq!(storage_imports(&file("storage/src/log.rs", "use tokio::fs;")).len(), 1);
+        assert!(storage_imports(&file("storage/src/log.rs", "use std::fs;")).is_empty());
     }
 
     #[test]

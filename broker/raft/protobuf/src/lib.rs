@@ -1,4 +1,4 @@
-//! A replacement for rust-protobuf with only the items that raft 0.7 uses, to save compile time.
+//! A replacement for rust-protobuf with only the items that raft 0.7 uses (ADR 30).
 //! The message types implement their own encoding.
 
 /// A message that can be encoded and decoded.

@@ -1,4 +1,4 @@
-//! Compares what our libraries offer with what the first release offered. Called by `scripts/public-api`.
+//! Compares what our libraries offer with what a release offered. Called by `scripts/public-api`.
 //!
 //! Owns: which difference counts. Never: builds anything; it reads what rustdoc wrote.
 
@@ -42,7 +42,7 @@ fn replace_path(line: &str, from: &str, to: &str) -> String {
     replaced
 }
 
-/// What the first release offered and these crates do not. Lines of `changes`: `renamed OLD NEW`, where the old name must still lead to the
+/// What a release offered and these crates do not. Lines of `changes`: `renamed OLD NEW`, where the old name must still lead to the
 /// new one; `moved OLD NEW` for a path that is only shown differently; `accepted ITEM` for one that takes more than it did.
 fn missing(released: &str, changes: &str, offered: &BTreeSet<String>) -> Vec<String> {
     let pairs = |verb: &'static str| {
@@ -75,15 +75,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             items(files)?.iter().for_each(|item| println!("{item}"));
             Ok(ExitCode::SUCCESS)
         }
-        [verb, released, changes, files @ ..] if verb == "check" => {
-            let released = fs::read_to_string(released)?;
+        [verb, record, changes, files @ ..] if verb == "check" => {
+            let released = fs::read_to_string(record)?;
             let missing = missing(&released, &fs::read_to_string(changes)?, &items(files)?);
             missing.iter().for_each(|item| println!("gone or changed: {item}"));
-            println!(
-                "{} items of the first release, {} missing",
-                released.lines().count(),
-                missing.len()
-            );
+            println!("{record}: {} items, {} missing", released.lines().count(), missing.len());
             Ok(if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         _ => Err("usage: list JSON... | check RELEASED CHANGES JSON...".into()),

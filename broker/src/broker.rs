@@ -185,7 +185,7 @@ impl Broker {
             config,
             traces,
         );
-        let service = Arc::new(service.refusing(options.screen).believing(provider));
+        let service = Arc::new(service.with_fault_hook(options.screen).with_provider(provider));
         let _ = recovered.set(Arc::clone(&service));
         let servers = Servers::new(Arc::clone(&service), tls.clone(), closing_seen.clone());
         servers.set_serving(false);
@@ -202,7 +202,7 @@ impl Broker {
             streams,
             tasks,
         };
-        let renewed = tls.clone().keep_up(reload_pause, broker.tasks.clone(), metrics);
+        let renewed = tls.clone().reload_forever(reload_pause, broker.tasks.clone(), metrics);
         broker.keep(&service, ready_sender, renewed, &closing_seen);
         broker.serve(sockets, admin_socket, &service, &tls, closing_seen);
         Ok(broker)
@@ -224,9 +224,9 @@ impl Broker {
         closing: &watch::Receiver<bool>,
     ) {
         self.tasks.spawn(until(closing.clone(), renewed));
-        self.tasks.spawn(Arc::clone(service).keep_audit(closing.clone()));
-        self.tasks.spawn(Arc::clone(service).keep_provider(closing.clone()));
-        self.tasks.spawn(Arc::clone(service).keep_traces(closing.clone()));
+        self.tasks.spawn(Arc::clone(service).run_audit_writer(closing.clone()));
+        self.tasks.spawn(Arc::clone(service).run_key_refresher(closing.clone()));
+        self.tasks.spawn(Arc::clone(service).run_trace_exporter(closing.clone()));
         let warnings = Arc::clone(service).warn_about_listeners(ready.subscribe());
         self.tasks.spawn(until(closing.clone(), warnings));
         let (node, servers) = (self.node.clone(), self.servers.clone());
@@ -424,7 +424,7 @@ async fn watch_ready(
 
 /// A listener that is skipped if its default port is in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Door {
+enum OptionalListener {
     Kafka,
     Web,
 }
@@ -444,24 +444,26 @@ impl Sockets {
         let internal =
             bind("listen.internal", "--internal-listen", &config.listen.internal).await?;
         let http = bind("listen.http", "--http-listen", &config.listen.http).await?;
-        let optional = config.kafka_listeners().into_iter().map(|it| (Door::Kafka, it));
-        let optional = optional.chain(config.web_listener().map(|it| (Door::Web, it)));
+        let optional = config.kafka_listeners().into_iter().map(|it| (OptionalListener::Kafka, it));
+        let optional = optional.chain(config.web_listener().map(|it| (OptionalListener::Web, it)));
         // Bind explicitly configured addresses first: one may be another listener's default.
         let (last, first): (Vec<_>, Vec<_>) =
-            optional.partition(|(_, (.., key))| config.may_stay_shut(key));
+            optional.partition(|(_, (.., key))| config.is_optional_listener(key));
         let (mut kafka, mut web) = (Vec::new(), None);
         for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
             let (bound_by, flag, missing) = match kind {
-                Door::Kafka => {
+                OptionalListener::Kafka => {
                     ("kafka.listen", "--kafka-listen", "clients of Kafka are not served")
                 }
-                Door::Web => ("web.listen", "--web-listen", "there is no console and no HTTP API"),
+                OptionalListener::Web => {
+                    ("web.listen", "--web-listen", "there is no console and no HTTP API")
+                }
             };
             match bind(bound_by, flag, &address).await {
-                Ok(socket) if kind == Door::Web => web = Some(socket),
+                Ok(socket) if kind == OptionalListener::Web => web = Some(socket),
                 Ok(socket) => kafka.push((name, socket)),
                 // A second local node, or Kafka itself, may hold the default port.
-                Err(why) if config.may_stay_shut(&key) => tracing::warn!(%why, "{missing}"),
+                Err(why) if config.is_optional_listener(&key) => tracing::warn!(%why, "{missing}"),
                 Err(error) => return Err(error),
             }
         }

@@ -4,8 +4,8 @@
 //! still fail on a port in use.
 
 mod addresses;
+mod credentials;
 mod keys;
-mod proofs;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -563,7 +563,7 @@ impl Config {
 
     /// Returns whether a listener may be skipped if its port is in use, because its address is only
     /// the default.
-    pub(crate) fn may_stay_shut(&self, key: &str) -> bool {
+    pub(crate) fn is_optional_listener(&self, key: &str) -> bool {
         let is_default = match key {
             "kafka.listen" => self.kafka.listen.as_deref() == Some(KAFKA_ADDRESS),
             "web.listen" => self.web.listen.as_deref() == Some(web::WEB_ADDRESS),
@@ -637,7 +637,7 @@ impl Config {
                 conflict(&bind_key, format!("{} {why}", self.shown(&bind_key, &bind)))
             })?;
             if port != 0
-                && !self.may_stay_shut(&bind_key)
+                && !self.is_optional_listener(&bind_key)
                 && let Some(other) = seen.insert(bind.clone(), bind_key.clone())
             {
                 return Err(conflict(&bind_key, format!("{bind} is taken by {other} already")));

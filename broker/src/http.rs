@@ -14,7 +14,7 @@ use crate::metrics::{Metrics, PLAIN_TYPE, ScrapeFigures, plain};
 use crate::net::{Socket, from_probes, serve_each, turned_on};
 use crate::rpc::{HTTP2_PREFACE, serve_http2};
 use crate::service::Service;
-use crate::web::{HEAD_MAX, get, serve_http1};
+use crate::web::{HEADER_TIMEOUT, get, serve_http1};
 
 /// Content type of OpenMetrics text.
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -30,7 +30,7 @@ const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of where it shoul
 pub(crate) type Recovered = Arc<OnceLock<Arc<Service>>>;
 
 #[derive(Clone)]
-struct Shown {
+struct ProbeState {
     recovered: Recovered,
     metrics: Arc<Metrics>,
 }
@@ -48,7 +48,7 @@ pub(crate) async fn serve(
         .route("/readyz", get(readyz))
         .route("/healthz", get(readyz))
         .route("/metrics", get(show_metrics))
-        .with_state(Shown { recovered, metrics });
+        .with_state(ProbeState { recovered, metrics });
     let serve = |((), socket)| serve_one(socket, router.clone(), tasks.clone(), closing.clone());
     serve_each(from_probes(socket), closing.clone(), serve).await;
 }
@@ -62,7 +62,7 @@ async fn serve_one(
 ) {
     let is_http2 = tokio::select! {
         is_http2 = socket.begins_with(HTTP2_PREFACE) => is_http2,
-        () = tokio::time::sleep(HEAD_MAX) => return,
+        () = tokio::time::sleep(HEADER_TIMEOUT) => return,
         () = turned_on(&mut closing) => return,
     };
     match is_http2 {
@@ -72,7 +72,7 @@ async fn serve_one(
 }
 
 /// 200 while the node serves, 503 otherwise; with `?verbose` one line for each check.
-async fn readyz(State(shown): State<Shown>, RawQuery(query): RawQuery) -> impl IntoResponse {
+async fn readyz(State(shown): State<ProbeState>, RawQuery(query): RawQuery) -> impl IntoResponse {
     let state = shown.recovered.get().map(|service| service.ready_state());
     let (code, verdict) = match state.as_ref().is_some_and(|state| state.ready) {
         true => (StatusCode::OK, "ready"),
@@ -98,7 +98,7 @@ fn is_verbose_parameter(parameter: &str) -> bool {
     parameter.split('=').next() == Some("verbose")
 }
 
-async fn show_metrics(State(shown): State<Shown>, headers: HeaderMap) -> impl IntoResponse {
+async fn show_metrics(State(shown): State<ProbeState>, headers: HeaderMap) -> impl IntoResponse {
     let figures = match shown.recovered.get() {
         Some(service) => service.figures().await,
         None => ScrapeFigures::default(),

@@ -27,6 +27,7 @@ mod groups;
 mod http;
 mod ids;
 mod internal_topics;
+mod join;
 mod kafka;
 mod locks;
 pub mod metrics;
@@ -37,7 +38,6 @@ mod rpc;
 mod service;
 pub mod service_manager;
 mod shared_map;
-mod together;
 mod traces;
 mod web;
 

@@ -129,7 +129,7 @@ async fn serve(config: Config) -> ExitCode {
     let announced = async {
         tokio::select! {
             () = broker.wait_ready() => {}
-            () = say_what_it_waits_for(&broker) => {}
+            () = report_startup_status(&broker) => {}
         }
         let console = broker.web_addr();
         let console = console.map(|address| format!(", console on {scheme}://{address}"));
@@ -166,7 +166,7 @@ async fn serve(config: Config) -> ExitCode {
 }
 
 /// Reports to the service manager what the node is waiting for, until dropped.
-async fn say_what_it_waits_for(broker: &Broker) {
+async fn report_startup_status(broker: &Broker) {
     loop {
         if let Some(waiting) = broker.node().ready_state().first_waiting() {
             service_manager::status(waiting);

@@ -14,21 +14,21 @@ const VARIABLE: &str = "NOTIFY_SOCKET";
 /// Reports that startup is complete. This does not wait for the cluster, which could block the
 /// start of other nodes.
 pub fn started() {
-    tell("READY=1");
+    notify("READY=1");
 }
 
 /// Reports that a graceful shutdown has begun.
 pub fn stopping() {
-    tell("STOPPING=1\nSTATUS=handing over leaderships");
+    notify("STOPPING=1\nSTATUS=handing over leaderships");
 }
 
 /// What `systemctl status` shows.
 pub fn status(text: &str) {
     // Each line is a message of its own, and some of the text comes from elsewhere.
-    tell(&format!("STATUS={}", text.replace('\n', " ")));
+    notify(&format!("STATUS={}", text.replace('\n', " ")));
 }
 
-fn tell(message: &str) {
+fn notify(message: &str) {
     if let Some(socket) = std::env::var_os(VARIABLE)
         && let Err(error) = send(&socket, message)
     {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::env::{Clock, random_seed};
-use crate::net::{Fetcher, Seldom, Unusable, turned_on};
+use crate::net::{Fetcher, LogThrottle, TlsFileError, turned_on};
 use export::Exporter;
 
 /// The header that says which trace a call belongs to (W3C trace context).
@@ -30,12 +30,12 @@ const LAST_MAX: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The span events of the call that this task is handling.
-    static CURRENT: Arc<Mutex<Vec<Moment>>>;
+    static CURRENT: Arc<Mutex<Vec<SpanEvent>>>;
 }
 
 /// Something that happened within a call, by the wall clock in nanoseconds.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct SpanEvent {
     name: &'static str,
     at_ns: i64,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Traces {
     out: Option<(Exporter, mpsc::Sender<Span>)>,
     /// The queue's receiver, until the export task takes it.
     waiting: Mutex<Option<mpsc::Receiver<Span>>>,
-    lost: Seldom,
+    lost: LogThrottle,
 }
 
 /// A call under way.
@@ -54,7 +54,7 @@ pub(crate) struct Call {
     trace: Trace,
     trace_state: String,
     began_ns: i64,
-    moments: Arc<Mutex<Vec<Moment>>>,
+    moments: Arc<Mutex<Vec<SpanEvent>>>,
 }
 
 /// A call that has ended.
@@ -102,8 +102,8 @@ impl Traces {
         address: Option<&str>,
         headers: HeaderMap,
         clock: Arc<dyn Clock>,
-    ) -> Result<Self, Unusable> {
-        let lost = Seldom::new(Arc::clone(&clock));
+    ) -> Result<Self, TlsFileError> {
+        let lost = LogThrottle::new(Arc::clone(&clock));
         let Some(address) = address else {
             return Ok(Self { clock, out: None, waiting: Mutex::default(), lost });
         };
@@ -133,7 +133,7 @@ impl Traces {
         let span =
             Span { call, ended_ns: self.clock.wall_ns(), id: random_seed().max(1), name, error };
         if let Err(mpsc::error::TrySendError::Full(_)) = out.try_send(span) {
-            self.lost.say(|times| {
+            self.lost.log(|times| {
                 tracing::warn!(
                     times,
                     "spans are dropped: the collector in traces.otlp does not keep up"
@@ -170,7 +170,7 @@ impl Traces {
                 () = turned_on(&mut closing) => continue,
             };
             if let Err(why) = sent {
-                self.lost.say(|times| {
+                self.lost.log(|times| {
                     tracing::warn!(
                         times,
                         %why,
@@ -201,8 +201,9 @@ impl Call {
 pub(crate) fn published(appended_at_ms: i64, clock: &dyn Clock) {
     // Most calls have no span.
     _ = CURRENT.try_with(|moments| {
-        let appended = Moment { name: "appended", at_ns: appended_at_ms.saturating_mul(1_000_000) };
-        let acknowledged = Moment { name: "acknowledged", at_ns: clock.wall_ns() };
+        let appended =
+            SpanEvent { name: "appended", at_ns: appended_at_ms.saturating_mul(1_000_000) };
+        let acknowledged = SpanEvent { name: "acknowledged", at_ns: clock.wall_ns() };
         moments.lock().extend([appended, acknowledged]);
     });
 }

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn who_deletes_a_topic_that_is_not_there_is_not_told_to_create_it() {
+    fn unknown_topic_error_omits_the_advice_to_create_it() {
         let mut refusal = Refusal::from_detail(&Default::default());
         refusal.reason = reason::UNKNOWN_TOPIC.to_owned();
         refusal.message = "no such topic; create it".to_owned();

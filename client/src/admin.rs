@@ -18,7 +18,7 @@ use crate::connections::{
     BrokerWait, GuardedChannel, cluster_service, consumer_service, topic_service,
 };
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::{NodeOrder, within};
+use crate::metadata::{NodeOrder, with_timeout};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
@@ -497,7 +497,7 @@ impl Admin {
                 let mut request = Request::new(request.clone());
                 request.set_timeout(share);
                 let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
-                let refusal = match within(share, call(channel, request)).await {
+                let refusal = match with_timeout(share, call(channel, request)).await {
                     Ok(response) => {
                         shared.metadata.record_reachability(&address, true);
                         return Ok(response);

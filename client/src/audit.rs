@@ -9,7 +9,7 @@ use highwater_proto::v1::audit_service_client::AuditServiceClient;
 
 use crate::admin::Admin;
 use crate::error::{AdminError, Refusal};
-use crate::metadata::within;
+use crate::metadata::with_timeout;
 use crate::types::NodeDescription;
 
 impl Admin {
@@ -28,6 +28,6 @@ impl Admin {
         let channel = shared.connections.channel(&Arc::from(node.address.as_str()))?;
         let mut service = AuditServiceClient::new(channel);
         let flushed = service.flush_audit(v1::FlushAuditRequest {});
-        within(shared.config.request_timeout / 2, flushed).await.map(drop)
+        with_timeout(shared.config.request_timeout / 2, flushed).await.map(drop)
     }
 }

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::breaker::BreakerPolicy;
+use crate::credentials::{AuthHeader, Credentials};
 use crate::env::Env;
 use crate::error::ConnectError;
-use crate::proof::{AuthHeader, Credentials};
 
 /// The default port of a broker's gRPC listener.
 pub const DEFAULT_PORT: u16 = 7420;

@@ -35,9 +35,9 @@ use tonic::{Code, Streaming};
 
 use crate::breaker::{BreakerPolicy, BreakerState, CircuitBreaker};
 use crate::config::{ClientConfig, SOCKET};
+use crate::credentials::AuthHeader;
 use crate::env::Env;
 use crate::error::{Refusal, reason};
-use crate::proof::AuthHeader;
 use admin_socket::AdminSocket;
 pub(crate) use guarded::{BrokerWait, GuardedChannel};
 
@@ -82,7 +82,7 @@ pub(crate) enum Traffic {
     /// Produce streams.
     Publishing,
     /// Everything else.
-    Rest,
+    Other,
 }
 
 /// One connection, and the long-lived streams on it.
@@ -111,14 +111,14 @@ pub(crate) struct StreamSlot {
 struct Pool {
     breaker: Arc<CircuitBreaker>,
     publishing: Vec<Connection>,
-    rest: Vec<Connection>,
+    other: Vec<Connection>,
 }
 
 /// The connections by address, and the generation of the runtime that drives them.
 #[derive(Debug, Default)]
 struct Table {
     pools: BTreeMap<Arc<str>, Pool>,
-    home: u64,
+    runtime_generation: u64,
 }
 
 /// A client's connections to all brokers.
@@ -178,11 +178,11 @@ impl Connections {
     /// Returns the channel for short calls to an address. It connects on first use.
     pub(crate) fn channel(&self, address: &Arc<str>) -> Result<GuardedChannel, Refusal> {
         self.with_pool(address, |pool| {
-            pool.rest.retain(|connection| !connection.channel.has_ended());
-            if pool.rest.is_empty() {
-                pool.rest.push(self.connect(address, &pool.breaker)?);
+            pool.other.retain(|connection| !connection.channel.has_ended());
+            if pool.other.is_empty() {
+                pool.other.push(self.connect(address, &pool.breaker)?);
             }
-            Ok(pool.rest[0].channel.clone())
+            Ok(pool.other[0].channel.clone())
         })
     }
 
@@ -192,7 +192,7 @@ impl Connections {
             let breaker = Arc::clone(&pool.breaker);
             let all = match traffic {
                 Traffic::Publishing => &mut pool.publishing,
-                Traffic::Rest => &mut pool.rest,
+                Traffic::Other => &mut pool.other,
             };
             all.retain(|connection| !connection.channel.has_ended());
             // Keep the first connection, and drop the others once they have no streams.
@@ -224,17 +224,17 @@ impl Connections {
     ) -> Result<T, Refusal> {
         let (_, home) = self.env.home();
         let mut table = self.table.lock();
-        if table.home != home {
+        if table.runtime_generation != home {
             // The connections' tasks ended with the previous runtime.
-            *table = Table { home, ..Table::default() };
+            *table = Table { runtime_generation: home, ..Table::default() };
         }
         let pool = table.pools.entry(address.clone()).or_insert_with(|| Pool {
             breaker: Arc::new(CircuitBreaker::new(self.policy, self.env.now())),
             publishing: Vec::new(),
-            rest: Vec::new(),
+            other: Vec::new(),
         });
         let outcome = act(pool);
-        if pool.rest.is_empty() && pool.publishing.is_empty() {
+        if pool.other.is_empty() && pool.publishing.is_empty() {
             // The address is invalid.
             table.pools.remove(address);
         }
@@ -392,15 +392,15 @@ mod tests {
         let count = || {
             let table = connections.table.lock();
             let pool = &table.pools[&address];
-            (pool.publishing.len(), pool.rest.len())
+            (pool.publishing.len(), pool.other.len())
         };
         let take = |traffic| connections.slot(&address, traffic).unwrap();
-        let reading: Vec<_> = (0..=STREAMS_MAX).map(|_| take(Traffic::Rest)).collect();
+        let reading: Vec<_> = (0..=STREAMS_MAX).map(|_| take(Traffic::Other)).collect();
         let publishing = take(Traffic::Publishing);
         connections.channel(&address).unwrap();
         assert_eq!(count(), (1, 2));
         drop((reading, publishing));
-        let _one = take(Traffic::Rest);
+        let _one = take(Traffic::Other);
         assert_eq!(count(), (1, 1), "the second connection closed with its last stream");
         assert_eq!(connections.states().len(), 1);
     }

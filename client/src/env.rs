@@ -28,7 +28,7 @@ pub(crate) fn bounded(time: Duration) -> Duration {
 /// The clock, random number generator and runtime of a client. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Env {
-    home: Arc<RwLock<Home>>,
+    home: Arc<RwLock<RuntimeSlot>>,
     random: Arc<Mutex<SmallRng>>,
     /// The running tasks, so that tests can abort them.
     #[cfg(test)]
@@ -38,7 +38,7 @@ pub(crate) struct Env {
 /// The runtime on which the client's tasks run. A client that outlives its runtime moves to the one
 /// from which it is next used.
 #[derive(Debug)]
-struct Home {
+struct RuntimeSlot {
     runtime: Handle,
     /// Incremented by each move.
     generation: u64,
@@ -47,7 +47,7 @@ struct Home {
     _watch: oneshot::Sender<()>,
 }
 
-impl Home {
+impl RuntimeSlot {
     fn new(runtime: Handle, generation: u64) -> Self {
         struct SetOnDrop(Arc<AtomicBool>);
         impl Drop for SetOnDrop {
@@ -76,7 +76,7 @@ impl Env {
     pub(crate) fn new(runtime: Handle, seed: Option<u64>) -> Self {
         let random = seed.map_or_else(SmallRng::from_os_rng, SmallRng::seed_from_u64);
         Self {
-            home: Arc::new(RwLock::new(Home::new(runtime, 0))),
+            home: Arc::new(RwLock::new(RuntimeSlot::new(runtime, 0))),
             random: Arc::new(Mutex::new(random)),
             #[cfg(test)]
             running: Arc::default(),
@@ -104,7 +104,7 @@ impl Env {
         // waiters.
         let (runtime, _) = self.home();
         let handle = runtime.spawn(future);
-        self.note(task, &handle);
+        self.register_task(task, &handle);
         handle
     }
 
@@ -120,16 +120,16 @@ impl Env {
         let mut home = self.home.write();
         if let (true, Ok(here)) = (home.has_ended(), here) {
             tracing::info!("the client's runtime has shut down; continuing on the current runtime");
-            *home = Home::new(here, home.generation + 1);
+            *home = RuntimeSlot::new(here, home.generation + 1);
         }
         (home.runtime.clone(), home.generation)
     }
 
     #[cfg(not(test))]
-    fn note<T>(&self, _task: Task, _handle: &tokio::task::JoinHandle<T>) {}
+    fn register_task<T>(&self, _task: Task, _handle: &tokio::task::JoinHandle<T>) {}
 
     #[cfg(test)]
-    fn note<T>(&self, task: Task, handle: &tokio::task::JoinHandle<T>) {
+    fn register_task<T>(&self, task: Task, handle: &tokio::task::JoinHandle<T>) {
         let mut running = self.running.lock();
         running.retain(|(_, handle)| !handle.is_finished());
         running.push((task, handle.abort_handle()));
@@ -150,12 +150,12 @@ impl Env {
     }
 
     /// Returns a random number below `end`, or 0 if `end` is 0.
-    pub(crate) fn below(&self, end: u32) -> u32 {
+    pub(crate) fn random_below(&self, end: u32) -> u32 {
         if end == 0 { 0 } else { self.random.lock().random_range(0..end) }
     }
 
     /// Returns 128 random bits, for use as a unique id.
-    pub(crate) fn unique(&self) -> u128 {
+    pub(crate) fn random_id(&self) -> u128 {
         self.random.lock().random()
     }
 }

@@ -105,7 +105,7 @@ impl Metadata {
     pub(crate) fn new(config: &ClientConfig, env: Env) -> Self {
         let bootstrap: Vec<Arc<str>> =
             config.bootstrap.iter().map(|address| Arc::from(address.as_str())).collect();
-        let rotation = env.below(u32::MAX) as usize;
+        let rotation = env.random_below(u32::MAX) as usize;
         let state = State {
             bootstrap,
             nodes: BTreeMap::new(),
@@ -281,7 +281,7 @@ impl Metadata {
             let client = Some(connections.client_info());
             let mut request = tonic::Request::new(v1::GetClusterRequest { client });
             request.set_timeout(ATTEMPT_MAX);
-            within(ATTEMPT_MAX, service.get_cluster(request)).await
+            with_timeout(ATTEMPT_MAX, service.get_cluster(request)).await
         };
         let response = response.await;
         self.record_reachability(address, response.is_ok());
@@ -302,7 +302,7 @@ impl Metadata {
             let topics = vec![topic.to_owned()];
             let mut request = tonic::Request::new(v1::GetMetadataRequest { client, topics });
             request.set_timeout(ATTEMPT_MAX);
-            within(ATTEMPT_MAX, service.get_metadata(request)).await
+            with_timeout(ATTEMPT_MAX, service.get_metadata(request)).await
         };
         let response = response.await;
         self.record_reachability(address, response.is_ok());
@@ -434,7 +434,7 @@ impl State {
 }
 
 /// Awaits a unary call with a timeout.
-pub(crate) async fn within<T>(
+pub(crate) async fn with_timeout<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, Refusal> {

@@ -12,7 +12,7 @@ use crate::admin::{Admin, RetryMode};
 use crate::config::Backoff;
 use crate::connections::{consumer_service, group_service, topic_service};
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::within;
+use crate::metadata::with_timeout;
 use crate::record::Event;
 use crate::types::{Start, TopicListing};
 
@@ -193,7 +193,7 @@ impl Admin {
                     let mut service = topic_service(channel.map_err(AdminError::Refused)?);
                     let list = service.list(v1::TopicServiceListRequest::default());
                     // Leaves time to try the next leader if this one hangs.
-                    match within(shared.config.request_timeout / 2, list).await {
+                    match with_timeout(shared.config.request_timeout / 2, list).await {
                         Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
                         Err(refusal) => refusal,
                     }

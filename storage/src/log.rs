@@ -52,12 +52,12 @@ pub use types::{
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
-use active::Active;
-use frame::{FrameHeader, PayloadSum, SegmentHeader, frame_bytes, padding};
+use active::ActiveSegment;
+use frame::{FrameHeader, PayloadChecksum, SegmentHeader, frame_bytes, padding};
 use scan::{Scan, SparsePoint};
 use segment::{CreateFailure, Segment};
 use state::{SegmentEntry, Shared, State};
-use summary::Sealed;
+use summary::SegmentSummary;
 
 /// The single writer of one partition's directory.
 ///
@@ -69,7 +69,7 @@ pub struct Log {
     dir: PathBuf,
     options: LogOptions,
     identity: u64,
-    active: Active,
+    active: ActiveSegment,
     /// Sealed segments that may not be fully durable, oldest first.
     sealed_unsynced: VecDeque<(Arc<Segment>, Arc<dyn DiskFile>)>,
     next_sequence: u64,
@@ -114,8 +114,8 @@ impl Log {
             resets: true,
             recycled: false,
         };
-        let active =
-            Active::create(&*disk, dir, header, &options).map_err(|failure| failure.error)?;
+        let active = ActiveSegment::create(&*disk, dir, header, &options)
+            .map_err(|failure| failure.error)?;
         active.file.sync().io_context("sync", &active.segment.path)?;
         recovery::sync_dir_and_parents(&*disk, dir)?;
         let mut state = State::new(start);
@@ -163,7 +163,7 @@ impl Log {
         dir: &Path,
         options: LogOptions,
         identity: u64,
-        active: Active,
+        active: ActiveSegment,
         next_sequence: u64,
         state: State,
     ) -> Self {
@@ -192,7 +192,7 @@ impl Log {
     /// error nothing was appended, and a full disk can be retried. After any other error the entry
     /// may still appear on reopening, unless another was appended in its place and synced.
     pub fn append(&mut self, meta: &EntryMeta, payload: &[&[u8]]) -> Result<u64, StorageError> {
-        self.append_with(meta, payload, || PayloadSum::of(payload))
+        self.append_with(meta, payload, || PayloadChecksum::of(payload))
     }
 
     /// Like `append`, but uses the payload's known CRC-32C instead of computing a checksum. The
@@ -203,14 +203,14 @@ impl Log {
         payload: &[&[u8]],
         crc32c: u32,
     ) -> Result<u64, StorageError> {
-        self.append_with(meta, payload, || PayloadSum::Crc32c(crc32c))
+        self.append_with(meta, payload, || PayloadChecksum::Crc32c(crc32c))
     }
 
     fn append_with(
         &mut self,
         meta: &EntryMeta,
         payload: &[&[u8]],
-        sum: impl FnOnce() -> PayloadSum,
+        sum: impl FnOnce() -> PayloadChecksum,
     ) -> Result<u64, StorageError> {
         let payload_len = self.check_append(meta, payload)?;
         if self.will_roll(payload_len as usize) {
@@ -353,7 +353,11 @@ impl Log {
     }
 
     /// Creates the next segment's file. The caller adds it to the log.
-    fn create_segment(&mut self, start: LogStart, resets: bool) -> Result<Active, CreateFailure> {
+    fn create_segment(
+        &mut self,
+        start: LogStart,
+        resets: bool,
+    ) -> Result<ActiveSegment, CreateFailure> {
         let header = SegmentHeader {
             log_identity: self.identity,
             sequence: self.next_sequence,
@@ -367,13 +371,14 @@ impl Log {
         let spare = self.shared.spares.lock().pop();
         if let Some(spare) = spare {
             let header = SegmentHeader { recycled: true, ..header };
-            let reused = Active::reuse(&*self.shared.disk, &self.dir, spare, header, &self.options);
+            let reused =
+                ActiveSegment::reuse(&*self.shared.disk, &self.dir, spare, header, &self.options);
             // If recycling failed before the header was written, fall back to a new file.
             if !matches!(&reused, Err(failure) if !failure.header_written) {
                 return reused;
             }
         }
-        Active::create(&*self.shared.disk, &self.dir, header, &self.options)
+        ActiveSegment::create(&*self.shared.disk, &self.dir, header, &self.options)
     }
 
     /// Index of the first entry in the active segment, or of the next one if it is empty.
@@ -472,7 +477,7 @@ impl Log {
         &mut self,
         start: LogStart,
         resets: bool,
-    ) -> Result<Active, StorageError> {
+    ) -> Result<ActiveSegment, StorageError> {
         let active = self.create_segment(start, resets).map_err(|failure| {
             self.interrupted |= failure.header_written;
             failure.error
@@ -487,7 +492,7 @@ impl Log {
 
     /// Switches to `active` after a truncation or reset. The log ends at `durable_index` and is
     /// fully durable.
-    fn begin_generation(&mut self, active: Active, durable_index: u64) {
+    fn begin_generation(&mut self, active: ActiveSegment, durable_index: u64) {
         self.active = active;
         self.sealed_unsynced.clear();
         // The truncated segment has changed; the summary still covers those before it.
@@ -589,11 +594,10 @@ impl Log {
         if !summary::is_due(durable.saturating_sub(self.summarized), durable) {
             return;
         }
-        let sealed = state
-            .segments
-            .iter()
-            .take(durable)
-            .map(|entry| Sealed { header: entry.segment.header, scan: scan_of(&state, entry) });
+        let sealed = state.segments.iter().take(durable).map(|entry| SegmentSummary {
+            header: entry.segment.header,
+            scan: scan_of(&state, entry),
+        });
         let _ = summary::write(&*self.shared.disk, &self.dir, sealed);
         // Advance even after a failure, to avoid retrying on every roll.
         self.summarized = durable;

@@ -34,7 +34,7 @@ pub(super) struct Case {
     /// Calls of `Side::operation` in a round.
     pub(super) calls: usize,
     /// Operations per call, for operations too short to time individually; 0 means 1.
-    pub(super) things: usize,
+    pub(super) operations: usize,
     /// Bytes per operation, or 0 to report no rate.
     pub(super) bytes: usize,
     pub(super) target: Target,
@@ -125,7 +125,7 @@ struct Fact {
 
 /// The result of one strategy.
 #[derive(Debug, Serialize)]
-struct Way {
+struct Strategy {
     way: &'static str,
     figures: Figures,
 }
@@ -136,7 +136,7 @@ pub(super) struct Report {
     rounds: u32,
     optimized: bool,
     rows: Vec<Row>,
-    ways: Vec<Way>,
+    ways: Vec<Strategy>,
     facts: Vec<Fact>,
 }
 
@@ -178,7 +178,8 @@ impl Report {
             self.take_turns(first, &mut sides)?
         };
         let names = ways.iter().map(|(name, _)| *name);
-        self.ways.extend(names.zip(&figures).map(|(way, figures)| Way { way, figures: *figures }));
+        self.ways
+            .extend(names.zip(&figures).map(|(way, figures)| Strategy { way, figures: *figures }));
         let Some(log) = figures.last() else { return Ok(()) };
         for (case, limit) in cases {
             self.add_row(case, figures[*limit], *log);
@@ -188,7 +189,7 @@ impl Report {
 
     /// Runs the sides alternately, after one unmeasured warm-up round.
     fn take_turns(&self, case: &Case, sides: &mut [&mut dyn Side]) -> anyhow::Result<Vec<Figures>> {
-        let things = case.things.max(1) as f64;
+        let things = case.operations.max(1) as f64;
         let mut times: Vec<Vec<Vec<f64>>> = sides.iter().map(|_| Vec::new()).collect();
         for round in 0..=self.rounds {
             for (side, times) in sides.iter_mut().zip(&mut times) {
@@ -265,7 +266,7 @@ impl fmt::Display for Report {
         }
         if !self.ways.is_empty() {
             writeln!(f, "\n| way | us | p99 |\n| --- | ---: | ---: |")?;
-            for Way { way, figures } in &self.ways {
+            for Strategy { way, figures } in &self.ways {
                 writeln!(f, "| {way} | {figures} | {:.0} |", figures.p99_us)?;
             }
         }

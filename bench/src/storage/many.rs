@@ -276,7 +276,7 @@ pub(super) fn empty(report: &mut Report, dir: &Path, partitions: u32) -> anyhow:
     let case = Case {
         name: "open an empty partition, one sync for all (bare: list, open and read one page)",
         calls: 1,
-        things: partitions as usize,
+        operations: partitions as usize,
         ..Case::default()
     };
     let mut slowest = 0.0_f64;

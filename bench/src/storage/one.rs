@@ -114,7 +114,7 @@ fn positioned(
     let case = Case {
         name: "4 KiB, one positioned read, checksum verified (bare: pread and checksum)",
         calls: 10,
-        things: READS,
+        operations: READS,
         bytes: body_bytes,
         target: Target::None,
     };

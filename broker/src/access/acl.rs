@@ -20,20 +20,20 @@ const ALL_USERS: &str = "User:*";
 /// ACL rules by principal. Clones share their rules, so the cost of a change does not depend on the
 /// number of other principals.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rights {
+pub(crate) struct AclRules {
     /// No list is empty.
     by_principal: SharedMap<Arc<str>, Arc<Vec<RightImage>>>,
     /// The principals with a rule that allows `ALTER` on the cluster.
     administrators: SharedMap<Arc<str>, ()>,
 }
 
-impl PartialEq for Rights {
+impl PartialEq for AclRules {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl Rights {
+impl AclRules {
     pub(crate) fn add(&mut self, rule: RightImage) {
         if self.of(&rule.principal).contains(&rule) {
             return;
@@ -64,7 +64,7 @@ impl Rights {
     }
 
     /// Whether `principal` has lost an allow rule or gained a deny rule since `before`.
-    pub(crate) fn took_from(&self, principal: &str, before: &Self) -> bool {
+    pub(crate) fn has_restricted(&self, principal: &str, before: &Self) -> bool {
         [principal, ALL_USERS].into_iter().any(|principal| {
             let (old, new) = (before.of(principal), self.of(principal));
             !std::ptr::eq(old, new)
@@ -140,7 +140,7 @@ impl Rights {
     }
 
     /// Whether some user may change users and permissions, from some address.
-    pub(crate) fn has_master(&self) -> bool {
+    pub(crate) fn has_administrator(&self) -> bool {
         self.administrators.keys().filter(|it| it.starts_with("User:")).any(|principal| {
             self.of(principal).iter().any(|rule| {
                 self.decide(principal, &rule.host, Operation::ALTER, Resource::Cluster).is_ok()
@@ -210,13 +210,13 @@ mod tests {
         RightImage { is_denied: true, ..allow(kind, pattern, operation) }
     }
 
-    fn rights(rules: impl IntoIterator<Item = RightImage>) -> Rights {
-        let mut rights = Rights::default();
+    fn rights(rules: impl IntoIterator<Item = RightImage>) -> AclRules {
+        let mut rights = AclRules::default();
         rules.into_iter().for_each(|rule| rights.add(rule));
         rights
     }
 
-    fn may_read(rights: &Rights, resource: Resource<'_>) -> bool {
+    fn may_read(rights: &AclRules, resource: Resource<'_>) -> bool {
         rights.decide("User:a", "::1", Operation::READ, resource).is_ok()
     }
 
@@ -275,9 +275,9 @@ mod tests {
             host: host.to_owned(),
             ..deny(CLUSTER, CLUSTER_NAME, Operation::ALTER)
         };
-        assert!(rights([administrator.clone(), denial("User:a", "10.0.0.1")]).has_master());
-        assert!(!rights([administrator.clone(), denial("User:a", ANY)]).has_master());
-        assert!(!rights([administrator, denial(ALL_USERS, ANY)]).has_master());
+        assert!(rights([administrator.clone(), denial("User:a", "10.0.0.1")]).has_administrator());
+        assert!(!rights([administrator.clone(), denial("User:a", ANY)]).has_administrator());
+        assert!(!rights([administrator, denial(ALL_USERS, ANY)]).has_administrator());
     }
 
     fn any_rule() -> impl Strategy<Value = RightImage> {
@@ -312,7 +312,7 @@ mod tests {
             );
             let users = ["User:a", "User:b", "User:c"];
             prop_assert_eq!(
-                rights.has_master(),
+                rights.has_administrator(),
                 users.into_iter().any(|user| may(user, Operation::ALTER, Resource::Cluster))
             );
         }

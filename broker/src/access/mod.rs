@@ -20,7 +20,7 @@ const USER_PREFIX: &str = "User:";
 pub(crate) struct Principal {
     /// The name with its type, as in ACL rules: `User:ada`.
     qualified_name: Arc<str>,
-    auth_method: Proof,
+    auth_method: AuthMethod,
     /// The client's IP address.
     host: Arc<str>,
     /// The method or protocol in use, for the audit log.
@@ -29,9 +29,9 @@ pub(crate) struct Principal {
 
 /// How a principal authenticated. Its streams are closed when the credential becomes invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Proof {
+pub(crate) enum AuthMethod {
     /// No credentials.
-    Nothing,
+    Anonymous,
     /// A client certificate, verified during the TLS handshake.
     Certificate,
     /// A password, identified by its SCRAM stored key so that a password change is detected.
@@ -41,17 +41,17 @@ pub(crate) enum Proof {
     /// A token from the identity provider, with its expiry in milliseconds since the Unix epoch.
     Token(i64),
     /// The admin socket, which requires access to the data directory.
-    Socket,
+    AdminSocket,
 }
 
 impl Principal {
     /// Returns the principal of a caller without credentials.
     pub(crate) fn anonymous() -> Self {
-        Self::proved("anonymous", Proof::Nothing)
+        Self::authenticated("anonymous", AuthMethod::Anonymous)
     }
 
     /// Returns the principal of an authenticated user.
-    pub(crate) fn proved(name: &str, auth_method: Proof) -> Self {
+    pub(crate) fn authenticated(name: &str, auth_method: AuthMethod) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
         Self { qualified_name, auth_method, host: "".into(), call: "" }
     }
@@ -62,7 +62,7 @@ impl Principal {
     }
 
     /// Sets the method or protocol that the audit log reports.
-    pub(crate) fn calling(self, call: &'static str) -> Self {
+    pub(crate) fn with_call(self, call: &'static str) -> Self {
         Self { call, ..self }
     }
 
@@ -70,7 +70,7 @@ impl Principal {
         self.call
     }
 
-    pub(crate) fn proof(&self) -> &Proof {
+    pub(crate) fn auth_method(&self) -> &AuthMethod {
         &self.auth_method
     }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use highwater_proto::internal::RightImage;
 use highwater_proto::v1;
 
-pub(crate) use super::acl::Rights;
+pub(crate) use super::acl::AclRules;
 use super::{Resource, Right};
 
 /// An ACL operation, by its Kafka code.
@@ -133,7 +133,7 @@ impl Right {
     }
 
     /// The operation that a check for this permission requires.
-    pub(crate) fn needs(self) -> Operation {
+    pub(crate) fn required_operation(self) -> Operation {
         match self {
             Self::See => Operation::DESCRIBE,
             Self::Publish => Operation::WRITE,
@@ -161,7 +161,7 @@ impl Right {
 }
 
 /// Returns the ACL rules that a permission is stored as. Empty if the permission is invalid.
-pub(crate) fn tuples(user: &str, right: &v1::Right) -> Vec<RightImage> {
+pub(crate) fn to_rules(user: &str, right: &v1::Right) -> Vec<RightImage> {
     let Some((word, kind)) = read(right) else { return Vec::new() };
     let tuple = |kind: u32, name: &str, operation: Operation| {
         let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
@@ -186,7 +186,7 @@ pub(crate) fn tuples(user: &str, right: &v1::Right) -> Vec<RightImage> {
 }
 
 /// Formats a permission in the syntax of the command line, such as `consume topic orders`.
-pub(crate) fn spoken(right: &v1::Right) -> String {
+pub(crate) fn format_permission(right: &v1::Right) -> String {
     let Some((word, kind)) = read(right) else { return "unknown permission".to_owned() };
     let kind = match kind {
         TOPIC => "topic",
@@ -216,7 +216,7 @@ pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
 
 /// Converts ACL rules to permissions. Rules that no permission expresses exactly are returned as
 /// text.
-pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
+pub(crate) fn to_permissions(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     let mut remaining: Vec<&RightImage> = tuples.iter().collect();
     let mut words = Vec::new();
     let mut resources: Vec<(u32, &str, bool)> =
@@ -246,18 +246,18 @@ pub(crate) fn in_words(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
             };
             let right = v1::Right { word: word.into(), kind: named.into(), name };
             let user = tuples.first().map_or("", |it| it.principal.trim_start_matches("User:"));
-            let whole = self::tuples(user, &right);
+            let whole = self::to_rules(user, &right);
             if !whole.is_empty() && whole.iter().all(|it| remaining.contains(&it)) {
                 remaining.retain(|it| !whole.contains(it));
                 words.push(right);
             }
         }
     }
-    (words, remaining.into_iter().map(plain).collect())
+    (words, remaining.into_iter().map(format_rule).collect())
 }
 
 /// Formats an ACL rule in Kafka's terms.
-pub(crate) fn plain(right: &RightImage) -> String {
+pub(crate) fn format_rule(right: &RightImage) -> String {
     let operation = match right.operation {
         2 => "ALL",
         3 => "READ",
@@ -297,14 +297,16 @@ mod tests {
         v1::Right { word: word.into(), kind: kind.into(), name: name.into() }
     }
 
-    fn rights(of: &[(&str, v1::Right)]) -> Rights {
-        let mut rights = Rights::default();
-        of.iter().flat_map(|(user, right)| tuples(user, right)).for_each(|it| rights.add(it));
+    fn rights(of: &[(&str, v1::Right)]) -> AclRules {
+        let mut rights = AclRules::default();
+        of.iter().flat_map(|(user, right)| to_rules(user, right)).for_each(|it| rights.add(it));
         rights
     }
 
-    fn may(rights: &Rights, user: &str, right: Right, resource: Resource<'_>) -> bool {
-        rights.decide(&format!("User:{user}"), "10.0.0.1", right.needs(), resource).is_ok()
+    fn may(rights: &AclRules, user: &str, right: Right, resource: Resource<'_>) -> bool {
+        rights
+            .decide(&format!("User:{user}"), "10.0.0.1", right.required_operation(), resource)
+            .is_ok()
     }
 
     #[test]
@@ -341,7 +343,7 @@ mod tests {
         let mut rights = rights(&[("a", right(Word::Consume, Kind::Topic, "*"))]);
         assert!(may(&rights, "a", Right::Consume, Resource::Topic("orders")));
         assert!(!may(&rights, "a", Right::Consume, Resource::Topic("__consumer_offsets")));
-        let mut denied = tuples("a", &right(Word::Consume, Kind::Topic, "orders")).remove(0);
+        let mut denied = to_rules("a", &right(Word::Consume, Kind::Topic, "orders")).remove(0);
         denied.is_denied = true;
         rights.add(denied);
         assert!(!may(&rights, "a", Right::Consume, Resource::Topic("orders")));
@@ -357,11 +359,11 @@ mod tests {
             right(Word::Consume, Kind::Topic, "orders.*"),
             right(Word::See, Kind::Group, "g"),
         ];
-        let mut kept: Vec<RightImage> = granted.iter().flat_map(|it| tuples("a", it)).collect();
+        let mut kept: Vec<RightImage> = granted.iter().flat_map(|it| to_rules("a", it)).collect();
         let mut odd = kept[0].clone();
         (odd.kind, odd.name, odd.operation, odd.host) = (TOPIC, "x".into(), 12, "10.0.0.7".into());
         kept.push(odd);
-        let (words, others) = in_words(&kept);
+        let (words, others) = to_permissions(&kept);
         assert_eq!(words, granted);
         assert_eq!(others, ["IDEMPOTENT_WRITE on topic x from 10.0.0.7"]);
     }

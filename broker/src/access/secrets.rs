@@ -35,7 +35,12 @@ impl Hash {
     }
 
     /// Derives the stored credential from a salted password.
-    pub(crate) fn keep(self, salted: &[u8], salt: &[u8], iterations: u32) -> ScramImage {
+    pub(crate) fn stored_credential(
+        self,
+        salted: &[u8],
+        salt: &[u8],
+        iterations: u32,
+    ) -> ScramImage {
         let client_key = self.mac(salted, b"Client Key");
         ScramImage {
             bits: self.bits(),
@@ -89,10 +94,10 @@ fn random<const N: usize>() -> [u8; N] {
 }
 
 /// Hashes a password for storage, once for each SCRAM mechanism.
-pub(crate) fn keep(password: &str) -> Vec<ScramImage> {
+pub(crate) fn hash_password(password: &str) -> Vec<ScramImage> {
     let derive = |hash: Hash| {
         let salt: [u8; SALT_BYTES] = random();
-        hash.keep(&hash.salt_password(password, &salt, ITERATIONS), &salt, ITERATIONS)
+        hash.stored_credential(&hash.salt_password(password, &salt, ITERATIONS), &salt, ITERATIONS)
     };
     Hash::ALL.map(derive).into()
 }
@@ -102,7 +107,7 @@ fn stored(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 }
 
 /// Verifies a user's password. This runs PBKDF2, so it is slow.
-pub(crate) fn is_password(user: &UserImage, password: &str) -> bool {
+pub(crate) fn verify_password(user: &UserImage, password: &str) -> bool {
     // Kafka's tools set each hash on its own, and the one set last is the current password.
     let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
     let Some((hash, stored)) = known else {
@@ -131,14 +136,14 @@ pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
 }
 
 /// Whether `secret` matches the key and the key has not expired.
-pub(crate) fn is_secret(key: &KeyImage, secret: &str, now_ms: i64) -> bool {
+pub(crate) fn verify_key(key: &KeyImage, secret: &str, now_ms: i64) -> bool {
     let hash = Hash::Sha256.digest(secret.as_bytes());
     let is_match: bool = hash.as_ref().ct_eq(&key.secret_hash).into();
-    is_match && lasts(key, now_ms)
+    is_match && is_unexpired(key, now_ms)
 }
 
 /// Whether the key has not expired.
-pub(crate) fn lasts(key: &KeyImage, now_ms: i64) -> bool {
+pub(crate) fn is_unexpired(key: &KeyImage, now_ms: i64) -> bool {
     key.expires_at_ms == 0 || now_ms < key.expires_at_ms
 }
 
@@ -156,7 +161,7 @@ pub(crate) struct Scram {
 
 /// A failed SCRAM exchange. It deliberately omits the cause.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NotProven;
+pub(crate) struct ScramFailed;
 
 /// Why the client's first SCRAM message is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -220,21 +225,21 @@ impl Scram {
     }
 
     /// Verifies the client's final message, and returns the server's signature.
-    pub(crate) fn finish(&self, message: &str) -> Result<String, NotProven> {
-        let (without_proof, proof) = message.rsplit_once(",p=").ok_or(NotProven)?;
+    pub(crate) fn finish(&self, message: &str) -> Result<String, ScramFailed> {
+        let (without_proof, proof) = message.rsplit_once(",p=").ok_or(ScramFailed)?;
         let nonce =
-            without_proof.split(',').find_map(|it| it.strip_prefix("r=")).ok_or(NotProven)?;
+            without_proof.split(',').find_map(|it| it.strip_prefix("r=")).ok_or(ScramFailed)?;
         // librdkafka before 2.7 sends its own part of the nonce twice.
         let own = self.first.split(',').find_map(|it| it.strip_prefix("r=")).unwrap_or_default();
         if nonce != self.nonce && nonce.strip_prefix(own) != Some(&self.nonce) {
-            return Err(NotProven);
+            return Err(ScramFailed);
         }
-        let proof = BASE64_STANDARD.decode(proof).map_err(|_| NotProven)?;
-        let stored = self.stored.as_ref().ok_or(NotProven)?;
+        let proof = BASE64_STANDARD.decode(proof).map_err(|_| ScramFailed)?;
+        let stored = self.stored.as_ref().ok_or(ScramFailed)?;
         let auth_message = format!("{},{},{without_proof}", self.first, self.server_first);
         let signature = self.hash.mac(&stored.stored_key, auth_message.as_bytes());
         if proof.len() != signature.as_ref().len() {
-            return Err(NotProven);
+            return Err(ScramFailed);
         }
         let client_key: Vec<u8> = proof
             .iter()
@@ -243,7 +248,7 @@ impl Scram {
             .collect();
         let stored_key = self.hash.digest(&client_key);
         if !bool::from(stored_key.as_ref().ct_eq(&stored.stored_key)) {
-            return Err(NotProven);
+            return Err(ScramFailed);
         }
         let proof = self.hash.mac(&stored.server_key, auth_message.as_bytes());
         Ok(format!("v={}", BASE64_STANDARD.encode(proof.as_ref())))
@@ -255,7 +260,7 @@ mod tests {
     use super::*;
 
     fn user(password: &str) -> UserImage {
-        UserImage { name: "user".into(), scram: keep(password), keys: Vec::new() }
+        UserImage { name: "user".into(), scram: hash_password(password), keys: Vec::new() }
     }
 
     /// Computes the client's final message as in RFC 5802.
@@ -287,9 +292,9 @@ mod tests {
             let doubled = proof(hash, "pencil", first, &server, &doubled);
             assert!(scram.finish(&doubled).is_ok(), "old librdkafka repeats its nonce");
             let wrong = proof(hash, "pen", first, &server, nonce);
-            assert_eq!(scram.finish(&wrong), Err(NotProven));
+            assert_eq!(scram.finish(&wrong), Err(ScramFailed));
             let replayed = proof(hash, "pencil", first, &server, "abcdef");
-            assert_eq!(scram.finish(&replayed), Err(NotProven), "another nonce");
+            assert_eq!(scram.finish(&replayed), Err(ScramFailed), "another nonce");
         }
     }
 
@@ -301,7 +306,7 @@ mod tests {
         assert_eq!(salt(&server), salt(&again), "a changing salt would reveal an unknown user");
         let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
         let proof = proof(Hash::Sha256, "", "n=nobody,r=abc", &server, nonce);
-        assert_eq!(scram.finish(&proof), Err(NotProven));
+        assert_eq!(scram.finish(&proof), Err(ScramFailed));
     }
 
     #[test]
@@ -329,13 +334,13 @@ mod tests {
     #[test]
     fn only_correct_passwords_and_unexpired_keys_verify() {
         let user = user("pencil");
-        assert!(is_password(&user, "pencil") && !is_password(&user, "pencils"));
+        assert!(verify_password(&user, "pencil") && !verify_password(&user, "pencils"));
         let (key, stored) = new_key(1_000, 2_000);
         let (id, secret) = split_key(&key).unwrap();
         assert_eq!(id, stored.id);
-        assert!(is_secret(&stored, secret, 1_999));
-        assert!(!is_secret(&stored, secret, 2_000), "the key has expired");
-        assert!(!is_secret(&stored, &secret[1..], 1_500));
+        assert!(verify_key(&stored, secret, 1_999));
+        assert!(!verify_key(&stored, secret, 2_000), "the key has expired");
+        assert!(!verify_key(&stored, &secret[1..], 1_500));
         assert!(split_key("hwk_").is_none() && split_key("bearer").is_none());
     }
 }

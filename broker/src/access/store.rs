@@ -14,7 +14,7 @@ pub(crate) use self::edit::MISSING_CREDENTIAL;
 pub(crate) use self::filter::filter_matches;
 pub(crate) use self::recheck::{Revoked, authorization};
 use self::users::Users;
-use super::rights::Rights;
+use super::rights::AclRules;
 use crate::shared_map::SharedMap;
 
 /// Users, rules and quotas. Cheap to clone.
@@ -22,7 +22,7 @@ use crate::shared_map::SharedMap;
 pub(crate) struct Access {
     state: Option<AuthState>,
     pub(crate) users: Users,
-    pub(crate) rights: Rights,
+    pub(crate) rights: AclRules,
     quotas: SharedMap<String, Quota>,
 }
 
@@ -66,7 +66,7 @@ impl Access {
     }
 
     /// Returns the empty state of a newly bootstrapped cluster.
-    pub(crate) fn founded(is_on: bool) -> Self {
+    pub(crate) fn bootstrap(is_on: bool) -> Self {
         Self { state: is_on.then_some(AuthState::On), ..Self::default() }
     }
 
@@ -116,7 +116,7 @@ impl Access {
     }
 
     pub(crate) fn from_image(image: AccessImage) -> Self {
-        let mut rights = Rights::default();
+        let mut rights = AclRules::default();
         let state = Some(image.state()).filter(|state| *state != AuthState::Unspecified);
         image.rights.into_iter().for_each(|right| rights.add(right));
         let mut users = Users::default();

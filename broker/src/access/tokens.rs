@@ -43,7 +43,7 @@ enum Algorithm {
 
 /// The claims that a token must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectedClaims {
     pub(crate) issuer: String,
     pub(crate) audience: String,
     /// The claim that must contain the audience.
@@ -224,7 +224,7 @@ impl KeySet {
 
 impl<'a> Token<'a> {
     /// Decodes a token, and rejects it if no key of the provider could make it valid.
-    pub(crate) fn parse(token: &'a str, expected: &Expected) -> Result<Self, TokenError> {
+    pub(crate) fn parse(token: &'a str, expected: &ExpectedClaims) -> Result<Self, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong(token.len()));
         }
@@ -254,7 +254,7 @@ impl<'a> Token<'a> {
     pub(crate) fn verify(
         &self,
         keys: &KeySet,
-        expected: &Expected,
+        expected: &ExpectedClaims,
         now_ms: i64,
     ) -> Result<Identity, TokenError> {
         let id = &self.header.kid;
@@ -268,8 +268,8 @@ impl<'a> Token<'a> {
         Ok(Identity { user: self.user(&expected.name_claim)?, expires_at_ms })
     }
 
-    fn check_audience(&self, expected: &Expected) -> Result<(), TokenError> {
-        let Expected { audience, audience_claim, .. } = expected;
+    fn check_audience(&self, expected: &ExpectedClaims) -> Result<(), TokenError> {
+        let ExpectedClaims { audience, audience_claim, .. } = expected;
         match find_claim(&self.claims, audience_claim) {
             Some(Value::String(one)) if one == audience => Ok(()),
             Some(Value::Array(all)) if all.iter().any(|one| one == audience) => Ok(()),
@@ -338,8 +338,8 @@ mod tests {
         BASE64_URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    fn expected() -> Expected {
-        Expected {
+    fn expected() -> ExpectedClaims {
+        ExpectedClaims {
             issuer: "https://id.example".into(),
             audience: "highwater".into(),
             audience_claim: "aud".into(),
@@ -347,7 +347,11 @@ mod tests {
         }
     }
 
-    fn check(keys: &KeySet, token: &str, expected: &Expected) -> Result<Identity, TokenError> {
+    fn check(
+        keys: &KeySet,
+        token: &str,
+        expected: &ExpectedClaims,
+    ) -> Result<Identity, TokenError> {
         Token::parse(token, expected)?.verify(keys, expected, NOW_MS)
     }
 
@@ -456,7 +460,7 @@ mod tests {
             ("https://example.com/id", "spiffe://example.com/ns/shop"),
         ] {
             let (name_claim, audience_claim) = (name_claim.into(), "client_id".into());
-            let expected = Expected { name_claim, audience_claim, ..expected() };
+            let expected = ExpectedClaims { name_claim, audience_claim, ..expected() };
             assert_eq!(check(&provider.keys(), &token, &expected).unwrap().user, user);
         }
     }

@@ -39,7 +39,7 @@ fn recency(node: &NodeImage) -> (ReplicaId, u64) {
 
 impl AddressBook {
     /// Merges the nodes that a peer knew at metadata index `index` (0 if unknown).
-    pub(super) fn tell(&self, nodes: Vec<NodeImage>, index: u64) {
+    pub(super) fn merge_reports(&self, nodes: Vec<NodeImage>, index: u64) {
         let mut has_changed = false;
         let mut reported = self.reported.lock();
         for image in nodes {
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn stale_snapshot_does_not_hide_nodes_reported_at_join() {
         let book = AddressBook::default();
-        book.tell(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 900);
+        book.merge_reports(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 900);
         let old = metadata(100, &[node(1, 1, 1, "h1"), node(4, 14, 1, "h4")]);
         assert_eq!(addresses(&book, &old), listed(&[(1, "h1"), (4, "h4"), (5, "h5")]));
         // Newer metadata without a node mean that it has left.
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn node_reported_by_older_version_is_kept_until_caught_up() {
         let book = AddressBook::default();
-        book.tell(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 0);
+        book.merge_reports(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 0);
         let mut known = metadata(900, &[node(4, 14, 3, "h4-new")]);
         assert_eq!(addresses(&book, &known), listed(&[(4, "h4-new"), (5, "h5")]));
         known.removed_nodes.insert(5);
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn peer_reports_update_only_startup_fields() {
         let book = AddressBook::default();
-        book.tell(vec![node(1, 1, 6, "new")], 900);
+        book.merge_reports(vec![node(1, 1, 6, "new")], 900);
         let mut leaving = node(1, 1, 5, "old");
         leaving.is_draining = true;
         let nodes = book.nodes(&metadata(901, &[leaving]));
@@ -226,7 +226,7 @@ mod tests {
             ..FoundingMember::default()
         };
         assert_eq!(book.introduce(&known, &moved, 0), Some((1, "new".to_owned())));
-        book.tell(vec![node(1, 1, 5, "old")], 900);
+        book.merge_reports(vec![node(1, 1, 5, "old")], 900);
         assert_eq!(addresses(&book, &known), listed(&[(1, "new")]), "a peer's report is not newer");
         let registered = metadata(901, &[node(1, 1, 6, "newest")]);
         assert_eq!(addresses(&book, &registered), listed(&[(1, "newest")]));

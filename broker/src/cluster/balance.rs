@@ -65,7 +65,8 @@ impl Node {
         let mut started = 0;
         for one in plan.iter().take(if execute { STARTED_MAX } else { 0 }) {
             let PartitionRef { group, reassignments, .. } = one.partition;
-            started += usize::from(self.send_to(group, reassignments, one.to.clone()).await?);
+            started +=
+                usize::from(self.propose_reassignment(group, reassignments, one.to.clone()).await?);
         }
         let moves = plan.into_iter().map(|one| PlannedMove {
             topic: one.partition.topic,

@@ -27,7 +27,7 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a new topic's leader elections. The topic exists even if it expires.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff between attempts to reach the metadata leader.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Number of producer ids in one lease.
 const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
 
@@ -84,7 +84,7 @@ impl Node {
                     Ok(outcome) => return (outcome, requested_at),
                     Err(error) => {
                         tracing::debug!(%error, "the metadata group did not respond; retrying");
-                        tokio::time::sleep(RETRY_PAUSE).await;
+                        tokio::time::sleep(RETRY_BACKOFF).await;
                     }
                 }
             }

@@ -10,8 +10,8 @@ use highwater_proto::internal::GetMembersRequest;
 use highwater_proto::v1::AuthState;
 
 use super::METADATA_GROUP;
-use super::commands::{COMMAND_TIMEOUT, RETRY_PAUSE};
-use super::majority::MEMBERS_TOLD_FROM;
+use super::commands::{COMMAND_TIMEOUT, RETRY_BACKOFF};
+use super::majority::GET_MEMBERS_LEVEL;
 use super::node::Node;
 use crate::error::BrokerError;
 
@@ -61,7 +61,7 @@ impl Node {
             // Anything may have happened while it was down, or be in the log that it still replays.
             view.nodes.len() == 1 || (has_internal_tls && self.inner.membership.is_member())
         } else {
-            has_internal_tls && view.access.rights.has_master()
+            has_internal_tls && view.access.rights.has_administrator()
         }
     }
 
@@ -76,7 +76,7 @@ impl Node {
     pub(crate) async fn confirm_metadata(&self) -> Result<(), BrokerError> {
         let attempts = async {
             while self.try_confirm().await.is_none() {
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         };
         tokio::time::timeout(COMMAND_TIMEOUT, attempts).await.map_err(|_| BrokerError::NotReady {
@@ -105,7 +105,7 @@ impl Node {
             self.members_of_led(&request).await
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
-            if self.inner.peers.level(leader.id).max(view.feature_level) < MEMBERS_TOLD_FROM {
+            if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
                 // Such a leader lacks this request, and no cluster with it has users.
                 return Some(0);
             }
@@ -118,7 +118,7 @@ impl Node {
     pub(super) async fn confirmation_loop(self) {
         let interval = self.inner.confirmation.policy.age_max / RENEWALS;
         let work = async {
-            let (mut backoff, mut has_warned) = (RETRY_PAUSE, false);
+            let (mut backoff, mut has_warned) = (RETRY_BACKOFF, false);
             loop {
                 if self.try_confirm().await.is_some() {
                     if std::mem::take(&mut has_warned) {
@@ -126,7 +126,7 @@ impl Node {
                             "users and permissions are confirmed; serving clients again"
                         );
                     }
-                    backoff = RETRY_PAUSE;
+                    backoff = RETRY_BACKOFF;
                     tokio::time::sleep(interval).await;
                     continue;
                 }

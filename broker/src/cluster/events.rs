@@ -50,7 +50,7 @@ impl Node {
         }
         self.learn_fences(&hello.fences);
         inner.peers.note_level(hello.node_id, hello.feature_level);
-        inner.peers.hear(hello.node_id);
+        inner.peers.record_message(hello.node_id);
         Ok(())
     }
 }
@@ -100,7 +100,7 @@ impl PeerEvents for Node {
     }
 
     fn deliver(&self, from: NodeId, mut batch: PeerBatch) {
-        self.inner.peers.hear(from);
+        self.inner.peers.record_message(from);
         self.learn_fences(&batch.fences);
         self.inner.fences.filter(&mut batch);
         for leader in &batch.leaders {

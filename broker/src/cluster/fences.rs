@@ -111,7 +111,7 @@ impl Fences {
     pub(super) fn save(&self) -> Result<(), StorageError> {
         let _saving = self.saving.lock();
         let removed_replica_ids = self.removed_replicas.lock().iter().copied().collect();
-        self.file.hold(SavedFences { fences: self.all(), removed_replica_ids })
+        self.file.save(SavedFences { fences: self.all(), removed_replica_ids })
     }
 
     pub(super) fn version(&self) -> u64 {

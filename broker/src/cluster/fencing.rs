@@ -13,7 +13,7 @@ use highwater_storage::StorageError;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::{GroupId, METADATA_GROUP, NodeId};
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// How long a node has to respond. One that drops packets delays the start of another by this.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -175,7 +175,7 @@ impl Node {
     async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
         let to = self.engine().set_aside(raft_group).await?;
         self.inner.leadership.forget(raft_group);
-        self.inner.replicas.clear_out(raft_group);
+        self.inner.replicas.clear_out_of_service(raft_group);
         tracing::warn!(raft_group, to = %to.display(), "set aside an abandoned replica");
         Ok(())
     }

@@ -13,7 +13,7 @@ use litemap::LiteMap;
 use super::commands::command;
 use super::metadata::Metadata;
 use super::node::Node;
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// Minimum age of an expired tombstone. No `CreateTopic` is retried for this long.
 const TOMBSTONE_AGE_MIN: Duration = Duration::from_secs(3_600);

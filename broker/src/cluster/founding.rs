@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::peer::{PeerCalls, PeerError};
 use super::saved_message::SavedMessage;
 use crate::error::BrokerError;
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// The highest feature level that this version supports. A new cluster starts at the lowest level
 /// among its seeds.
@@ -39,11 +39,11 @@ pub(crate) struct Founder {
     /// Whether the cluster starts with authorization enforced.
     pub(crate) auth_is_on: bool,
     /// The seeds as resolved by the last round; `None` until all have responded.
-    pub(crate) seats: Mutex<Option<Seats>>,
+    pub(crate) seats: Mutex<Option<ResolvedSeeds>>,
 }
 
 /// The outcome of one bootstrap round.
-pub(crate) enum Round {
+pub(crate) enum BootstrapOutcome {
     /// The cluster is bootstrapped, with this node as a member.
     Founded(Founding),
     /// Bootstrap cannot proceed yet, for this human-readable reason.
@@ -59,14 +59,14 @@ pub(crate) enum Round {
 /// The nodes that a seed list resolves to. A node is identified by the incarnation that responds at
 /// an address, not by the spelling of the address.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Seats {
+pub(crate) struct ResolvedSeeds {
     /// Each distinct node, in list order, with the seed address at which it responded.
     taken: Vec<(String, FoundingMember)>,
     /// Whether every seed address equals its node's advertised address.
     is_plain: bool,
 }
 
-impl Seats {
+impl ResolvedSeeds {
     /// Returns the incarnations of the nodes' data directories.
     fn incarnations(&self) -> Vec<String> {
         self.taken.iter().map(|(_, member)| member.incarnation.clone()).collect()
@@ -79,7 +79,7 @@ type SeedResponse<'a> = (&'a String, GetFoundingStateResponse);
 impl Founder {
     /// Queries every seed and takes the next bootstrap step, if any. `new_cluster_id` is used if
     /// this node coordinates and has no earlier attempt to resume.
-    pub(crate) async fn round(&self, new_cluster_id: String) -> Round {
+    pub(crate) async fn round(&self, new_cluster_id: String) -> BootstrapOutcome {
         let results = join_all(self.seeds.iter().map(|seed| self.ask(seed))).await;
         let mut responses = Vec::new();
         let mut missing = Vec::new();
@@ -94,24 +94,27 @@ impl Founder {
         }
         if !missing.is_empty() {
             *self.seats.lock() = None;
-            return Round::Waiting(format!("waiting for every seed: {}", missing.join("; ")));
+            return BootstrapOutcome::Waiting(format!(
+                "waiting for every seed: {}",
+                missing.join("; ")
+            ));
         }
         let seats = self.seats(&responses);
         if !seats.is_plain
             && let Err(why) = self.check_advertised(&seats).await
         {
             *self.seats.lock() = None;
-            return Round::Waiting(why);
+            return BootstrapOutcome::Waiting(why);
         }
         *self.seats.lock() = Some(seats.clone());
         if let Err(why) = self.check_agreement(&seats, &responses) {
-            return Round::Waiting(why);
+            return BootstrapOutcome::Waiting(why);
         }
         match seats.taken.first() {
             Some((_, first)) if first.incarnation == self.own.incarnation => {
                 self.coordinate(&seats, &responses, new_cluster_id).await
             }
-            _ => Round::Waiting(format!(
+            _ => BootstrapOutcome::Waiting(format!(
                 "all seeds answer; waiting for the first of them, {}, to found the cluster",
                 self.seeds[0]
             )),
@@ -138,20 +141,20 @@ impl Founder {
         response.member.as_ref().is_some_and(|member| member.incarnation == self.own.incarnation)
     }
 
-    fn cluster_exists(&self, responses: &[SeedResponse<'_>]) -> Round {
+    fn cluster_exists(&self, responses: &[SeedResponse<'_>]) -> BootstrapOutcome {
         let members: Vec<&SeedResponse<'_>> =
             responses.iter().filter(|(_, response)| !response.cluster_id.is_empty()).collect();
         let promise = self.promises.held();
         if let Some(promise) = promise.filter(|promise| {
             members.iter().any(|(_, response)| response.cluster_id == promise.cluster_id)
         }) {
-            return Round::Founded(promise);
+            return BootstrapOutcome::Founded(promise);
         }
         let (seed, first) = members[0];
         if let Some((other, response)) =
             members.iter().find(|(_, response)| response.cluster_id != first.cluster_id)
         {
-            return Round::Waiting(format!(
+            return BootstrapOutcome::Waiting(format!(
                 "the seeds belong to two clusters: {seed} to {}, {other} to {}. List only seeds of the cluster that this node should join",
                 first.cluster_id, response.cluster_id
             ));
@@ -162,15 +165,15 @@ impl Founder {
         let reported =
             reported.map(|node| &node.internal_address).filter(|it| !self.seeds.contains(it));
         let seeds = members.iter().map(|(seed, _)| *seed);
-        Round::Exists {
+        BootstrapOutcome::Exists {
             members: seeds.chain(reported).take(MEMBERS_ASKED_MAX).cloned().collect(),
             cluster_id: first.cluster_id.clone(),
         }
     }
 
     /// Resolves the seeds to distinct nodes.
-    fn seats(&self, responses: &[SeedResponse<'_>]) -> Seats {
-        let mut seats = Seats { taken: Vec::new(), is_plain: true };
+    fn seats(&self, responses: &[SeedResponse<'_>]) -> ResolvedSeeds {
+        let mut seats = ResolvedSeeds { taken: Vec::new(), is_plain: true };
         for ((seed, response), place) in responses.iter().zip(1u64..) {
             let mut member = response.member.clone().unwrap_or_default();
             seats.is_plain &= member.internal_address == **seed;
@@ -186,7 +189,7 @@ impl Founder {
 
     /// Checks that a node whose advertised address differs from its seed address is reachable there
     /// too, because the cluster will use the advertised one.
-    async fn check_advertised(&self, seats: &Seats) -> Result<(), String> {
+    async fn check_advertised(&self, seats: &ResolvedSeeds) -> Result<(), String> {
         for (seed, member) in &seats.taken {
             let advertised = &member.internal_address;
             if advertised == seed || member.incarnation == self.own.incarnation {
@@ -208,7 +211,11 @@ impl Founder {
 
     /// Checks that all seeds have the same seed list, either literally or after resolving it to
     /// nodes.
-    fn check_agreement(&self, seats: &Seats, responses: &[SeedResponse<'_>]) -> Result<(), String> {
+    fn check_agreement(
+        &self,
+        seats: &ResolvedSeeds,
+        responses: &[SeedResponse<'_>],
+    ) -> Result<(), String> {
         let own = seats.incarnations();
         let agrees = |response: &GetFoundingStateResponse| {
             response.founders == own || (seats.is_plain && response.seeds == self.seeds)
@@ -231,28 +238,30 @@ impl Founder {
     /// Runs the coordinator's step: persists its own promise, then collects the others.
     async fn coordinate(
         &self,
-        seats: &Seats,
+        seats: &ResolvedSeeds,
         responses: &[SeedResponse<'_>],
         new_cluster_id: String,
-    ) -> Round {
+    ) -> BootstrapOutcome {
         let founding = match self.founding(seats, responses, new_cluster_id) {
             Ok(founding) => founding,
-            Err(why) => return Round::Waiting(why),
+            Err(why) => return BootstrapOutcome::Waiting(why),
         };
-        if let Err(error) = self.promises.hold(founding.clone()) {
-            return Round::Waiting(format!("cannot write the bootstrap promise: {error}"));
+        if let Err(error) = self.promises.save(founding.clone()) {
+            return BootstrapOutcome::Waiting(format!(
+                "cannot write the bootstrap promise: {error}"
+            ));
         }
         for seed in self.others(seats) {
             let request = PromiseFoundingRequest { founding: Some(founding.clone()) };
             if let Err(error) = self.calls.promise_founding(seed, request).await {
-                return Round::Waiting(format!("waiting for a promise: {error}"));
+                return BootstrapOutcome::Waiting(format!("waiting for a promise: {error}"));
             }
         }
-        Round::Founded(founding)
+        BootstrapOutcome::Founded(founding)
     }
 
     /// Returns the seed addresses of the other bootstrap members.
-    fn others<'a>(&self, seats: &'a Seats) -> impl Iterator<Item = &'a String> {
+    fn others<'a>(&self, seats: &'a ResolvedSeeds) -> impl Iterator<Item = &'a String> {
         let own = self.own.incarnation.clone();
         let others = seats.taken.iter().filter(move |(_, member)| member.incarnation != own);
         others.map(|(seed, _)| seed)
@@ -262,7 +271,7 @@ impl Founder {
     /// one.
     fn founding(
         &self,
-        seats: &Seats,
+        seats: &ResolvedSeeds,
         responses: &[SeedResponse<'_>],
         new_cluster_id: String,
     ) -> Result<Founding, String> {
@@ -311,7 +320,7 @@ impl Founder {
     }
 
     /// Returns the member of `founding` with this node's incarnation and id, if any.
-    pub(crate) fn place_in<'a>(&self, founding: &'a Founding) -> Option<&'a FoundingMember> {
+    pub(crate) fn own_member_in<'a>(&self, founding: &'a Founding) -> Option<&'a FoundingMember> {
         founding.members.iter().find(|member| {
             // A node without an id accepts the assigned one.
             let is_id = [0, member.node_id].contains(&self.own.node_id);
@@ -321,7 +330,7 @@ impl Founder {
 
     /// Returns the incarnations of the seeds; empty until all have responded.
     pub(crate) fn founders(&self) -> Vec<String> {
-        self.seats.lock().as_ref().map(Seats::incarnations).unwrap_or_default()
+        self.seats.lock().as_ref().map(ResolvedSeeds::incarnations).unwrap_or_default()
     }
 
     /// Checks a coordinator's request for a promise and persists it.
@@ -330,7 +339,7 @@ impl Founder {
         // Hold the lock until the promise is persisted, so that a concurrent round cannot miss it.
         let seats = self.seats.lock();
         let named = founding.members.iter().map(|member| &member.incarnation);
-        let is_meant = |seats: &Seats| seats.incarnations().iter().eq(named.clone());
+        let is_meant = |seats: &ResolvedSeeds| seats.incarnations().iter().eq(named.clone());
         let agrees = match &*seats {
             Some(seats) if !seats.is_plain => is_meant(seats),
             seats => founding.seeds == self.seeds || seats.as_ref().is_some_and(is_meant),
@@ -340,10 +349,10 @@ impl Founder {
                 format!("its seed list is {:?}, this node's {:?}", founding.seeds, self.seeds);
             return Err(refuse(why));
         }
-        if self.place_in(&founding).is_none() || founding.cluster_id.is_empty() {
+        if self.own_member_in(&founding).is_none() || founding.cluster_id.is_empty() {
             return Err(refuse("this node is not among its members".into()));
         }
-        self.promises.hold(founding).map_err(|error| BrokerError::Internal(error.to_string()))
+        self.promises.save(founding).map_err(|error| BrokerError::Internal(error.to_string()))
     }
 }
 

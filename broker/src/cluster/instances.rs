@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 
 /// Interval between checks for expired leases.
-pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a command that removes expired leases.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -89,13 +89,13 @@ impl Node {
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(LOOK_PAUSE) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let Some(replica) = self.settled_metadata_replica() else { continue };
             let registry = self.metadata().registry.clone();
             let clock = self.inner.deps.clock.monotonic();
             let over =
-                self.inner.metadata.leases.lock().over(replica.leader_epoch(), clock, &registry);
+                self.inner.metadata.leases.lock().expired(replica.leader_epoch(), clock, &registry);
             if over.is_empty() {
                 continue;
             }

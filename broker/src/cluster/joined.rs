@@ -16,9 +16,9 @@ const FILE_NAME: &str = "joined";
 
 /// The response from when this node joined, or when its metadata replica was last replaced. A
 /// bootstrap node initially has none.
-pub(super) struct Joined(SavedMessage<JoinClusterResponse>);
+pub(super) struct JoinRecord(SavedMessage<JoinClusterResponse>);
 
-impl Joined {
+impl JoinRecord {
     pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<Self, StorageError> {
         SavedMessage::open(disk, data_dir.join(FILE_NAME), MAGIC).map(Self)
     }
@@ -30,8 +30,8 @@ impl Joined {
     }
 
     /// Durably replaces the saved response.
-    pub(super) fn hold(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
-        self.0.hold(joined)
+    pub(super) fn save(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
+        self.0.save(joined)
     }
 
     /// Returns the initial metadata replica of a joined node. It has no Raft members, so that it

@@ -67,7 +67,7 @@ impl Node {
 
     fn become_joined(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
         let (cluster_id, node_id) = (joined.cluster_id.clone(), joined.node_id);
-        self.inner.membership.joined.hold(joined)?;
+        self.inner.membership.joined.save(joined)?;
         self.enter(&cluster_id, node_id)?;
         tracing::info!(cluster = cluster_id, node = node_id, "joined the cluster");
         self.open_metadata().map_err(|error| self.unusable_metadata(error))
@@ -129,7 +129,7 @@ impl Node {
             if self.is_alive(self.metadata_leader()) {
                 continue;
             }
-            if let Some(outcome) = self.refused_by_leader(&self.own_start()).await {
+            if let Some(outcome) = self.refused_by_leader(&self.node_started_command()).await {
                 return self.fail_refused(&outcome).await;
             }
         }

@@ -29,7 +29,7 @@ pub(super) struct Leases {
 impl Leases {
     /// Advances lease time. A new epoch clears the deadlines, because another leader may have
     /// received renewals.
-    fn turn(&mut self, epoch: u64, clock: Duration) {
+    fn advance(&mut self, epoch: u64, clock: Duration) {
         let aged = clock.saturating_sub(self.clock);
         self.now += aged.min(AGED_MAX);
         self.clock = clock;
@@ -41,7 +41,7 @@ impl Leases {
 
     /// Restarts a lease at its full duration. Returns false if it has expired.
     pub(super) fn renew(&mut self, epoch: u64, clock: Duration, lease: &Lease) -> bool {
-        self.turn(epoch, clock);
+        self.advance(epoch, clock);
         let end = self.ends.get(&lease.granted_index);
         let is_over = end.is_some_and(|end| *end <= self.now);
         if !is_over {
@@ -51,13 +51,13 @@ impl Leases {
     }
 
     /// Returns the expired leases, and starts the timers of new ones.
-    pub(super) fn over(
+    pub(super) fn expired(
         &mut self,
         epoch: u64,
         clock: Duration,
         registry: &Registry,
     ) -> Vec<EndedLease> {
-        self.turn(epoch, clock);
+        self.advance(epoch, clock);
         let (mut ends, mut over) = (HashMap::new(), Vec::new());
         for lease in registry.leases() {
             let known = self.ends.get(&lease.granted_index).copied();

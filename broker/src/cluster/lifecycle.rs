@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::AddressBook;
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
-use super::founding::{self, Founder, Round};
+use super::founding::{self, BootstrapOutcome, Founder};
 use super::full_disk::FullDisk;
-use super::joined::Joined;
+use super::joined::JoinRecord;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
@@ -107,7 +107,7 @@ impl Node {
             rack: config.rack.clone(),
             feature_level: deps.feature_level,
         };
-        let joined = Joined::open(Arc::clone(&deps.disk), &config.data_dir).map_err(failed)?;
+        let joined = JoinRecord::open(Arc::clone(&deps.disk), &config.data_dir).map_err(failed)?;
         let promises = config.data_dir.join("founding");
         let promises = SavedMessage::open(Arc::clone(&deps.disk), promises, founding::MAGIC);
         let founder = Founder {
@@ -135,7 +135,7 @@ impl Node {
             peers: Peers::new(Arc::clone(&deps.clock)),
             leadership,
             addresses: AddressBook::default(),
-            strangers: Mutex::default(),
+            foreign_clusters: Mutex::default(),
             fences,
             replicas_behind: Mutex::default(),
             reserve,
@@ -168,11 +168,11 @@ impl Node {
         tasks.spawn(self.clone().confirmation_loop());
         tasks.spawn(self.clone().fence_loop());
         tasks.spawn(self.clone().search_loop());
-        tasks.spawn(self.clone().stranger_loop());
+        tasks.spawn(self.clone().foreign_cluster_loop());
         tasks.spawn(self.clone().repair_loop());
         tasks.spawn(self.clone().pull_loop(pulls));
         tasks.spawn(self.clone().move_loop());
-        tasks.spawn(self.clone().steward_loop());
+        tasks.spawn(self.clone().membership_controller_loop());
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().forget_loop());
         tasks.spawn(self.clone().leader_balance_loop());
@@ -185,10 +185,10 @@ impl Node {
         let founding = self.inner.membership.founder.promises.held();
         if let Some(founding) = founding.filter(|founding| founding.cluster_id == cluster_id) {
             let founders = Metadata::founded(&founding).nodes.into_iter().map(|(_, node)| node);
-            self.inner.addresses.tell(founders.collect(), 0);
+            self.inner.addresses.merge_reports(founders.collect(), 0);
         }
         let (nodes, index) = self.inner.membership.joined.nodes();
-        self.inner.addresses.tell(nodes, index);
+        self.inner.addresses.merge_reports(nodes, index);
     }
 
     /// Bootstraps a single-node cluster, for a node without seeds.
@@ -207,13 +207,13 @@ impl Node {
     /// Makes this node a bootstrap member. Persists the promise, the identity and the metadata
     /// replica in that order, so that it can resume after a crash at any point.
     fn become_member(&self, founding: &Founding) -> Result<(), StorageError> {
-        let Some(own) = self.inner.membership.founder.place_in(founding) else {
+        let Some(own) = self.inner.membership.founder.own_member_in(founding) else {
             let path = self.inner.config.data_dir.join("founding");
             let id = self.id();
             let detail = format!("node {id} has promised to found the cluster under another id");
             return Err(StorageError::Corrupt { path, index: 0, detail });
         };
-        self.inner.membership.founder.promises.hold(founding.clone())?;
+        self.inner.membership.founder.promises.save(founding.clone())?;
         if !self.enter(&founding.cluster_id, own.node_id)? {
             return Ok(());
         }
@@ -234,7 +234,7 @@ impl Node {
             founding.members.len() > 1 || !self.inner.membership.joined.nodes().0.is_empty();
         match &error {
             ReplicaError::Storage(StorageError::Corrupt { .. }) if has_others => {
-                self.inner.replicas.put_out_for(METADATA_GROUP, &error);
+                self.inner.replicas.mark_failed(METADATA_GROUP, &error);
                 Ok(())
             }
             _ => Err(self.unusable_metadata(error)),
@@ -277,7 +277,7 @@ impl Node {
         if let Some(mut new) = self.inner.membership.joined.metadata_replica() {
             // The replica's first snapshot may predate this list of nodes.
             let (nodes, index) = self.inner.membership.joined.nodes();
-            self.inner.addresses.tell(nodes, index);
+            self.inner.addresses.merge_reports(nodes, index);
             let known = self.metadata();
             if known.applied_index > 0 {
                 // This replaces a live replica, whose state stays valid until the snapshot arrives.
@@ -330,17 +330,18 @@ impl Node {
     async fn founding_round(&self) {
         let new_cluster_id = uuid::Uuid::new_v4().to_string();
         match self.inner.membership.founder.round(new_cluster_id).await {
-            Round::Waiting(why) => self.inner.membership.note_waiting(why),
-            Round::Exists { members, cluster_id } => {
+            BootstrapOutcome::Waiting(why) => self.inner.membership.note_waiting(why),
+            BootstrapOutcome::Exists { members, cluster_id } => {
                 if let Err(why) = self.join(&members, &cluster_id).await {
                     self.inner.membership.note_waiting(why);
                 }
             }
-            Round::Founded(founding) => match self.become_member_off_thread(founding.clone()).await
-            {
-                Ok(()) => self.inner.membership.founder.confirm(&founding.cluster_id).await,
-                Err(error) => self.fail(format!("the cluster cannot be founded: {error}")),
-            },
+            BootstrapOutcome::Founded(founding) => {
+                match self.become_member_off_thread(founding.clone()).await {
+                    Ok(()) => self.inner.membership.founder.confirm(&founding.cluster_id).await,
+                    Err(error) => self.fail(format!("the cluster cannot be founded: {error}")),
+                }
+            }
         }
     }
 
@@ -394,7 +395,7 @@ impl Node {
     /// Registers this start and the node's addresses with the metadata group.
     pub(super) async fn register(&self) {
         loop {
-            let command = self.own_start();
+            let command = self.node_started_command();
             match self.propose_metadata(command.clone()).await {
                 Ok(_) => {
                     self.inner.membership.set_registered(true);
@@ -423,7 +424,7 @@ impl Node {
     }
 
     /// Builds the `NodeStarted` command for this start.
-    pub(super) fn own_start(&self) -> MetadataCommand {
+    pub(super) fn node_started_command(&self) -> MetadataCommand {
         let identity = self.inner.membership.identity();
         commands::command(Command::NodeStarted(NodeStarted {
             node_id: self.id(),

@@ -56,28 +56,28 @@ impl LocalReplicas {
     }
 
     /// Whether a replica is known to be out of service.
-    pub(super) fn is_out(&self, group: GroupId) -> bool {
+    pub(super) fn is_out_of_service(&self, group: GroupId) -> bool {
         self.out.lock().contains_key(&group)
     }
 
     /// Returns all replicas that are out of service.
-    pub(super) fn all_out(&self) -> LiteMap<GroupId, OutOfService> {
+    pub(super) fn out_of_service(&self) -> LiteMap<GroupId, OutOfService> {
         self.out.lock().clone()
     }
 
     /// Marks a replica as out of service.
-    pub(super) fn put_out(&self, group: GroupId, out: OutOfService) {
+    pub(super) fn mark_out_of_service(&self, group: GroupId, out: OutOfService) {
         self.out.lock().insert(group, out);
     }
 
     /// Logs a failure to open or create a replica, and marks it as out of service.
-    pub(super) fn put_out_for(&self, group: GroupId, error: &ReplicaError) {
+    pub(super) fn mark_failed(&self, group: GroupId, error: &ReplicaError) {
         tracing::error!(group, %error, "replica out of service");
-        self.put_out(group, OutOfService::new(error));
+        self.mark_out_of_service(group, OutOfService::new(error));
     }
 
     /// Clears the mark of a replica that is back in service or removed.
-    pub(super) fn clear_out(&self, group: GroupId) {
+    pub(super) fn clear_out_of_service(&self, group: GroupId) {
         self.out.lock().remove(&group);
     }
 
@@ -124,7 +124,7 @@ impl LocalReplicas {
     }
 
     /// Fails with a human-readable reason if the replica was replaced too recently.
-    pub(super) fn check_pause(&self, group: GroupId) -> Result<(), String> {
+    pub(super) fn check_replacement_interval(&self, group: GroupId) -> Result<(), String> {
         let last = self.replaced.lock().get(&group).copied();
         let now = self.clock.monotonic();
         match last.is_some_and(|last| now.saturating_sub(last) < REPLACEMENT_INTERVAL_MIN) {
@@ -154,7 +154,7 @@ impl LocalReplicas {
 
     /// Counts the replicas assigned to this node. Returns how many are open or marked out of
     /// service, and the total.
-    pub(super) fn in_place(
+    pub(super) fn count_assigned(
         &self,
         metadata: &Metadata,
         own: NodeId,

@@ -15,11 +15,11 @@ use super::node::Node;
 use super::peer::PeerError;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+use crate::join::join_all;
 use crate::replica::{Members, PartitionHandle};
-use crate::together::join_all;
 
 /// The feature level from which every node supports `GetMembers`.
-pub(super) const MEMBERS_TOLD_FROM: u32 = 4;
+pub(super) const GET_MEMBERS_LEVEL: u32 = 4;
 
 /// Timeout for a node to catch up with the metadata.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
@@ -118,7 +118,7 @@ impl Node {
 
     /// Fails with a human-readable reason unless the group would keep a majority of complete, live
     /// replicas without `nodes`.
-    pub(super) async fn check_without(
+    pub(super) async fn check_quorum_without(
         &self,
         group: GroupId,
         nodes: &[NodeId],
@@ -129,7 +129,7 @@ impl Node {
             nodes.contains(&member.node_id)
                 || is_given_up(&metadata, group, member.replica_id, member.node_id)
         };
-        shortage(&report, is_gone).map_or(Ok(()), Err)
+        quorum_shortfall(&report, is_gone).map_or(Ok(()), Err)
     }
 
     /// Waits until this node has applied all metadata committed before the call. Returns a
@@ -202,7 +202,7 @@ impl Node {
                 }
             }
         }
-        let members = self.ask_all_for_members(names.keys().copied().collect());
+        let members = self.fetch_member_reports(names.keys().copied().collect());
         let (members, nodes) = futures::join!(members, self.node_reports());
         let report = members.groups;
         let why = |(group, name): (&GroupId, &String)| {
@@ -215,7 +215,7 @@ impl Node {
                     || nodes.stopping.contains(&member.node_id)
                     || is_given_up(&metadata, *group, member.replica_id, member.node_id)
             };
-            shortage(report, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
+            quorum_shortfall(report, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
         };
         let mut needs: Vec<String> = names.iter().filter_map(why).collect();
         if needs.len() > NEEDS_SHOWN_MAX {
@@ -227,13 +227,13 @@ impl Node {
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
-    pub(super) async fn ask_all_for_members(&self, groups: Vec<GroupId>) -> MemberReports {
+    pub(super) async fn fetch_member_reports(&self, groups: Vec<GroupId>) -> MemberReports {
         let view = self.shared_view();
         let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let address = &node.internal_address;
-            let response = if self.inner.peers.level(node.id) < MEMBERS_TOLD_FROM {
+            let response = if self.inner.peers.level(node.id) < GET_MEMBERS_LEVEL {
                 self.members_from_in_sync(request.group_ids.clone(), address).await
             } else {
                 let response = self.inner.deps.calls.get_members(address, request.clone()).await;
@@ -289,7 +289,7 @@ impl Node {
         }
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
-        if view.feature_level < MEMBERS_TOLD_FROM {
+        if view.feature_level < GET_MEMBERS_LEVEL {
             let led = self.members_from_in_sync(vec![group], address).await;
             let members = led.map_err(|error| error.to_string())?.pop();
             return Ok((members.ok_or_else(no_leader)?, 0));
@@ -344,7 +344,7 @@ fn first(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
 
 /// Describes the group's quorum shortfall without the members that match `is_gone`; `None` if it
 /// keeps a quorum.
-pub(super) fn shortage(
+pub(super) fn quorum_shortfall(
     report: &GroupMembers,
     is_gone: impl Fn(&GroupMember) -> bool,
 ) -> Option<String> {
@@ -405,7 +405,7 @@ mod tests {
     }
 
     fn without(report: &GroupMembers, nodes: &[NodeId]) -> Option<String> {
-        shortage(report, |member| nodes.contains(&member.node_id))
+        quorum_shortfall(report, |member| nodes.contains(&member.node_id))
     }
 
     #[test]

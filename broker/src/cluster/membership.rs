@@ -13,12 +13,12 @@ use tokio::sync::Notify;
 
 use super::NodeId;
 use super::founding::Founder;
-use super::joined::Joined;
+use super::joined::JoinRecord;
 
 /// This node's identity and membership state.
 pub(super) struct Membership {
     pub(super) founder: Founder,
-    pub(super) joined: Joined,
+    pub(super) joined: JoinRecord,
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
     /// 0 until the node has one.
@@ -42,7 +42,7 @@ impl Membership {
         (disk, data_dir, lock): (Arc<dyn Disk>, PathBuf, DirLock),
         identity: Identity,
         founder: Founder,
-        joined: Joined,
+        joined: JoinRecord,
     ) -> Self {
         Self {
             founder,

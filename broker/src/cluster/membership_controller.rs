@@ -34,7 +34,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Runs the controller until the node stops.
-    pub(super) async fn steward_loop(self) {
+    pub(super) async fn membership_controller_loop(self) {
         let mut last_led = self.inner.deps.clock.monotonic();
         loop {
             tokio::select! {
@@ -110,9 +110,9 @@ impl Node {
             }
             // If a concurrent reassignment wins, the next pass sees its result.
             Action::Move { group, reassignments, to } => {
-                self.send_to(group, reassignments, to).await?;
+                self.propose_reassignment(group, reassignments, to).await?;
             }
-            Action::ChangeMembers(step) => self.carry_out(METADATA_GROUP, replica, step).await?,
+            Action::ChangeMembers(step) => self.execute_step(METADATA_GROUP, replica, step).await?,
             Action::Retire(node) => {
                 let retire = RetireNode { node_id: node };
                 self.propose_metadata(command(Command::RetireNode(retire))).await?;
@@ -233,7 +233,7 @@ impl Node {
         let left: Vec<_> = partitions.filter(|p| p.assigned_to(node).is_some()).collect();
         let stuck = left.iter().filter(|partition| {
             let holders: Vec<NodeId> = partition.destined().collect();
-            placement::without_strangers(&nodes, &mut loads, &holders).is_none()
+            placement::replace_ineligible(&nodes, &mut loads, &holders).is_none()
         });
         let stuck = stuck.count();
         let is_draining = format!("node {node} is draining");

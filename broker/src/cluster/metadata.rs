@@ -81,7 +81,7 @@ impl Metadata {
             next_group_id: 1,
             next_replica_id: 1,
             next_producer_id: 1,
-            access: Arc::new(Access::founded(founding.auth_is_on)),
+            access: Arc::new(Access::bootstrap(founding.auth_is_on)),
             ..Self::default()
         };
         for member in &founding.members {
@@ -258,7 +258,7 @@ impl Metadata {
     }
 
     fn record_recovery(&mut self, record: &internal::RecordRecovery) -> MetadataOutcome {
-        let Some((topic, ..)) = self.topics.place(record.group_id) else {
+        let Some((topic, ..)) = self.topics.locate(record.group_id) else {
             return unknown_group(record.group_id);
         };
         Arc::make_mut(&mut self.log_history).recovered(&topic.name, record, self.next_producer_id);

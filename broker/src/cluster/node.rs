@@ -43,7 +43,7 @@ pub(super) struct Inner {
     pub(super) leadership: Arc<Leadership>,
     pub(super) addresses: AddressBook,
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
-    pub(super) strangers: Mutex<BTreeMap<String, String>>,
+    pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
     pub(super) fences: Fences,
     /// Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
@@ -131,7 +131,7 @@ impl Node {
 
     /// Returns the non-retriable `error` only if this node has caught up and knows a metadata
     /// leader. Otherwise its view may be stale, so it returns `NotReady`.
-    fn surely(&self, error: BrokerError) -> BrokerError {
+    fn if_authoritative(&self, error: BrokerError) -> BrokerError {
         match (self.is_caught_up(), self.metadata_leader()) {
             (false, _) => self.behind(),
             (true, 0) => BrokerError::NotReady {
@@ -146,7 +146,7 @@ impl Node {
     /// Returns the error for a topic that is not in the view. It is `NotReady` while the node is
     /// catching up or has no metadata leader, since the topic may exist.
     pub fn unknown_topic(&self, topic: &str) -> BrokerError {
-        self.surely(BrokerError::UnknownTopic { topic: topic.to_owned() })
+        self.if_authoritative(BrokerError::UnknownTopic { topic: topic.to_owned() })
     }
 
     /// Subscribes to changes of [`Node::shared_view`].
@@ -196,14 +196,14 @@ impl Node {
             check(false, "recovery", "the metadata here predates 'cluster recover'".into());
         }
         let (in_service, assigned) =
-            self.inner.replicas.in_place(&self.metadata(), self.id(), &self.inner.fences);
+            self.inner.replicas.count_assigned(&self.metadata(), self.id(), &self.inner.fences);
         check(in_service == assigned, "replicas", format!("{in_service} of {assigned} in service"));
         match self.replicas_behind() {
             None => check(false, "sync", "not begun".into()),
             Some(0) => check(true, "sync", "the replicas have caught up since the start".into()),
             Some(behind) => check(false, "sync", format!("replicas still catching up: {behind}")),
         }
-        for (group, out) in &self.inner.replicas.all_out() {
+        for (group, out) in &self.inner.replicas.out_of_service() {
             let why = &out.quarantine.why;
             let repair = match out.repair.as_str() {
                 "" => "not begun",
@@ -263,7 +263,7 @@ impl Node {
     ) -> Result<(Arc<TopicView>, PartitionHandle), BrokerError> {
         let found = self.topic(topic, topic_id)?;
         if !topic_id.is_empty() && topic_id != found.id {
-            return Err(self.surely(BrokerError::TopicIdMismatch {
+            return Err(self.if_authoritative(BrokerError::TopicIdMismatch {
                 topic: topic.to_owned(),
                 expected: topic_id.to_owned(),
                 found: found.id.clone(),
@@ -271,7 +271,7 @@ impl Node {
         }
         let slot = usize::try_from(partition).ok().and_then(|slot| found.partitions.get(slot));
         let Some(slot) = slot else {
-            return Err(self.surely(BrokerError::UnknownPartition {
+            return Err(self.if_authoritative(BrokerError::UnknownPartition {
                 topic: topic.to_owned(),
                 partition,
                 partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
@@ -320,7 +320,7 @@ impl Node {
         }
         let config = &self.inner.config;
         let timeout = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
-        self.inner.peers.is_heard_within(node, timeout)
+        self.inner.peers.was_seen_within(node, timeout)
     }
 
     /// Returns the metadata leader; 0 if none is known.
@@ -336,7 +336,7 @@ impl Node {
         let founder = &self.inner.membership.founder;
         let Identity { cluster_id, boot_counter, .. } = self.inner.membership.identity();
         if !cluster_id.is_empty() && request.cluster_id == cluster_id {
-            self.meet(request.member.as_ref(), request.boot_counter);
+            self.record_member_address(request.member.as_ref(), request.boot_counter);
         }
         let metadata = self.metadata();
         let nodes = self.inner.addresses.nodes(&metadata).into_iter().map(|(_, node)| node);

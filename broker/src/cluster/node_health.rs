@@ -8,9 +8,9 @@ use std::time::Duration;
 use highwater_proto::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
 
 use super::NodeId;
-use super::majority::MEMBERS_TOLD_FROM;
+use super::majority::GET_MEMBERS_LEVEL;
 use super::node::Node;
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ impl Node {
             Some(self.members_of_led(&request).await)
         } else if !self.is_alive(node) {
             None
-        } else if self.inner.peers.level(node) < MEMBERS_TOLD_FROM {
+        } else if self.inner.peers.level(node) < GET_MEMBERS_LEVEL {
             // Such a node reports no problems, but any response shows that it runs.
             let response = calls.get_founding_state(address, GetFoundingStateRequest::default());
             response.await.ok().map(|_| GetMembersResponse::default())

@@ -28,13 +28,13 @@ impl Peers {
     }
 
     /// Records that a message arrived from a node.
-    pub(super) fn hear(&self, node: NodeId) {
+    pub(super) fn record_message(&self, node: NodeId) {
         let now = self.clock.monotonic();
         self.heard.lock().insert(node, now);
     }
 
     /// Whether a message arrived from a node within `time`.
-    pub(super) fn is_heard_within(&self, node: NodeId, time: Duration) -> bool {
+    pub(super) fn was_seen_within(&self, node: NodeId, time: Duration) -> bool {
         let heard = self.heard.lock().get(&node).copied();
         heard.is_some_and(|heard| self.clock.monotonic().saturating_sub(heard) < time)
     }
@@ -92,12 +92,12 @@ mod tests {
     #[test]
     fn unseen_peer_is_not_alive_and_has_level_zero() {
         let peers = Peers::new(Arc::new(SystemClock::new()));
-        assert!(!peers.is_heard_within(2, Duration::MAX));
+        assert!(!peers.was_seen_within(2, Duration::MAX));
         assert_eq!(peers.level(2), 0);
-        peers.hear(2);
+        peers.record_message(2);
         peers.note_level(2, 3);
         assert!(
-            peers.is_heard_within(2, Duration::MAX) && !peers.is_heard_within(3, Duration::MAX)
+            peers.was_seen_within(2, Duration::MAX) && !peers.was_seen_within(3, Duration::MAX)
         );
         assert_eq!((peers.level(2), peers.level(3)), (3, 0));
     }

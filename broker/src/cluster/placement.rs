@@ -40,7 +40,7 @@ impl Loads {
     /// Computes the loads as they will be once all reassignments in progress have finished.
     pub(crate) fn new(nodes: &Nodes, topics: &Topics) -> Self {
         let load = |id: &NodeId| {
-            let share = topics.share_of(*id);
+            let share = topics.counts_of(*id);
             (*id, Load { leaders: share.preferred, replicas: share.destined })
         };
         Self(nodes.racks.keys().map(load).collect())
@@ -138,7 +138,7 @@ fn even_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<
 
 /// Replaces each of `holders` that is not in `nodes` with a live node. Returns `None` if there are
 /// too few.
-pub(crate) fn without_strangers(
+pub(crate) fn replace_ineligible(
     nodes: &Nodes,
     loads: &mut Loads,
     holders: &[NodeId],

@@ -88,10 +88,10 @@ impl Node {
         let members = replica.members();
         let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.is_alive(*on));
         match next(step, is_up) {
-            Next::LookAgain => {}
-            Next::GiveWay => return Ok(false),
-            Next::Take(step) => self.carry_out(group, &replica, step).await?,
-            Next::Finish => {
+            MoveAction::Wait => {}
+            MoveAction::Yield => return Ok(false),
+            MoveAction::Take(step) => self.execute_step(group, &replica, step).await?,
+            MoveAction::Finish => {
                 // A deposed leader could see an earlier, identical target as reached, and finishing
                 // would then delete current members. Only a commit proves leadership.
                 replica.confirm_leadership().await?;
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Executes a configuration step on a group that this node leads.
-    pub(super) async fn carry_out(
+    pub(super) async fn execute_step(
         &self,
         group: GroupId,
         replica: &PartitionHandle,
@@ -194,7 +194,7 @@ impl Node {
         let clock = &self.inner.deps.clock;
         let until = clock.monotonic() + QUORUM_CHECK_TIMEOUT;
         loop {
-            let checked = self.check_without(group, replace).await;
+            let checked = self.check_quorum_without(group, replace).await;
             if checked.is_ok() || clock.monotonic() >= until {
                 return checked;
             }
@@ -236,7 +236,7 @@ impl Node {
 
     /// Proposes a reassignment. Returns false if the partition has been reassigned or deleted since
     /// it was read.
-    pub(super) async fn send_to(
+    pub(super) async fn propose_reassignment(
         &self,
         group_id: GroupId,
         reassignments: u64,
@@ -254,23 +254,23 @@ impl Node {
 
 /// The next action for a reassignment in progress.
 #[derive(Debug, PartialEq)]
-enum Next {
+enum MoveAction {
     /// Execute this step.
     Take(Step),
     /// Wait for the new replicas to catch up.
-    LookAgain,
+    Wait,
     /// Free the slot until a dead node returns.
-    GiveWay,
+    Yield,
     /// The target configuration has been reached.
     Finish,
 }
 
-fn next(step: Step, is_up: impl Fn(ReplicaId) -> bool) -> Next {
+fn next(step: Step, is_up: impl Fn(ReplicaId) -> bool) -> MoveAction {
     match step {
-        Step::Wait(behind) if behind.iter().all(|id| is_up(*id)) => Next::LookAgain,
-        Step::Wait(_) => Next::GiveWay,
-        Step::Done => Next::Finish,
-        step @ (Step::Change(_) | Step::Transfer(_)) => Next::Take(step),
+        Step::Wait(behind) if behind.iter().all(|id| is_up(*id)) => MoveAction::Wait,
+        Step::Wait(_) => MoveAction::Yield,
+        Step::Done => MoveAction::Finish,
+        step @ (Step::Change(_) | Step::Transfer(_)) => MoveAction::Take(step),
     }
 }
 
@@ -281,9 +281,9 @@ mod tests {
     #[test]
     fn move_waiting_for_dead_node_frees_its_slot() {
         let is_up = |id| id != 3;
-        assert_eq!(next(Step::Wait(vec![1, 2]), is_up), Next::LookAgain);
-        assert_eq!(next(Step::Wait(vec![2, 3]), is_up), Next::GiveWay);
-        assert_eq!(next(Step::Transfer(2), is_up), Next::Take(Step::Transfer(2)));
-        assert_eq!(next(Step::Done, is_up), Next::Finish);
+        assert_eq!(next(Step::Wait(vec![1, 2]), is_up), MoveAction::Wait);
+        assert_eq!(next(Step::Wait(vec![2, 3]), is_up), MoveAction::Yield);
+        assert_eq!(next(Step::Transfer(2), is_up), MoveAction::Take(Step::Transfer(2)));
+        assert_eq!(next(Step::Done, is_up), MoveAction::Finish);
     }
 }

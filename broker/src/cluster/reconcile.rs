@@ -102,12 +102,12 @@ impl Node {
         for group in to_delete {
             tracing::info!(group, "deleting the data of a deleted topic or a removed replica");
             self.inner.leadership.forget(group);
-            self.inner.replicas.clear_out(group);
+            self.inner.replicas.clear_out_of_service(group);
             if let Err(error) = self.engine().remove(group).await {
                 tracing::warn!(group, %error, "cannot remove data; retrying at the next metadata change");
                 last.is_unfinished = true;
             }
-            self.inner.replicas.clear_out(group);
+            self.inner.replicas.clear_out_of_service(group);
             // This raised the engine's count, but an intended removal needs no full pass.
             last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
@@ -162,10 +162,10 @@ impl Node {
             let engine = self.engine().clone();
             if self.off_thread(move || engine.is_superseded(group, assigned)).await {
                 is_clear &= self.clear(partition).await;
-            } else if self.engine().get(group).is_none() && self.engine().has_nothing_of(group) {
+            } else if self.engine().get(group).is_none() && self.engine().lacks_directory(group) {
                 // The directory is gone, so the old replica's failure does not apply to the new
                 // one.
-                self.inner.replicas.clear_out(group);
+                self.inner.replicas.clear_out_of_service(group);
             }
         }
         is_clear
@@ -189,7 +189,7 @@ impl Node {
         let older = self.engine().replica_of(group).ok().flatten();
         let was_removed = older.is_some_and(|older| partition.removed.contains(&older));
         // This held when the replacement was accepted, but another node may have died since.
-        if !was_removed && let Err(why) = self.check_without(group, &[]).await {
+        if !was_removed && let Err(why) = self.check_quorum_without(group, &[]).await {
             tracing::debug!(group, %why, "keeping the superseded replica until the group has a quorum without it");
             return false;
         }
@@ -203,7 +203,7 @@ impl Node {
         };
         match outcome {
             Ok(()) => {
-                self.inner.replicas.clear_out(group);
+                self.inner.replicas.clear_out_of_service(group);
                 true
             }
             Err(error) => {
@@ -228,11 +228,11 @@ impl Node {
             self.engine().configure(group, settings);
             return None;
         }
-        if self.inner.replicas.is_out(group) {
+        if self.inner.replicas.is_out_of_service(group) {
             return None;
         }
         self.open_or_missing(topic, number, partition, replica, settings).unwrap_or_else(|error| {
-            self.inner.replicas.put_out_for(group, &error);
+            self.inner.replicas.mark_failed(group, &error);
             None
         })
     }
@@ -273,7 +273,7 @@ impl Node {
         }
         open_files::check(self.engine().count() + missing.len());
         for (group, error) in self.engine().create_many(missing) {
-            self.inner.replicas.put_out_for(group, &error);
+            self.inner.replicas.mark_failed(group, &error);
         }
     }
 
@@ -292,7 +292,7 @@ impl Node {
             return self.open_metadata();
         }
         let metadata = self.metadata();
-        let Some((topic, number, partition)) = metadata.topics.place(group) else {
+        let Some((topic, number, partition)) = metadata.topics.locate(group) else {
             return self.engine().open(group, PartitionSettings::default(), None).map(drop);
         };
         let Some(replica) = partition.assigned_to(self.id()) else { return Ok(()) };
@@ -316,7 +316,7 @@ impl Node {
             // The real settings arrive with the metadata. The defaults delete nothing.
             match self.engine().open_settled(group, PartitionSettings::default(), &settled) {
                 Ok(_) => {}
-                Err(error) => self.inner.replicas.put_out_for(group, &error),
+                Err(error) => self.inner.replicas.mark_failed(group, &error),
             }
         }
         Ok(())

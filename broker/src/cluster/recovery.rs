@@ -20,14 +20,14 @@ use super::out_of_service::OutOfService;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
+use crate::join::join_all;
 use crate::replica::{Quarantine, ReplicaError};
-use crate::together::join_all;
 
 /// Timeout for a node to list its copies.
 const LIST_COPIES_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The group to recover, and the nodes assigned to it.
-struct Lost {
+struct LostGroup {
     group: GroupId,
     holders: BTreeSet<NodeId>,
     partition: Option<PartitionView>,
@@ -83,10 +83,10 @@ impl Node {
         Ok(found)
     }
 
-    fn find_lost(&self, topic: &str, partition: u32) -> Result<Lost, BrokerError> {
+    fn find_lost(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
         if topic.is_empty() {
             let holders = self.other_nodes().into_keys().chain([self.id()]).collect();
-            return Ok(Lost { group: METADATA_GROUP, holders, partition: None });
+            return Ok(LostGroup { group: METADATA_GROUP, holders, partition: None });
         }
         let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else { return Err(self.unknown_topic(topic)) };
@@ -98,12 +98,12 @@ impl Node {
         })?;
         let all = place.replicas.iter().chain(&place.target).chain(&place.leaving);
         let holders = all.map(|(_, node)| *node).collect();
-        Ok(Lost { group: place.group, holders, partition: Some(place.clone()) })
+        Ok(LostGroup { group: place.group, holders, partition: Some(place.clone()) })
     }
 
     /// Lists the copies on all nodes that respond, because a replica may have been set aside on any
     /// of them.
-    async fn find_copies(&self, lost: &Lost) -> v1::RecoverResponse {
+    async fn find_copies(&self, lost: &LostGroup) -> v1::RecoverResponse {
         let request = GetCopiesRequest { group_id: lost.group };
         let nodes = self.other_nodes();
         let requests = nodes.iter().map(|(node, address)| async move {
@@ -154,10 +154,10 @@ impl Node {
     /// then.
     async fn check_is_lost(
         &self,
-        lost: &Lost,
+        lost: &LostGroup,
         copies: &[v1::ReplicaCopy],
     ) -> Result<(), BrokerError> {
-        if self.check_without(lost.group, &[]).await.is_ok() {
+        if self.check_quorum_without(lost.group, &[]).await.is_ok() {
             return Err(refuse(
                 "it has a leader and a majority of its replicas: nothing is lost".into(),
             ));
@@ -257,9 +257,9 @@ impl Node {
         let why = "its group is being recovered".to_owned();
         let quarantine = Quarantine { why, is_damage: false };
         let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
-        self.inner.replicas.put_out(group, out);
+        self.inner.replicas.mark_out_of_service(group, out);
         let outcome = self.continue_alone(fence).await;
-        self.inner.replicas.clear_out(group);
+        self.inner.replicas.clear_out_of_service(group);
         self.inner.replicas.end_repair(group);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
@@ -273,7 +273,7 @@ impl Node {
     async fn continue_alone(&self, fence: Fence) -> Result<(), ReplicaError> {
         let Fence { group_id, first_replica_id, leader_epoch } = fence;
         self.raise_fence(fence).await?;
-        self.engine().go_on_alone(group_id, first_replica_id, leader_epoch).await?;
+        self.engine().recover_as_sole_member(group_id, first_replica_id, leader_epoch).await?;
         let node = self.clone();
         self.off_thread(move || node.reopen(group_id)).await
     }

@@ -15,8 +15,8 @@ use highwater_proto::v1::QuarantinedReplica;
 use highwater_storage::{EntryMeta, Origin, Repair, StoredEntry};
 use tokio::sync::Semaphore;
 
-pub(super) use self::plan::Stuck;
-use self::plan::{Action, Facts, Miss, plan};
+pub(super) use self::plan::RepairError;
+use self::plan::{Action, Facts, FetchFailure, plan};
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::{GroupId, METADATA_GROUP, NodeId};
@@ -44,7 +44,7 @@ impl Node {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    let (out, damaged) = (self.inner.replicas.all_out(), self.inner.replicas.damaged());
+                    let (out, damaged) = (self.inner.replicas.out_of_service(), self.inner.replicas.damaged());
                     for action in plan(&Facts { out: &out, damaged: &damaged, taken: &taken }) {
                         match action {
                             Action::Release(group) => drop(taken.remove(&group)),
@@ -69,10 +69,10 @@ impl Node {
         match self.off_thread(move || node.reopen(group)).await {
             Ok(()) => {
                 tracing::info!(group, "there is room again: the replica is in service");
-                self.inner.replicas.clear_out(group);
+                self.inner.replicas.clear_out_of_service(group);
             }
             Err(ReplicaError::Storage(error)) if error.is_disk_full() => {}
-            Err(error) => self.inner.replicas.put_out_for(group, &error),
+            Err(error) => self.inner.replicas.mark_failed(group, &error),
         }
     }
 
@@ -97,15 +97,15 @@ impl Node {
         loop {
             self.inner.replicas.begin_repair(group);
             let outcome = match self.is_replaced(group) {
-                true if group == METADATA_GROUP => self.begin_metadata_anew().await,
+                true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
                 true => Ok(()),
                 false => self.repair(group, slots).await,
             };
             self.inner.replicas.end_repair(group);
             match outcome {
                 Ok(()) => return group,
-                Err(Stuck::ForNow(why)) => self.wait_for_others(group, &why).await,
-                Err(Stuck::ForGood(why)) => {
+                Err(RepairError::Transient(why)) => self.wait_for_others(group, &why).await,
+                Err(RepairError::Permanent(why)) => {
                     tracing::error!(group, %why, "the replica cannot be repaired");
                     self.inner.deps.metrics.repaired(false, 0);
                     self.wait_until_replaced(group, &why).await;
@@ -117,7 +117,7 @@ impl Node {
 
     /// Requests a replacement for an unrepairable replica, and waits for it.
     async fn wait_until_replaced(&self, group: GroupId, why: &str) {
-        while self.inner.replicas.is_out(group) {
+        while self.inner.replicas.is_out_of_service(group) {
             let replaced = match group {
                 METADATA_GROUP => self.replace_metadata_here().await,
                 _ => self.replace_here(group).await,
@@ -143,14 +143,14 @@ impl Node {
         self.inner.replicas.unusable().into_iter().map(replica).collect()
     }
 
-    async fn repair(&self, group: GroupId, slots: &Semaphore) -> Result<(), Stuck> {
+    async fn repair(&self, group: GroupId, slots: &Semaphore) -> Result<(), RepairError> {
         if let Some(quarantine) = self.engine().get(group).and_then(|h| h.quarantined()) {
             let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
-            self.inner.replicas.put_out(group, out);
+            self.inner.replicas.mark_out_of_service(group, out);
             self.engine().take_out(group).await;
         }
         let Ok(_slot) = slots.acquire().await else { return Ok(()) };
-        if !self.inner.replicas.is_out(group) {
+        if !self.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
         self.inner.replicas.note_repair(group, "scanning for damage".into());
@@ -160,28 +160,28 @@ impl Node {
         let mut entries = 0;
         while repair.gap().is_some() {
             // The topic may also have been deleted meanwhile.
-            if self.is_replaced(group) || !self.inner.replicas.is_out(group) {
+            if self.is_replaced(group) || !self.inner.replicas.is_out_of_service(group) {
                 return Ok(());
             }
             let filled;
             (repair, filled) = self.fill(group, repair).await;
             match filled {
                 Ok(count) => entries += count,
-                Err(Stuck::ForNow(why)) => self.wait_for_others(group, &why).await,
+                Err(RepairError::Transient(why)) => self.wait_for_others(group, &why).await,
                 Err(stuck) => return Err(stuck),
             }
         }
         let segments = repair.segments_repaired();
         drop(repair);
-        if !self.inner.replicas.is_out(group) {
+        if !self.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
         let node = self.clone();
         if let Err(error) = self.off_thread(move || node.reopen(group)).await {
-            self.inner.replicas.put_out_for(group, &error);
+            self.inner.replicas.mark_failed(group, &error);
             return plan::after_failed_reopening(&error);
         }
-        self.inner.replicas.clear_out(group);
+        self.inner.replicas.clear_out_of_service(group);
         self.inner.deps.metrics.repaired(true, entries);
         tracing::info!(
             group,
@@ -194,7 +194,7 @@ impl Node {
 
     /// Fills as much of the gap as possible from the first replica with matching entries. Returns
     /// their number.
-    async fn fill(&self, group: GroupId, mut repair: Repair) -> (Repair, Result<u64, Stuck>) {
+    async fn fill(&self, group: GroupId, mut repair: Repair) -> (Repair, Result<u64, RepairError>) {
         let addresses = match self.holders(group) {
             Ok(addresses) => addresses,
             Err(stuck) => return (repair, Err(stuck)),
@@ -215,12 +215,12 @@ impl Node {
             let response = match self.inner.deps.calls.fetch_entries(&address, request).await {
                 Ok(response) => response,
                 Err(error) => {
-                    misses.push((node, Miss::NoAnswer(error.to_string())));
+                    misses.push((node, FetchFailure::RequestFailed(error.to_string())));
                     continue;
                 }
             };
             if response.first_index > first {
-                misses.push((node, Miss::Dropped { first_index: response.first_index }));
+                misses.push((node, FetchFailure::Dropped { first_index: response.first_index }));
                 continue;
             }
             let count = response.entries.len() as u64;
@@ -238,19 +238,19 @@ impl Node {
             (repair, outcome) = supplying.await;
             match outcome {
                 Ok(()) if count > 0 => return (repair, Ok(count)),
-                Ok(()) => misses.push((node, Miss::Behind)),
+                Ok(()) => misses.push((node, FetchFailure::Behind)),
                 // Another replica may have the right ones.
-                Err(error) => misses.push((node, Miss::Rejected(error.to_string()))),
+                Err(error) => misses.push((node, FetchFailure::Rejected(error.to_string()))),
             }
         }
         (repair, Err(plan::after_misses(&misses)))
     }
 
     /// Returns the other nodes that hold a replica of a group, with their addresses.
-    fn holders(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, Stuck> {
+    fn holders(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
         let nodes = self.engine().nodes_of(group);
-        let nodes = nodes.map_err(|error| Stuck::ForGood(error.to_string()))?;
-        plan::whom_to_ask(self.id(), &nodes, self.other_nodes())
+        let nodes = nodes.map_err(|error| RepairError::Permanent(error.to_string()))?;
+        plan::repair_sources(self.id(), &nodes, self.other_nodes())
     }
 
     /// Returns the other nodes with their addresses. Without metadata, these are the nodes known

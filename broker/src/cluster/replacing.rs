@@ -7,7 +7,7 @@ use highwater_proto::internal::{JoinClusterRequest, JoinClusterResponse};
 
 use super::metadata::Metadata;
 use super::node::Node;
-use super::repair::Stuck;
+use super::repair::RepairError;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 
 impl Node {
@@ -19,7 +19,7 @@ impl Node {
             );
         }
         let metadata = self.metadata();
-        let Some((topic, number, partition)) = metadata.topics.place(group) else {
+        let Some((topic, number, partition)) = metadata.topics.locate(group) else {
             return Err("its partition is not known here".to_owned());
         };
         if !partition.target.is_empty() {
@@ -27,8 +27,8 @@ impl Node {
         }
         // Without a quorum of the others no change could commit, and the local data might be the
         // last copy.
-        self.check_without(group, &[self.id()]).await?;
-        self.inner.replicas.check_pause(group)?;
+        self.check_quorum_without(group, &[self.id()]).await?;
+        self.inner.replicas.check_replacement_interval(group)?;
         let topic = &topic.name;
         let requested = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
         requested.map_err(|error| error.to_string())?;
@@ -44,13 +44,13 @@ impl Node {
     /// anything.
     pub(super) async fn replace_metadata_here(&self) -> Result<(), String> {
         let is_decided =
-            self.is_replaced(METADATA_GROUP) || self.engine().has_nothing_of(METADATA_GROUP);
+            self.is_replaced(METADATA_GROUP) || self.engine().lacks_directory(METADATA_GROUP);
         if !is_decided {
             self.request_metadata_replica().await?;
         }
-        match self.begin_metadata_anew().await {
+        match self.install_new_metadata_replica().await {
             Ok(()) => Ok(()),
-            Err(Stuck::ForNow(why) | Stuck::ForGood(why)) => Err(why),
+            Err(RepairError::Transient(why) | RepairError::Permanent(why)) => Err(why),
         }
     }
 
@@ -61,7 +61,7 @@ impl Node {
                  'broker-cli cluster add-node'"
                 .to_owned());
         }
-        self.inner.replicas.check_pause(METADATA_GROUP)?;
+        self.inner.replicas.check_replacement_interval(METADATA_GROUP)?;
         let lost = self.own_metadata_replica().ok_or("the id of the lost replica is unknown")?;
         let mut own = self.inner.membership.founder.own.clone();
         own.node_id = self.id();
@@ -73,7 +73,7 @@ impl Node {
                 JoinClusterRequest { node: node_image, replaces_metadata_replica_id: lost };
             match self.inner.deps.calls.join_cluster(&address, request).await {
                 Ok(joined) if is_newer(&joined, &cluster_id, self.id(), lost) => {
-                    return self.hold_metadata_replica(joined, lost).await;
+                    return self.save_metadata_replica(joined, lost).await;
                 }
                 Ok(_) => errors.push(format!(
                     "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
@@ -84,14 +84,14 @@ impl Node {
         Err(errors.join("; "))
     }
 
-    pub(super) async fn hold_metadata_replica(
+    pub(super) async fn save_metadata_replica(
         &self,
         joined: JoinClusterResponse,
         lost: ReplicaId,
     ) -> Result<(), String> {
         let new = joined.metadata_replica_id;
         let node = self.clone();
-        let held = self.off_thread(move || node.inner.membership.joined.hold(joined)).await;
+        let held = self.off_thread(move || node.inner.membership.joined.save(joined)).await;
         held.map_err(|error| error.to_string())?;
         self.inner.replicas.note_replaced(METADATA_GROUP);
         tracing::warn!(
@@ -103,11 +103,11 @@ impl Node {
     }
 
     /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
-    pub(super) async fn begin_metadata_anew(&self) -> Result<(), Stuck> {
-        let failed = |why: String| Stuck::ForNow(why);
+    pub(super) async fn install_new_metadata_replica(&self) -> Result<(), RepairError> {
+        let failed = |why: String| RepairError::Transient(why);
         // The new replica is behind the old one until it catches up.
         self.inner.membership.set_registered(false);
-        if !self.engine().has_nothing_of(METADATA_GROUP) {
+        if !self.engine().lacks_directory(METADATA_GROUP) {
             let to = self.engine().set_aside(METADATA_GROUP).await;
             let to = to.map_err(|error| failed(error.to_string()))?;
             tracing::warn!(to = %to.display(), "the old replica of the metadata group is set aside");
@@ -115,7 +115,7 @@ impl Node {
         let node = self.clone();
         let opened = self.off_thread(move || node.open_metadata()).await;
         opened.map_err(|error| failed(error.to_string()))?;
-        self.inner.replicas.clear_out(METADATA_GROUP);
+        self.inner.replicas.clear_out_of_service(METADATA_GROUP);
         Ok(())
     }
 

@@ -39,7 +39,7 @@ impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
     }
 
     /// Durably replaces the message.
-    pub(crate) fn hold(&self, message: M) -> Result<(), StorageError> {
+    pub(crate) fn save(&self, message: M) -> Result<(), StorageError> {
         let mut held = self.held.lock();
         if held.as_ref() != Some(&message) {
             write_small_file(

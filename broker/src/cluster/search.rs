@@ -9,7 +9,7 @@ use highwater_proto::internal::{
 
 use super::node::Node;
 use super::peer::PeerError;
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// Initial and maximum backoff between searches. A restart with unchanged addresses usually
 /// reconnects before the first.
@@ -93,13 +93,13 @@ impl Node {
     pub(super) fn learn(&self, response: &GetFoundingStateResponse) {
         if response.cluster_id == self.inner.membership.cluster_id() {
             self.learn_fences(&response.fences);
-            self.inner.addresses.tell(response.nodes.clone(), response.metadata_index);
-            self.meet(response.member.as_ref(), response.boot_counter);
+            self.inner.addresses.merge_reports(response.nodes.clone(), response.metadata_index);
+            self.record_member_address(response.member.as_ref(), response.boot_counter);
         }
     }
 
     /// Records the address that a member reports for itself.
-    pub(super) fn meet(&self, member: Option<&FoundingMember>, boot_counter: u64) {
+    pub(super) fn record_member_address(&self, member: Option<&FoundingMember>, boot_counter: u64) {
         let metadata = self.metadata();
         let met = member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
         if let Some((node, address)) = met {

@@ -109,7 +109,7 @@ impl Node {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            let reports = self.ask_all_for_members(pending.keys().copied().collect()).await;
+            let reports = self.fetch_member_reports(pending.keys().copied().collect()).await;
             behind = self.count_behind(&mut pending, &reports);
         }
     }
@@ -127,7 +127,7 @@ impl Node {
         pending.retain(|raft_group, leaderless_since| {
             // A repair may wait for an operator; `cluster health` reports it.
             let assignment = Assignment::find(&metadata, *raft_group, self.id())
-                .filter(|_| !self.inner.replicas.is_out(*raft_group))
+                .filter(|_| !self.inner.replicas.is_out_of_service(*raft_group))
                 .filter(|it| !self.inner.fences.is_retired(*raft_group, it.replica));
             let Some(assignment) = assignment else { return false };
             let report = reports.groups.get(raft_group);

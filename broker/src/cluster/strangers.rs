@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater_proto::internal::GetFoundingStateRequest;
 
 use super::node::Node;
-use crate::together::join_all;
+use crate::join::join_all;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of addresses queried per poll.
@@ -28,11 +28,11 @@ impl Node {
                  --seeds of this cluster and an empty data directory; clients that use its address write to the other cluster"
             )
         };
-        self.inner.strangers.lock().iter().map(sentence).collect()
+        self.inner.foreign_clusters.lock().iter().map(sentence).collect()
     }
 
     /// Polls former addresses until the node stops.
-    pub(super) async fn stranger_loop(self) {
+    pub(super) async fn foreign_cluster_loop(self) {
         let mut turn = 0;
         loop {
             tokio::select! {
@@ -43,7 +43,7 @@ impl Node {
                 continue;
             }
             let left = self.left_addresses();
-            self.inner.strangers.lock().retain(|address, _| left.contains(address));
+            self.inner.foreign_clusters.lock().retain(|address, _| left.contains(address));
             let next = left.iter().cycle().skip(turn % left.len().max(1));
             let next: Vec<String> = next.take(left.len().min(QUERIED_MAX)).cloned().collect();
             turn = turn.wrapping_add(next.len());
@@ -77,7 +77,7 @@ impl Node {
         let response = self.inner.deps.calls.get_founding_state(address, request).await;
         let cluster = response.map(|response| response.cluster_id).unwrap_or_default();
         let own = self.inner.membership.cluster_id();
-        let mut strangers = self.inner.strangers.lock();
+        let mut strangers = self.inner.foreign_clusters.lock();
         if cluster.is_empty() || cluster == own {
             strangers.remove(address);
         } else if strangers.insert(address.to_owned(), cluster.clone()).as_ref() != Some(&cluster) {

@@ -262,12 +262,14 @@ fn known(name: &str) -> Result<&'static TopicKey, BrokerError> {
 
 /// Checks keys and values before they are proposed.
 pub fn check(config: &BTreeMap<String, String>) -> Result<(), BrokerError> {
-    check_and_settle(&mut config.clone())
+    check_and_normalize(&mut config.clone())
 }
 
 /// Validates keys and values, and converts each value to its stored form. Kafka-only settings are
 /// kept as given, because clients read them back.
-pub(crate) fn check_and_settle(config: &mut BTreeMap<String, String>) -> Result<(), BrokerError> {
+pub(crate) fn check_and_normalize(
+    config: &mut BTreeMap<String, String>,
+) -> Result<(), BrokerError> {
     for (name, value) in std::mem::take(config) {
         let refused = |why| BrokerError::InvalidArgument {
             field: Argument::TopicConfig.with_value(excerpt(&name)),
@@ -381,7 +383,7 @@ mod tests {
     fn checked(
         mut config: BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>, BrokerError> {
-        check_and_settle(&mut config).map(|()| config)
+        check_and_normalize(&mut config).map(|()| config)
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(crate) struct Topics {
 
 /// A node's partition counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Share {
+pub(crate) struct PartitionCounts {
     /// Partitions with a replica on the node now.
     pub(crate) replicas: usize,
     /// Partitions with a replica on the node once reassignments finish.
@@ -35,7 +35,7 @@ pub(crate) struct Share {
 /// Aggregates over the replicas of all partitions.
 #[derive(Clone, Debug, Default)]
 struct Tally {
-    shares: LiteMap<NodeId, Share>,
+    shares: LiteMap<NodeId, PartitionCounts>,
     /// Groups that are being reassigned.
     moving: SharedMap<GroupId, ()>,
 }
@@ -66,7 +66,7 @@ impl Tally {
         }
     }
 
-    fn share_mut(&mut self, node: NodeId) -> &mut Share {
+    fn share_mut(&mut self, node: NodeId) -> &mut PartitionCounts {
         self.shares.entry(node).or_default()
     }
 }
@@ -112,11 +112,11 @@ impl Topics {
 
     /// Looks up a partition by its Raft group.
     pub(super) fn partition(&self, group: GroupId) -> Option<&PartitionView> {
-        self.place(group).map(|(_, _, partition)| partition)
+        self.locate(group).map(|(_, _, partition)| partition)
     }
 
     /// Looks up a Raft group's topic, partition number and partition.
-    pub(super) fn place(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
+    pub(super) fn locate(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
         let (name, number) = self.places.get(&group)?;
         let topic = self.get(name)?;
         Some((topic, *number, topic.partitions.get(*number as usize)?))
@@ -127,7 +127,7 @@ impl Topics {
         self.tally.moving.keys().copied()
     }
 
-    pub(crate) fn share_of(&self, node: NodeId) -> Share {
+    pub(crate) fn counts_of(&self, node: NodeId) -> PartitionCounts {
         self.tally.shares.get(&node).copied().unwrap_or_default()
     }
 
@@ -196,17 +196,17 @@ impl std::ops::Index<&str> for Topics {
 #[cfg(test)]
 impl Topics {
     /// Panics unless the index and counts match a full scan.
-    pub(super) fn assert_in_step(&self) {
+    pub(super) fn assert_consistent(&self) {
         assert_eq!(self.partition_count(), self.partitions().count());
         for topic in self.values() {
             for (number, partition) in (0..).zip(&topic.partitions) {
-                let found = self.place(partition.group).map(|(it, number, _)| (&it.id, number));
+                let found = self.locate(partition.group).map(|(it, number, _)| (&it.id, number));
                 assert_eq!(found, Some((&topic.id, number)));
             }
         }
         let moving = self.partitions().filter(|it| !it.target.is_empty()).map(|it| it.group);
         assert!(self.moving().eq(moving.collect::<std::collections::BTreeSet<_>>()));
-        let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+        let mut shares: BTreeMap<NodeId, PartitionCounts> = BTreeMap::new();
         for partition in self.partitions() {
             let nodes = partition.replicas.iter().map(|(_, node)| *node);
             nodes.for_each(|node| shares.entry(node).or_default().replicas += 1);
@@ -215,7 +215,7 @@ impl Topics {
             first.for_each(|node| shares.entry(node).or_default().preferred += 1);
         }
         for node in shares.keys().chain(self.tally.shares.keys()) {
-            assert_eq!(self.share_of(*node), shares.get(node).copied().unwrap_or_default());
+            assert_eq!(self.counts_of(*node), shares.get(node).copied().unwrap_or_default());
         }
     }
 }

@@ -507,16 +507,16 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
 
 /// The protocol of a named listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ListenerDoor {
+pub(super) enum ListenerProtocol {
     Grpc,
     Kafka,
 }
 
 /// Splits `[kafka.]listeners.NAME.FIELD` into protocol, name and field, if the field exists.
-pub(super) fn listener_key(key: &str) -> Option<(ListenerDoor, &str, &str)> {
+pub(super) fn listener_key(key: &str) -> Option<(ListenerProtocol, &str, &str)> {
     let (protocol, rest) = match key.strip_prefix("kafka.") {
-        Some(rest) => (ListenerDoor::Kafka, rest),
-        None => (ListenerDoor::Grpc, key),
+        Some(rest) => (ListenerProtocol::Kafka, rest),
+        None => (ListenerProtocol::Grpc, key),
     };
     let (name, field) = rest.strip_prefix("listeners.")?.split_once('.')?;
     matches!(field, "bind" | "advertise" | "tls").then_some((protocol, name, field))
@@ -525,7 +525,7 @@ pub(super) fn listener_key(key: &str) -> Option<(ListenerDoor, &str, &str)> {
 /// Sets one field of a named listener, which thereby exists.
 pub(super) fn set_listener(
     config: &mut Config,
-    protocol: ListenerDoor,
+    protocol: ListenerProtocol,
     name: &str,
     field: &str,
     text: &str,
@@ -536,14 +536,14 @@ pub(super) fn set_listener(
     }
     if name == super::DEFAULT_LISTENER {
         let key = match protocol {
-            ListenerDoor::Grpc => "listen.client",
-            ListenerDoor::Kafka => "kafka.listen",
+            ListenerProtocol::Grpc => "listen.client",
+            ListenerProtocol::Kafka => "kafka.listen",
         };
         return Err(format!("the default listener is configured with {key}"));
     }
     let listeners = match protocol {
-        ListenerDoor::Grpc => &mut config.listeners,
-        ListenerDoor::Kafka => &mut config.kafka.listeners,
+        ListenerProtocol::Grpc => &mut config.listeners,
+        ListenerProtocol::Kafka => &mut config.kafka.listeners,
     };
     let listener: &mut NamedListener = listeners.entry(name.to_owned()).or_default();
     match field {

@@ -428,9 +428,14 @@ fn the_documentation_lists_every_key_with_its_default() {
 #[test]
 fn only_default_listeners_are_optional() {
     let defaults = load_set(&[]).unwrap();
-    assert!(defaults.may_stay_shut("kafka.listen") && defaults.may_stay_shut("web.listen"));
+    assert!(
+        defaults.is_optional_listener("kafka.listen")
+            && defaults.is_optional_listener("web.listen")
+    );
     let asked = load_set(&["web.listen=127.0.0.1:7424"]).unwrap();
-    assert!(!asked.may_stay_shut("web.listen") && !asked.may_stay_shut("listen.client"));
+    assert!(
+        !asked.is_optional_listener("web.listen") && !asked.is_optional_listener("listen.client")
+    );
     // The port may be another listener's default, which is then skipped.
     assert!(load_set(&["web.listen=127.0.0.1:9092"]).is_ok());
     assert!(load_set(&["web.listen=127.0.0.1:7420"]).is_err());

@@ -1,6 +1,6 @@
 //! Warnings about listeners that other machines can reach without TLS or authentication.
 
-use super::keys::{self, ListenerDoor};
+use super::keys::{self, ListenerProtocol};
 use super::{Config, DEFAULT_LISTENER, KAFKA_PREFIX, is_loopback, split_address};
 
 impl Config {
@@ -26,8 +26,8 @@ impl Config {
 
     fn missing_protection(&self, key: &str, is_auth_on: bool) -> Option<&'static str> {
         let listener = match keys::listener_key(key) {
-            Some((ListenerDoor::Kafka, name, _)) => format!("{KAFKA_PREFIX}{name}"),
-            Some((ListenerDoor::Grpc, name, _)) => name.to_owned(),
+            Some((ListenerProtocol::Kafka, name, _)) => format!("{KAFKA_PREFIX}{name}"),
+            Some((ListenerProtocol::Grpc, name, _)) => name.to_owned(),
             None => DEFAULT_LISTENER.to_owned(),
         };
         let neither = "without TLS or authentication";

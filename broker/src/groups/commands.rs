@@ -5,29 +5,29 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::classic::{ClassicDescription, JoinRequest, Refusal, Reply};
-use super::engine::{Gone, JoinSpec, Owned, Place};
-use super::offsets::{NewOffset, Progress};
+use super::classic::{ClassicDescription, ClassicError, JoinRequest, Reply};
+use super::engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
+use super::offsets::{CommittedOffset, NewOffset};
 use crate::error::BrokerError;
 
 /// A message from the coordinator to a member.
 #[derive(Debug)]
 pub(crate) enum ToMember {
     /// The member's full assignment.
-    Assignment { epoch: u64, partitions: Vec<Assigned> },
+    Assignment { epoch: u64, partitions: Vec<AssignedPartition> },
     /// The outcome of a commit: the fenced partitions, or why nothing was stored.
-    Committed { request_id: u64, outcome: Result<Vec<Owned>, BrokerError> },
+    Committed { request_id: u64, outcome: Result<Vec<OwnedPartition>, BrokerError> },
     /// The response to a heartbeat.
     Heartbeat { sequence: u64 },
     /// The member was removed. This is the last message.
-    Gone(Gone),
+    Gone(RemovalReason),
 }
 
 /// A partition that a member owns.
 #[derive(Clone, Debug)]
-pub(crate) struct Assigned {
+pub(crate) struct AssignedPartition {
     pub(crate) topic_id: String,
-    pub(crate) owned: Owned,
+    pub(crate) owned: OwnedPartition,
     pub(crate) committed: Option<i64>,
     pub(crate) is_wanted_back: bool,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Assigned {
 /// An offset that a member commits for a partition that it owns.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberOffset {
-    pub(crate) owned: Owned,
+    pub(crate) owned: OwnedPartition,
     pub(crate) offset: i64,
     pub(crate) metadata: String,
     pub(crate) leader_epoch: Option<i32>,
@@ -50,7 +50,7 @@ pub(crate) struct Activity(pub(crate) i32);
 /// A member's status report for one partition.
 #[derive(Debug)]
 pub(crate) struct Report {
-    pub(crate) place: Place,
+    pub(crate) place: TopicPartition,
     pub(crate) activity: Activity,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Heartbeat {
 
 /// A group's rebalance status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum GroupStatus {
     Empty,
     Rebalancing,
     Stable,
@@ -73,9 +73,9 @@ pub(crate) enum Standing {
 
 /// A group's entry in a listing.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct GroupSummary {
     pub(crate) group: String,
-    pub(crate) standing: Standing,
+    pub(crate) standing: GroupStatus,
     pub(crate) members: usize,
     /// The classic protocol's state, if the group uses it.
     pub(crate) classic: Option<ClassicDescription>,
@@ -83,8 +83,8 @@ pub(crate) struct Listed {
 
 /// The description of a group.
 #[derive(Debug)]
-pub(crate) struct Described {
-    pub(crate) standing: Standing,
+pub(crate) struct DescribedGroup {
+    pub(crate) standing: GroupStatus,
     pub(crate) epoch: u64,
     pub(crate) members: Vec<DescribedMember>,
     pub(crate) partitions: Vec<DescribedPartition>,
@@ -93,7 +93,7 @@ pub(crate) struct Described {
 }
 
 /// A group's name and its partitions.
-pub(crate) type Observed = (String, Vec<DescribedPartition>);
+pub(crate) type GroupOffsets = (String, Vec<DescribedPartition>);
 
 /// The description of a member.
 #[derive(Debug)]
@@ -111,17 +111,17 @@ pub(crate) struct DescribedMember {
 /// The description of one of a group's partitions.
 #[derive(Debug)]
 pub(crate) struct DescribedPartition {
-    pub(crate) place: Place,
+    pub(crate) place: TopicPartition,
     /// Empty while it is unassigned.
     pub(crate) member_id: String,
     pub(crate) epoch: u64,
     pub(crate) is_moving: bool,
     pub(crate) activity: Activity,
-    pub(crate) progress: Option<Progress>,
+    pub(crate) progress: Option<CommittedOffset>,
 }
 
 impl DescribedPartition {
-    pub(super) fn nobodys(place: Place) -> Self {
+    pub(super) fn unassigned(place: TopicPartition) -> Self {
         Self {
             place,
             member_id: String::new(),
@@ -135,72 +135,72 @@ impl DescribedPartition {
 
 /// Identifies a member's stream to its coordinator.
 #[derive(Clone, Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct MemberSession {
     pub(crate) group: String,
     pub(crate) member_id: String,
     pub(super) session: u64,
 }
 
 /// The channel for a command's response. If it is dropped, the command's outcome is unknown.
-pub(super) type Answer<T> = oneshot::Sender<Result<T, BrokerError>>;
+pub(super) type ResponseSender<T> = oneshot::Sender<Result<T, BrokerError>>;
 
 /// A request to a coordinator.
 #[derive(Debug)]
 pub(super) enum Command {
     Join {
-        ticket: Ticket,
+        ticket: MemberSession,
         spec: JoinSpec,
         returns: bool,
         outbox: mpsc::Sender<ToMember>,
-        answer: Answer<()>,
+        answer: ResponseSender<()>,
     },
-    Heartbeat(Ticket, Heartbeat),
-    Release(Ticket, Vec<Owned>),
+    Heartbeat(MemberSession, Heartbeat),
+    Release(MemberSession, Vec<OwnedPartition>),
     Commit {
-        ticket: Ticket,
+        ticket: MemberSession,
         request_id: u64,
         offsets: Vec<MemberOffset>,
     },
     /// Retention has deleted the records before these offsets.
-    Pass(Ticket, Vec<(Owned, i64)>),
-    Leave(Ticket),
-    Disconnected(Ticket),
+    SkipDeleted(MemberSession, Vec<(OwnedPartition, i64)>),
+    Leave(MemberSession),
+    Disconnected(MemberSession),
     CommitUnowned {
         group: String,
         offsets: Vec<NewOffset>,
-        answer: Answer<()>,
+        answer: ResponseSender<()>,
     },
     Reset {
         group: String,
         offsets: Vec<NewOffset>,
         dry_run: bool,
-        answer: Answer<()>,
+        answer: ResponseSender<()>,
     },
     Fetch {
         group: String,
-        answer: Answer<Vec<(Place, Progress)>>,
+        answer: ResponseSender<Vec<(TopicPartition, CommittedOffset)>>,
     },
     Describe {
         group: String,
-        answer: Answer<Described>,
+        answer: ResponseSender<DescribedGroup>,
     },
     Delete {
         group: String,
-        answer: Answer<()>,
+        answer: ResponseSender<()>,
     },
     List {
-        answer: Answer<Vec<Listed>>,
+        answer: ResponseSender<Vec<GroupSummary>>,
     },
     /// Reads every group's committed offsets, for monitoring.
     Observe {
-        answer: Answer<Vec<Observed>>,
+        answer: ResponseSender<Vec<GroupOffsets>>,
     },
     /// Deletes committed offsets. Returns the partitions that were skipped because members
     /// subscribe to their topics.
-    Forget {
+    DeleteOffsets {
         group: String,
-        places: Vec<Place>,
-        answer: Answer<Vec<Place>>,
+        places: Vec<TopicPartition>,
+        answer: ResponseSender<Vec<TopicPartition>>,
     },
     Classic {
         group: String,
@@ -216,7 +216,7 @@ pub(crate) type MemberName = (String, Option<String>);
 pub(super) enum ClassicCall {
     Join {
         request: JoinRequest,
-        answer: Answer<Reply>,
+        answer: ResponseSender<Reply>,
     },
     Sync {
         member: MemberName,
@@ -224,23 +224,23 @@ pub(super) enum ClassicCall {
         /// Protocol type and name, if the member sent them.
         protocol: Option<(String, String)>,
         assignments: Vec<(String, bytes::Bytes)>,
-        answer: Answer<Reply>,
+        answer: ResponseSender<Reply>,
     },
     Heartbeat {
         member: MemberName,
         generation: i32,
-        answer: Answer<Result<(), Refusal>>,
+        answer: ResponseSender<Result<(), ClassicError>>,
     },
     Leave {
         members: Vec<MemberName>,
-        answer: Answer<Vec<Result<(), Refusal>>>,
+        answer: ResponseSender<Vec<Result<(), ClassicError>>>,
     },
     /// Returns the offsets that were not stored.
     Commit {
         member: MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-        answer: Answer<Result<Vec<(Place, NotStored)>, Refusal>>,
+        answer: ResponseSender<Result<Vec<(TopicPartition, NotStored)>, ClassicError>>,
     },
 }
 

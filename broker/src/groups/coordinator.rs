@@ -11,19 +11,19 @@ use highwater_proto::partitioner::partition_for_key;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::classic::{JoinRequest, Refusal, Reply};
+use super::classic::{ClassicError, JoinRequest, Reply};
 use super::commands::{
-    Answer, ClassicCall, Command, Described, Heartbeat, Listed, MemberName, MemberOffset,
-    NotStored, Observed, Ticket, ToMember,
+    ClassicCall, Command, DescribedGroup, GroupOffsets, GroupSummary, Heartbeat, MemberName,
+    MemberOffset, MemberSession, NotStored, ResponseSender, ToMember,
 };
-use super::engine::{JoinSpec, Owned, Place};
-use super::offsets::{NewOffset, Progress};
+use super::engine::{JoinSpec, OwnedPartition, TopicPartition};
+use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{
     CLIENT_ID_BYTES_MAX, COMMIT_OFFSETS_MAX, GroupOptions, MEMBER_ID_BYTES_MAX, MEMBER_TOPICS_MAX,
     NAME_BYTES_MAX, OFFSETS_TOPIC,
 };
-use super::polled::Polled;
-use super::shard::{Shard, Surroundings};
+use super::polled::HeartbeatSessions;
+use super::shard::{CoordinatorDeps, Shard};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};
@@ -48,11 +48,11 @@ struct Running {
 }
 
 struct Inner {
-    surroundings: Surroundings,
+    surroundings: CoordinatorDeps,
     tasks: Tasks,
     shards: Mutex<HashMap<u32, Running>>,
     sessions: AtomicU64,
-    polled: Polled,
+    polled: HeartbeatSessions,
 }
 
 /// The consumer groups of this node. Cheap to clone.
@@ -63,8 +63,8 @@ pub(crate) struct Groups {
 
 /// A member's connection to its coordinator.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberLine {
-    ticket: Ticket,
+pub(crate) struct MemberConnection {
+    ticket: MemberSession,
     commands: mpsc::Sender<Command>,
 }
 
@@ -76,21 +76,22 @@ impl Groups {
         metrics: Arc<Metrics>,
         options: GroupOptions,
     ) -> Self {
-        let surroundings = Surroundings { node, clock, metrics, options, refused: Arc::default() };
+        let surroundings =
+            CoordinatorDeps { node, clock, metrics, options, refused: Arc::default() };
         let (shards, sessions) = (Mutex::default(), AtomicU64::new(0));
-        let polled = Polled::default();
+        let polled = HeartbeatSessions::default();
         Self { inner: Arc::new(Inner { surroundings, tasks, shards, sessions, polled }) }
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a
     /// limit.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let Surroundings { refused, clock, .. } = &self.inner.surroundings;
+        let CoordinatorDeps { refused, clock, .. } = &self.inner.surroundings;
         refused.problems(clock.monotonic())
     }
 
     /// Returns the sessions of KIP-848 members.
-    pub(super) fn polled(&self) -> &Polled {
+    pub(super) fn polled(&self) -> &HeartbeatSessions {
         &self.inner.polled
     }
 
@@ -115,7 +116,7 @@ impl Groups {
         group: &str,
         mut spec: JoinSpec,
         returns: bool,
-    ) -> Result<(MemberLine, mpsc::Receiver<ToMember>), BrokerError> {
+    ) -> Result<(MemberConnection, mpsc::Receiver<ToMember>), BrokerError> {
         check_name(Argument::Group.name(), group)?;
         if !spec.static_id.is_empty() {
             check_name("static_id", &spec.static_id)?;
@@ -134,13 +135,13 @@ impl Groups {
         }
         spec.client_id.truncate(spec.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));
         let commands = self.coordinator(group).await?;
-        let ticket = Ticket {
+        let ticket = MemberSession {
             group: group.to_owned(),
             member_id: spec.member_id.clone(),
             session: self.inner.sessions.fetch_add(1, Ordering::Relaxed),
         };
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
-        let line = MemberLine { ticket: ticket.clone(), commands: commands.clone() };
+        let line = MemberConnection { ticket: ticket.clone(), commands: commands.clone() };
         call_coordinator(&commands, |answer| Command::Join {
             ticket,
             spec,
@@ -183,14 +184,17 @@ impl Groups {
     }
 
     /// Returns a group's committed offsets.
-    pub(crate) async fn fetch(&self, group: &str) -> Result<Vec<(Place, Progress)>, BrokerError> {
+    pub(crate) async fn fetch(
+        &self,
+        group: &str,
+    ) -> Result<Vec<(TopicPartition, CommittedOffset)>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         call_coordinator(&commands, |answer| Command::Fetch { group, answer }).await
     }
 
     /// Describes a group with its members and partitions.
-    pub(crate) async fn describe(&self, group: &str) -> Result<Described, BrokerError> {
+    pub(crate) async fn describe(&self, group: &str) -> Result<DescribedGroup, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         call_coordinator(&commands, |answer| Command::Describe { group, answer }).await
@@ -204,7 +208,7 @@ impl Groups {
     }
 
     /// Lists the groups that this node coordinates, sorted by name.
-    pub(crate) async fn list(&self) -> Result<Vec<Listed>, BrokerError> {
+    pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = Vec::new();
         for commands in self.shards_here()? {
             listed.extend(call_coordinator(&commands, |answer| Command::List { answer }).await?);
@@ -215,7 +219,7 @@ impl Groups {
 
     /// Returns the committed offsets of the groups that this node coordinates. For metrics only: a
     /// deposed coordinator may still respond.
-    pub(crate) async fn observe(&self) -> Result<Vec<Observed>, BrokerError> {
+    pub(crate) async fn observe(&self) -> Result<Vec<GroupOffsets>, BrokerError> {
         let mut observed = Vec::new();
         for commands in self.shards_here()? {
             observed
@@ -236,14 +240,14 @@ impl Groups {
 
     /// Deletes committed offsets. Returns the partitions that were skipped because members
     /// subscribe to their topics.
-    pub(crate) async fn forget(
+    pub(crate) async fn delete_offsets(
         &self,
         group: &str,
-        places: Vec<Place>,
-    ) -> Result<Vec<Place>, BrokerError> {
+        places: Vec<TopicPartition>,
+    ) -> Result<Vec<TopicPartition>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Forget { group, places, answer }).await
+        call_coordinator(&commands, |answer| Command::DeleteOffsets { group, places, answer }).await
     }
 
     /// Returns the node that coordinates a group.
@@ -295,7 +299,7 @@ impl Groups {
         group: &str,
         member: MemberName,
         generation: i32,
-    ) -> Result<Result<(), Refusal>, BrokerError> {
+    ) -> Result<Result<(), ClassicError>, BrokerError> {
         let call = |answer| ClassicCall::Heartbeat { member, generation, answer };
         self.call_classic(group, call).await
     }
@@ -305,7 +309,7 @@ impl Groups {
         &self,
         group: &str,
         members: Vec<MemberName>,
-    ) -> Result<Vec<Result<(), Refusal>>, BrokerError> {
+    ) -> Result<Vec<Result<(), ClassicError>>, BrokerError> {
         self.call_classic(group, |answer| ClassicCall::Leave { members, answer }).await
     }
 
@@ -317,7 +321,7 @@ impl Groups {
         member: MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-    ) -> Result<Result<Vec<(Place, NotStored)>, Refusal>, BrokerError> {
+    ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
         check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
         let call = |answer| ClassicCall::Commit { member, generation, offsets, answer };
@@ -327,7 +331,7 @@ impl Groups {
     async fn call_classic<T>(
         &self,
         group: &str,
-        call: impl FnOnce(Answer<T>) -> ClassicCall,
+        call: impl FnOnce(ResponseSender<T>) -> ClassicCall,
     ) -> Result<T, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
@@ -353,7 +357,7 @@ impl Groups {
 
     /// Creates the offsets topic, and returns its number of partitions.
     async fn create_topic(&self) -> Result<usize, BrokerError> {
-        let Surroundings { node, options, .. } = &self.inner.surroundings;
+        let CoordinatorDeps { node, options, .. } = &self.inner.surroundings;
         let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
         let replicas = options.offsets_replication_factor.min(nodes);
         // Small segments bound the uncompacted tail that a new coordinator must read.
@@ -403,14 +407,14 @@ impl Groups {
     }
 }
 
-impl MemberLine {
+impl MemberConnection {
     /// Sends a heartbeat.
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
         self.send_command(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
     }
 
     /// Releases partitions that the member has stopped reading.
-    pub(crate) async fn release(&self, partitions: Vec<Owned>) {
+    pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
         self.send_command(Command::Release(self.ticket.clone(), partitions)).await;
     }
 
@@ -421,8 +425,8 @@ impl MemberLine {
     }
 
     /// Reports log start offsets that have overtaken the group's committed offsets.
-    pub(crate) async fn pass(&self, starts: Vec<(Owned, i64)>) {
-        self.send_command(Command::Pass(self.ticket.clone(), starts)).await;
+    pub(crate) async fn skip_deleted(&self, starts: Vec<(OwnedPartition, i64)>) {
+        self.send_command(Command::SkipDeleted(self.ticket.clone(), starts)).await;
     }
 
     /// Leaves the group.
@@ -445,7 +449,7 @@ impl MemberLine {
 /// first.
 async fn call_coordinator<T>(
     commands: &mpsc::Sender<Command>,
-    command: impl FnOnce(Answer<T>) -> Command,
+    command: impl FnOnce(ResponseSender<T>) -> Command,
 ) -> Result<T, BrokerError> {
     let (answer, response) = oneshot::channel();
     let none = || BrokerError::NotCoordinator { leader: None };

@@ -17,12 +17,12 @@ mod shard;
 mod state;
 
 pub(crate) use commands::{
-    Activity, Assigned, Described, DescribedMember, Heartbeat, Listed, MemberName, MemberOffset,
-    NotStored, Observed, Report, Standing, ToMember,
+    Activity, AssignedPartition, DescribedGroup, DescribedMember, GroupOffsets, GroupStatus,
+    GroupSummary, Heartbeat, MemberName, MemberOffset, NotStored, Report, ToMember,
 };
-pub(crate) use coordinator::{Groups, MemberLine, check_count};
+pub(crate) use coordinator::{Groups, MemberConnection, check_count};
 pub(crate) use dead_letters::{dead_letter_topic_of, holds_dead_letters, returns_of};
-pub(crate) use engine::{Gone, JoinSpec, Owned, Place};
-pub(crate) use offsets::{NewOffset, Progress};
+pub(crate) use engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
+pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
-pub(crate) use polled::{Poll, Told, Unpolled};
+pub(crate) use polled::{HeartbeatRequest, HeartbeatResponse, MemberError};

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
-use super::engine::{Place, Topic};
+use super::engine::{Topic, TopicPartition};
 
 /// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct CommittedOffset {
     /// The next offset to read.
     pub(crate) offset: i64,
     /// The id of the topic that the offset belongs to. Empty marks a deleted topic, whose successor
@@ -29,7 +29,7 @@ pub(crate) struct Progress {
     pub(crate) recovery_epoch: u64,
 }
 
-impl Progress {
+impl CommittedOffset {
     /// Returns the position before the first event.
     fn none(topic_id: &str, now_ms: i64) -> Self {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
@@ -63,13 +63,13 @@ pub(crate) struct NewOffset {
 /// All committed offsets of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
-    by_place: BTreeMap<Place, Progress>,
+    by_place: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
 impl Offsets {
     /// Stores an offset unless it is lower than the current one, or identical to it. Returns
     /// whether anything changed.
-    pub(super) fn advance(&mut self, place: Place, progress: Progress) -> bool {
+    pub(super) fn advance(&mut self, place: TopicPartition, progress: CommittedOffset) -> bool {
         let known = self.by_place.get(&place);
         let known = known.filter(|known| known.topic_id == progress.topic_id);
         if known.is_some_and(|known| {
@@ -83,7 +83,7 @@ impl Offsets {
     }
 
     /// Stores an offset unconditionally.
-    pub(super) fn set(&mut self, place: Place, progress: Progress) {
+    pub(super) fn set(&mut self, place: TopicPartition, progress: CommittedOffset) {
         self.by_place.insert(place, progress);
     }
 
@@ -95,11 +95,11 @@ impl Offsets {
         known: Option<&Topic>,
         now: Option<&Topic>,
         now_ms: i64,
-    ) -> Vec<(Place, Option<Progress>)> {
+    ) -> Vec<(TopicPartition, Option<CommittedOffset>)> {
         let id = now.map_or("", |now| &now.id);
         let of_topic = (name.to_owned(), 0)..=(name.to_owned(), u32::MAX);
         let stale = self.by_place.range(of_topic).filter(|(_, progress)| progress.topic_id != id);
-        let stale: Vec<Place> = stale.map(|(place, _)| place.clone()).collect();
+        let stale: Vec<TopicPartition> = stale.map(|(place, _)| place.clone()).collect();
         let known = known.filter(|known| known.id == id).map_or(0, |known| known.partitions);
         let young = match now {
             Some(now) => known..now.partitions,
@@ -113,7 +113,7 @@ impl Offsets {
         }
         for place in young.map(|partition| (name.to_owned(), partition)) {
             if !self.by_place.contains_key(&place) {
-                let progress = Progress::none(id, now_ms);
+                let progress = CommittedOffset::none(id, now_ms);
                 self.by_place.insert(place.clone(), progress.clone());
                 changes.insert(place, Some(progress));
             }
@@ -127,20 +127,20 @@ impl Offsets {
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
-    pub(super) fn get(&self, place: &Place) -> Option<&Progress> {
+    pub(super) fn get(&self, place: &TopicPartition) -> Option<&CommittedOffset> {
         self.by_place.get(place).filter(|progress| progress.is_somewhere())
     }
 
-    pub(super) fn remove(&mut self, place: &Place) {
+    pub(super) fn remove(&mut self, place: &TopicPartition) {
         self.by_place.remove(place);
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Place, &Progress)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &CommittedOffset)> {
         self.by_place.iter().filter(|(_, progress)| progress.is_somewhere())
     }
 
     /// Returns every partition with a stored record, including deletion markers.
-    pub(super) fn places(&self) -> impl Iterator<Item = &Place> {
+    pub(super) fn places(&self) -> impl Iterator<Item = &TopicPartition> {
         self.by_place.keys()
     }
 
@@ -153,9 +153,9 @@ impl Offsets {
 mod tests {
     use super::*;
 
-    fn progress(offset: i64, topic_id: &str) -> Progress {
+    fn progress(offset: i64, topic_id: &str) -> CommittedOffset {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
-        Progress {
+        CommittedOffset {
             offset,
             topic_id,
             metadata,

@@ -11,9 +11,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::commands::{Assigned, Heartbeat, MemberOffset, NotStored, ToMember};
-use super::coordinator::{Groups, MemberLine};
-use super::engine::{Gone, JoinSpec, Owned, Place};
+use super::commands::{AssignedPartition, Heartbeat, MemberOffset, NotStored, ToMember};
+use super::coordinator::{Groups, MemberConnection};
+use super::engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
 use super::offsets::NewOffset;
 use crate::error::BrokerError;
 
@@ -30,7 +30,7 @@ const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// A member's heartbeat. A `None` field is unchanged since its previous one.
 #[derive(Debug)]
-pub(crate) struct Poll {
+pub(crate) struct HeartbeatRequest {
     pub(crate) group: String,
     pub(crate) member_id: String,
     /// The last member epoch that it received, or one of the three special epochs.
@@ -39,22 +39,22 @@ pub(crate) struct Poll {
     pub(crate) client_id: String,
     pub(crate) topics: Option<BTreeSet<String>>,
     /// The partitions that it owns, by topic id.
-    pub(crate) has: Option<BTreeSet<Place>>,
+    pub(crate) owned: Option<BTreeSet<TopicPartition>>,
 }
 
 /// The response to a heartbeat.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct HeartbeatResponse {
     pub(crate) epoch: i32,
     /// The heartbeat interval.
-    pub(crate) pause: Duration,
+    pub(crate) interval: Duration,
     /// The member's assignment, by topic id; `None` if unchanged.
-    pub(crate) has: Option<BTreeSet<Place>>,
+    pub(crate) assignment: Option<BTreeSet<TopicPartition>>,
 }
 
 /// Why a heartbeat or commit failed.
 #[derive(Debug)]
-pub(crate) enum Unpolled {
+pub(crate) enum MemberError {
     /// The member is unknown, and must rejoin.
     Unknown,
     /// Another process has its static id.
@@ -64,7 +64,7 @@ pub(crate) enum Unpolled {
     Refused(BrokerError),
 }
 
-impl From<BrokerError> for Unpolled {
+impl From<BrokerError> for MemberError {
     fn from(error: BrokerError) -> Self {
         Self::Refused(error)
     }
@@ -75,7 +75,7 @@ type Name = (String, String);
 
 /// The sessions of the KIP-848 members that this node coordinates.
 #[derive(Debug, Default)]
-pub(super) struct Polled(Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Session>>>>);
+pub(super) struct HeartbeatSessions(Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Session>>>>);
 
 /// The state of one KIP-848 member.
 #[derive(Debug)]
@@ -85,19 +85,19 @@ struct Session {
     /// The full subscription. The engine sees only the topics that exist.
     topics: BTreeSet<String>,
     /// The connection to the coordinator; `None` until one of the topics exists.
-    connection: Option<(MemberLine, mpsc::Receiver<ToMember>)>,
-    owned: Vec<Assigned>,
+    connection: Option<(MemberConnection, mpsc::Receiver<ToMember>)>,
+    owned: Vec<AssignedPartition>,
     group_epoch: u64,
     /// The last member epoch sent. The previous one stays valid, because the response may have been
     /// lost.
     epoch: i32,
     epoch_before: i32,
-    told: BTreeSet<Place>,
+    told: BTreeSet<TopicPartition>,
     commits: u64,
 }
 
 /// Returns a partition's topic id and number.
-fn place(assigned: &Assigned) -> Place {
+fn place(assigned: &AssignedPartition) -> TopicPartition {
     (assigned.topic_id.clone(), assigned.owned.partition)
 }
 
@@ -108,7 +108,7 @@ impl Session {
     }
 
     /// Joins or rejoins if the set of existing subscribed topics has changed.
-    async fn follow_topics(&mut self, groups: &Groups) -> Result<(), Unpolled> {
+    async fn follow_topics(&mut self, groups: &Groups) -> Result<(), MemberError> {
         let exist = groups.existing(&self.topics)?;
         if exist.is_empty() || (self.connection.is_some() && exist == self.spec.topics) {
             return Ok(());
@@ -121,7 +121,7 @@ impl Session {
     }
 
     /// Processes the coordinator's pending messages.
-    fn receive_pending(&mut self) -> Result<(), Unpolled> {
+    fn receive_pending(&mut self) -> Result<(), MemberError> {
         while let Some((_, told)) = &mut self.connection {
             match told.try_recv() {
                 Ok(message) => self.take(&message)?,
@@ -138,7 +138,7 @@ impl Session {
     async fn receive_until(
         &mut self,
         is_it: impl Fn(&ToMember) -> bool,
-    ) -> Result<Option<ToMember>, Unpolled> {
+    ) -> Result<Option<ToMember>, MemberError> {
         let receive_pending = async {
             while let Some((_, told)) = &mut self.connection {
                 let none = || BrokerError::NotCoordinator { leader: None };
@@ -157,23 +157,23 @@ impl Session {
         tokio::time::timeout(RESPONSE_TIMEOUT, receive_pending).await.unwrap_or_else(late)
     }
 
-    fn take(&mut self, message: &ToMember) -> Result<(), Unpolled> {
+    fn take(&mut self, message: &ToMember) -> Result<(), MemberError> {
         match message {
             ToMember::Assignment { epoch, partitions } => {
                 self.owned.clone_from(partitions);
                 self.group_epoch = *epoch;
             }
-            ToMember::Gone(Gone::Replaced) => return Err(Unpolled::Replaced),
-            ToMember::Gone(_) => return Err(Unpolled::Unknown),
+            ToMember::Gone(RemovalReason::Replaced) => return Err(MemberError::Replaced),
+            ToMember::Gone(_) => return Err(MemberError::Unknown),
             ToMember::Committed { .. } | ToMember::Heartbeat { .. } => {}
         }
         Ok(())
     }
 
     /// Releases revoked partitions that the member no longer owns or was never sent.
-    async fn release(&mut self, has: Option<&BTreeSet<Place>>) {
+    async fn release(&mut self, has: Option<&BTreeSet<TopicPartition>>) {
         let Some((connection, _)) = &self.connection else { return };
-        let is_given_up = |it: &Assigned| {
+        let is_given_up = |it: &AssignedPartition| {
             let place = place(it);
             let is_left = has.is_some_and(|has| !has.contains(&place));
             it.is_wanted_back && (is_left || !self.told.contains(&place))
@@ -192,7 +192,7 @@ impl Session {
         &mut self,
         is_full_request: bool,
         mut is_visible: impl FnMut(&str) -> bool,
-    ) -> Told {
+    ) -> HeartbeatResponse {
         let epoch = i32::try_from(self.group_epoch).unwrap_or(i32::MAX).max(1);
         let is_settled = !self.owned.iter().any(|it| it.is_wanted_back);
         if is_settled || self.epoch == JOIN_EPOCH {
@@ -204,20 +204,21 @@ impl Session {
         self.told.clone_from(&has);
         let pause =
             (self.spec.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_INTERVAL_MAX);
-        Told { epoch: self.epoch, pause, has: is_news.then_some(has) }
+        HeartbeatResponse { epoch: self.epoch, interval: pause, assignment: is_news.then_some(has) }
     }
 
     /// Commits the offsets of owned partitions, and returns the others.
     async fn commit(
         &mut self,
         offsets: Vec<NewOffset>,
-    ) -> Result<Vec<(Place, NotStored)>, Unpolled> {
+    ) -> Result<Vec<(TopicPartition, NotStored)>, MemberError> {
         self.receive_pending()?;
         let mut not_stored = Vec::new();
         let mut own = Vec::new();
         for new in offsets {
-            let is_it =
-                |it: &&Assigned| it.owned.topic == new.topic && it.owned.partition == new.partition;
+            let is_it = |it: &&AssignedPartition| {
+                it.owned.topic == new.topic && it.owned.partition == new.partition
+            };
             match self.owned.iter().find(is_it) {
                 Some(it) => own.push(MemberOffset {
                     owned: it.owned.clone(),
@@ -237,14 +238,14 @@ impl Session {
         connection.commit(number, own).await;
         let is_it = |message: &ToMember| matches!(message, ToMember::Committed { request_id, .. } if *request_id == number);
         if let Some(ToMember::Committed { outcome, .. }) = self.receive_until(is_it).await? {
-            let fenced = |it: Owned| ((it.topic, it.partition), NotStored::NotOwned);
+            let fenced = |it: OwnedPartition| ((it.topic, it.partition), NotStored::NotOwned);
             not_stored.extend(outcome?.into_iter().map(fenced));
         }
         Ok(not_stored)
     }
 }
 
-impl Polled {
+impl HeartbeatSessions {
     fn find(&self, name: &Name) -> Option<Arc<tokio::sync::Mutex<Session>>> {
         self.0.lock().get(name).cloned()
     }
@@ -268,26 +269,32 @@ impl Groups {
     /// accepts.
     pub(crate) async fn poll(
         &self,
-        request: Poll,
+        request: HeartbeatRequest,
         is_visible: impl FnMut(&str) -> bool,
-    ) -> Result<Told, Unpolled> {
+    ) -> Result<HeartbeatResponse, MemberError> {
         let name = (request.group.clone(), request.member_id.clone());
         if [LEAVE_EPOCH, STATIC_LEAVE_EPOCH].contains(&request.epoch) {
-            let Some(session) = self.polled().remove(&name) else { return Err(Unpolled::Unknown) };
+            let Some(session) = self.polled().remove(&name) else {
+                return Err(MemberError::Unknown);
+            };
             if let Some((connection, _)) = &session.lock().await.connection {
                 match request.epoch {
                     LEAVE_EPOCH => connection.leave().await,
                     _ => connection.disconnected().await,
                 }
             }
-            return Ok(Told { epoch: request.epoch, pause: HEARTBEAT_INTERVAL_MAX, has: None });
+            return Ok(HeartbeatResponse {
+                epoch: request.epoch,
+                interval: HEARTBEAT_INTERVAL_MAX,
+                assignment: None,
+            });
         }
         let session = match request.epoch {
             JOIN_EPOCH => {
                 let session = self.new_session(&request);
                 self.polled().put(name.clone(), session)
             }
-            _ => self.polled().find(&name).ok_or(Unpolled::Unknown)?,
+            _ => self.polled().find(&name).ok_or(MemberError::Unknown)?,
         };
         let mut session = session.lock().await;
         let outcome = self.handle_heartbeat(&mut session, request, is_visible).await;
@@ -297,7 +304,7 @@ impl Groups {
         outcome
     }
 
-    fn new_session(&self, request: &Poll) -> Session {
+    fn new_session(&self, request: &HeartbeatRequest) -> Session {
         let options = self.options();
         Session {
             group: request.group.clone(),
@@ -324,11 +331,11 @@ impl Groups {
     async fn handle_heartbeat(
         &self,
         session: &mut Session,
-        request: Poll,
+        request: HeartbeatRequest,
         is_visible: impl FnMut(&str) -> bool,
-    ) -> Result<Told, Unpolled> {
+    ) -> Result<HeartbeatResponse, MemberError> {
         if request.epoch != session.epoch && request.epoch != session.epoch_before {
-            return Err(Unpolled::Fenced);
+            return Err(MemberError::Fenced);
         }
         let is_full_request = request.topics.is_some();
         if let Some(topics) = request.topics {
@@ -341,7 +348,7 @@ impl Groups {
             let (extend, reports) = (Duration::ZERO, Vec::new());
             connection.heartbeat(Heartbeat { sequence, has_progressed, extend, reports }).await;
         }
-        session.release(request.has.as_ref()).await;
+        session.release(request.owned.as_ref()).await;
         Ok(session.build_response(is_full_request, is_visible))
     }
 
@@ -351,7 +358,7 @@ impl Groups {
         group: &str,
         member_id: &str,
         offsets: &[NewOffset],
-    ) -> Option<Result<Vec<(Place, NotStored)>, Unpolled>> {
+    ) -> Option<Result<Vec<(TopicPartition, NotStored)>, MemberError>> {
         let session = self.polled().find(&(group.to_owned(), member_id.to_owned()))?;
         let stored = session.lock().await.commit(offsets.to_vec()).await;
         Some(stored)

@@ -13,8 +13,8 @@ use highwater_proto::internal::{
 use litemap::LiteMap;
 use prost::Message;
 
-use super::engine::{Group, JoinSpec, Owned, Place, Topic};
-use super::offsets::Progress;
+use super::engine::{Group, JoinSpec, OwnedPartition, Topic, TopicPartition};
+use super::offsets::CommittedOffset;
 use super::options::GROUP_BYTES_MAX;
 
 /// Format version of keys and values.
@@ -25,15 +25,15 @@ const PLACE_BYTES_MAX: usize = 5 + 10;
 const OWNED_TOPIC_BYTES_MAX: usize = 24;
 
 /// A record to write: its key, and its value or `None` for a tombstone.
-pub(super) type Written = (Bytes, Option<Bytes>);
+pub(super) type EncodedRecord = (Bytes, Option<Bytes>);
 
 /// A decoded record.
 #[derive(Debug)]
-pub(super) enum Read {
+pub(super) enum DecodedRecord {
     /// A group; `None` if it was deleted.
     Group(String, Option<GroupValue>),
     /// A committed offset; `None` if it was deleted.
-    Offset(String, Place, Option<Progress>),
+    Offset(String, TopicPartition, Option<CommittedOffset>),
     /// The metadata index that a coordinator had applied.
     Seen(u64),
     /// A record that this version does not recognize.
@@ -45,29 +45,29 @@ fn key(subject: Subject) -> Bytes {
 }
 
 /// Encodes the marker that a coordinator commits to prove its leadership.
-pub(super) fn beginning() -> Written {
+pub(super) fn leadership_marker() -> EncodedRecord {
     (key(Subject::Coordinator(CoordinatorKey {})), Some(Bytes::new()))
 }
 
 /// Encodes the metadata index that the coordinator has applied.
-pub(super) fn seen(metadata_index: u64) -> Written {
+pub(super) fn seen(metadata_index: u64) -> EncodedRecord {
     let value = SeenValue { metadata_index };
     (key(Subject::Seen(SeenKey {})), Some(value.encode_to_vec().into()))
 }
 
 /// Encodes a group's current state.
-pub(super) fn group(name: &str, group: &Group, empty_for: Duration) -> Written {
+pub(super) fn group(name: &str, group: &Group, empty_for: Duration) -> EncodedRecord {
     (key(Subject::Group(name.to_owned())), Some(value(group, empty_for).encode_to_vec().into()))
 }
 
 /// Encodes a group's tombstone.
-pub(super) fn group_gone(name: &str) -> Written {
+pub(super) fn group_tombstone(name: &str) -> EncodedRecord {
     (key(Subject::Group(name.to_owned())), None)
 }
 
 /// Returns how many partitions fit in the group's record under any assignment; `None` if the
 /// members alone do not fit.
-pub(super) fn places_max(group: &Group) -> Option<usize> {
+pub(super) fn partitions_max(group: &Group) -> Option<usize> {
     let mut members = value(group, Duration::MAX);
     for member in &mut members.members {
         member.owned.clear();
@@ -78,7 +78,11 @@ pub(super) fn places_max(group: &Group) -> Option<usize> {
 }
 
 /// Encodes a committed offset or its tombstone.
-pub(super) fn offset(group: &str, place: &Place, progress: Option<&Progress>) -> Written {
+pub(super) fn offset(
+    group: &str,
+    place: &TopicPartition,
+    progress: Option<&CommittedOffset>,
+) -> EncodedRecord {
     let name = OffsetKey { group: group.to_owned(), topic: place.0.clone(), partition: place.1 };
     let value = progress.map(|progress| OffsetValue {
         offset: progress.offset,
@@ -143,7 +147,8 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
         let owned = member.owned.into_iter().filter_map(|entry| {
             let OwnedTopic { topic, partitions, epochs } = entry;
             let topic = name(topic)?;
-            let one = move |(partition, epoch)| Owned { topic: topic.clone(), partition, epoch };
+            let one =
+                move |(partition, epoch)| OwnedPartition { topic: topic.clone(), partition, epoch };
             Some(partitions.into_iter().zip(epochs).map(one))
         });
         let owned = owned.flatten();
@@ -165,21 +170,23 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
 }
 
 /// Decodes a record. One that is undecodable or from a later version is `Other`.
-pub(super) fn read(record: &RecordView) -> Read {
-    let Some(Ok(key)) = record.key.clone().map(GroupKey::decode) else { return Read::Other };
+pub(super) fn read(record: &RecordView) -> DecodedRecord {
+    let Some(Ok(key)) = record.key.clone().map(GroupKey::decode) else {
+        return DecodedRecord::Other;
+    };
     if key.version != VERSION {
-        return Read::Other;
+        return DecodedRecord::Other;
     }
     match key.subject {
         Some(Subject::Group(name)) => match record.value.clone().map(GroupValue::decode) {
-            None => Read::Group(name, None),
-            Some(Ok(value)) => Read::Group(name, Some(value)),
-            Some(Err(_)) => Read::Other,
+            None => DecodedRecord::Group(name, None),
+            Some(Ok(value)) => DecodedRecord::Group(name, Some(value)),
+            Some(Err(_)) => DecodedRecord::Other,
         },
         Some(Subject::Offset(OffsetKey { group, topic, partition })) => {
             let place = (topic, partition);
             match record.value.clone().map(OffsetValue::decode) {
-                None => Read::Offset(group, place, None),
+                None => DecodedRecord::Offset(group, place, None),
                 Some(Ok(value)) => {
                     let OffsetValue {
                         offset,
@@ -189,7 +196,7 @@ pub(super) fn read(record: &RecordView) -> Read {
                         leader_epoch,
                         recovery_epoch,
                     } = value;
-                    let progress = Progress {
+                    let progress = CommittedOffset {
                         offset,
                         topic_id,
                         metadata,
@@ -197,16 +204,16 @@ pub(super) fn read(record: &RecordView) -> Read {
                         leader_epoch,
                         recovery_epoch,
                     };
-                    Read::Offset(group, place, Some(progress))
+                    DecodedRecord::Offset(group, place, Some(progress))
                 }
-                Some(Err(_)) => Read::Other,
+                Some(Err(_)) => DecodedRecord::Other,
             }
         }
         Some(Subject::Seen(_)) => match record.value.clone().map(SeenValue::decode) {
-            Some(Ok(value)) => Read::Seen(value.metadata_index),
-            None | Some(Err(_)) => Read::Other,
+            Some(Ok(value)) => DecodedRecord::Seen(value.metadata_index),
+            None | Some(Err(_)) => DecodedRecord::Other,
         },
-        Some(Subject::Coordinator(_)) | None => Read::Other,
+        Some(Subject::Coordinator(_)) | None => DecodedRecord::Other,
     }
 }
 
@@ -231,11 +238,11 @@ mod tests {
             };
             group.join(Duration::ZERO, spec);
         }
-        let max = places_max(&group).unwrap();
+        let max = partitions_max(&group).unwrap();
         let id = "i".repeat(36);
         group.set_topics(|_| Some(Topic { id: id.clone(), partitions: 1_000_000 }), max);
         assert!(group.left_out() > 0);
-        assert_eq!(group.places().count(), max);
+        assert_eq!(group.partitions().count(), max);
         group
     }
 
@@ -269,6 +276,6 @@ mod tests {
             };
             group.join(Duration::ZERO, spec);
         }
-        assert_eq!(places_max(&group), None);
+        assert_eq!(partitions_max(&group), None);
     }
 }

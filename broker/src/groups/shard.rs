@@ -16,14 +16,16 @@ use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use tokio::sync::mpsc;
 
 use self::truncation::committed;
-use super::commands::{Answer, Command, Heartbeat, Listed, MemberOffset, Report, Ticket, ToMember};
+use super::commands::{
+    Command, GroupSummary, Heartbeat, MemberOffset, MemberSession, Report, ResponseSender, ToMember,
+};
 use super::dead_letters::outlives;
-use super::engine::{Group, JoinSpec, Owned, Place};
-use super::offsets::{NewOffset, Progress};
+use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
+use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{
     GROUP_BYTES_MAX, GroupOptions, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX, PROOF_AGE_MAX,
 };
-use super::records::{self, Read, Written};
+use super::records::{self, DecodedRecord, EncodedRecord};
 use super::refused::RefusedGroups;
 use super::state::{GroupState, Message, Outcome, topic_of};
 use crate::cluster::{Node, SharedView};
@@ -50,7 +52,7 @@ const AGE_STEPS: u32 = 16;
 
 /// Dependencies shared by all coordinators.
 #[derive(Clone)]
-pub(super) struct Surroundings {
+pub(super) struct CoordinatorDeps {
     pub(super) node: Node,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Arc<Metrics>,
@@ -63,7 +65,7 @@ type PendingResponse = Box<dyn FnOnce() + Send>;
 
 /// The coordinator of the groups in one partition of the offsets topic.
 pub(super) struct Shard {
-    surroundings: Surroundings,
+    surroundings: CoordinatorDeps,
     handle: PartitionHandle,
     /// The leader epoch in which the log was loaded. The state is valid only in this epoch.
     leader_epoch: u64,
@@ -84,7 +86,7 @@ pub(super) struct Shard {
 
 impl Shard {
     pub(super) fn new(
-        surroundings: Surroundings,
+        surroundings: CoordinatorDeps,
         handle: PartitionHandle,
         leader_epoch: u64,
     ) -> Self {
@@ -152,7 +154,7 @@ impl Shard {
 
     /// Loads everything committed before this leader epoch, up to a marker that it writes first.
     async fn load(&mut self) -> Result<(), BrokerError> {
-        let end = self.write(vec![records::beginning()]).await?;
+        let end = self.write(vec![records::leadership_marker()]).await?;
         let mut values = HashMap::new();
         let mut from = self.handle.log_start_offset();
         while from < end {
@@ -168,16 +170,16 @@ impl Shard {
                 let batch = BatchView::parse(entry.payload).map_err(unreadable)?;
                 for record in batch.records().map_err(unreadable)? {
                     match records::read(&record.map_err(unreadable)?) {
-                        Read::Group(name, Some(value)) => _ = values.insert(name, value),
-                        Read::Group(name, None) => _ = values.remove(&name),
-                        Read::Offset(name, place, Some(progress)) => {
+                        DecodedRecord::Group(name, Some(value)) => _ = values.insert(name, value),
+                        DecodedRecord::Group(name, None) => _ = values.remove(&name),
+                        DecodedRecord::Offset(name, place, Some(progress)) => {
                             self.groups.entry(name).or_default().offsets.set(place, progress);
                         }
-                        Read::Offset(name, place, None) => {
+                        DecodedRecord::Offset(name, place, None) => {
                             self.groups.entry(name).or_default().offsets.remove(&place);
                         }
-                        Read::Seen(index) => self.seen = self.seen.max(index),
-                        Read::Other => {}
+                        DecodedRecord::Seen(index) => self.seen = self.seen.max(index),
+                        DecodedRecord::Other => {}
                     }
                 }
             }
@@ -213,7 +215,7 @@ impl Shard {
     }
 
     /// Writes records, waits until they are committed, and returns the offset after the last one.
-    async fn write(&mut self, records: Vec<Written>) -> Result<u64, BrokerError> {
+    async fn write(&mut self, records: Vec<EncodedRecord>) -> Result<u64, BrokerError> {
         let invalid = |error: highwater_proto::batch::BatchError| BrokerError::InvalidBatch(error);
         let (began, timestamp_ms) = (self.now(), self.surroundings.clock.wall_ms());
         let mut tickets = Vec::new();
@@ -248,7 +250,7 @@ impl Shard {
         let proof_age = self.now().saturating_sub(self.proven_at);
         if records.is_empty() && has_output && proof_age > PROOF_AGE_MAX / 2 {
             // Prove leadership with a write before responding: this node may have been deposed.
-            records.push(records::beginning());
+            records.push(records::leadership_marker());
         }
         if !records.is_empty() {
             if self.applied_index > self.seen {
@@ -292,7 +294,7 @@ impl Shard {
                 continue;
             }
             state.follow_topics(name, &seen, &self.view, now_ms, &mut self.outcome);
-            state.settle(name, now, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.outcome);
         }
         if is_new && !self.view.log_history.has_same_recoveries(&seen.log_history) {
             self.rewind_truncated();
@@ -309,10 +311,10 @@ impl Shard {
         }
         let mut over = Vec::new();
         for (name, state) in &mut self.groups {
-            state.pass_time_among_themselves(now);
+            state.tick_classic(now);
             state.group.tick(now);
-            state.settle(name, now, &mut self.outcome);
-            if expires && state.is_over(now, retention) && !outlives(name, &self.view) {
+            state.apply_effects(name, now, &mut self.outcome);
+            if expires && state.is_expired(now, retention) && !outlives(name, &self.view) {
                 state.erase(name, &mut self.outcome);
                 over.push(name.clone());
             } else if expires {
@@ -326,7 +328,11 @@ impl Shard {
     }
 
     /// Queues a response until this iteration's records are committed.
-    fn answer<T: Send + 'static>(&mut self, answer: Answer<T>, value: Result<T, BrokerError>) {
+    fn answer<T: Send + 'static>(
+        &mut self,
+        answer: ResponseSender<T>,
+        value: Result<T, BrokerError>,
+    ) {
         // The caller may have stopped waiting.
         self.pending_responses.push(Box::new(move || _ = answer.send(value)));
     }
@@ -347,7 +353,7 @@ impl Shard {
             Command::Commit { ticket, request_id, offsets } => {
                 self.commit(&ticket, request_id, offsets);
             }
-            Command::Pass(ticket, starts) => self.pass(&ticket, starts),
+            Command::SkipDeleted(ticket, starts) => self.pass(&ticket, starts),
             Command::Leave(ticket) => self.with_member(&ticket, |state, id| state.group.leave(id)),
             Command::Disconnected(ticket) => {
                 if let Some(state) = self.groups.get_mut(&ticket.group) {
@@ -383,7 +389,7 @@ impl Shard {
             }
             Command::List { answer } => {
                 self.settle_all();
-                let listed = self.groups.iter().map(|(group, state)| Listed {
+                let listed = self.groups.iter().map(|(group, state)| GroupSummary {
                     group: group.clone(),
                     standing: state.standing(),
                     members: state.members(),
@@ -401,7 +407,7 @@ impl Shard {
                 // time.
                 let _ = answer.send(Ok(observed.collect()));
             }
-            Command::Forget { group, places, answer } => {
+            Command::DeleteOffsets { group, places, answer } => {
                 let kept = self.forget(&group, places);
                 self.answer(answer, kept);
             }
@@ -413,7 +419,7 @@ impl Shard {
     fn settle_all(&mut self) {
         let now = self.now();
         for (name, state) in &mut self.groups {
-            state.settle(name, now, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.outcome);
         }
     }
 
@@ -440,7 +446,7 @@ impl Shard {
 
     fn join(
         &mut self,
-        ticket: &Ticket,
+        ticket: &MemberSession,
         spec: JoinSpec,
         returns: bool,
         outbox: mpsc::Sender<ToMember>,
@@ -467,7 +473,7 @@ impl Shard {
         let mut grown = state.group.clone();
         grown.join(now, spec.clone());
         grown.set_topics(|name| topic_of(&view, name), usize::MAX);
-        if records::places_max(&grown).is_none_or(|max| max < grown.places().count()) {
+        if records::partitions_max(&grown).is_none_or(|max| max < grown.partitions().count()) {
             let limit = format!("{GROUP_BYTES_MAX} bytes of members and partitions");
             return Err(BrokerError::Overloaded { what: "the group", limit });
         }
@@ -481,39 +487,44 @@ impl Shard {
 
     /// Runs `act` if `ticket` is the member's current stream. The effects of all joins and leaves
     /// are applied together at the end of the iteration.
-    fn with_member(&mut self, ticket: &Ticket, act: impl FnOnce(&mut GroupState, &str)) {
+    fn with_member(&mut self, ticket: &MemberSession, act: impl FnOnce(&mut GroupState, &str)) {
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if state.is_current(&ticket.member_id, ticket.session) {
             act(state, &ticket.member_id);
         }
     }
 
-    fn heartbeat(&mut self, ticket: &Ticket, heartbeat: Heartbeat) {
+    fn heartbeat(&mut self, ticket: &MemberSession, heartbeat: Heartbeat) {
         let now = self.now();
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if !state.is_current(&ticket.member_id, ticket.session) {
             return;
         }
         let Heartbeat { sequence, has_progressed, extend, reports } = heartbeat;
-        state.group.heard(now, &ticket.member_id, has_progressed, extend.min(PROGRESS_TIMEOUT_MAX));
+        state.group.renew_deadlines(
+            now,
+            &ticket.member_id,
+            has_progressed,
+            extend.min(PROGRESS_TIMEOUT_MAX),
+        );
         for Report { place, activity } in reports {
             state.report(&ticket.member_id, place, activity);
         }
-        state.say(&ticket.member_id, ToMember::Heartbeat { sequence }, &mut self.outcome);
+        state.send(&ticket.member_id, ToMember::Heartbeat { sequence }, &mut self.outcome);
     }
 
-    fn commit(&mut self, ticket: &Ticket, request_id: u64, offsets: Vec<MemberOffset>) {
+    fn commit(&mut self, ticket: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
         let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if !state.is_current(&ticket.member_id, ticket.session) {
             return;
         }
-        state.group.heard(now, &ticket.member_id, true, Duration::ZERO);
+        state.group.renew_deadlines(now, &ticket.member_id, true, Duration::ZERO);
         let mut fenced = Vec::new();
         let wrong = offsets.iter().find_map(|new| check_offset(new.offset, &new.metadata));
         if let Some(error) = wrong {
             let body = ToMember::Committed { request_id, outcome: Err(error) };
-            return state.say(&ticket.member_id, body, &mut self.outcome);
+            return state.send(&ticket.member_id, body, &mut self.outcome);
         }
         for MemberOffset { owned, offset, metadata, leader_epoch, may_rewind } in offsets {
             let topic = state.group.topics().get(&owned.topic);
@@ -523,7 +534,7 @@ impl Shard {
             };
             // Use the id of the assigned topic, even if the name has since been reused.
             let topic_id = topic.id.clone();
-            let Owned { topic, partition, .. } = owned;
+            let OwnedPartition { topic, partition, .. } = owned;
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
             let (place, progress) = committed(&self.view, new, wall_ms);
             let store = if may_rewind { GroupState::reset } else { GroupState::advance };
@@ -531,12 +542,12 @@ impl Shard {
         }
         self.surroundings.metrics.group_committed();
         let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
-        state.say(&ticket.member_id, body, &mut self.outcome);
+        state.send(&ticket.member_id, body, &mut self.outcome);
     }
 
     /// Advances committed offsets that retention has overtaken to the log start, and reports the
     /// skipped events.
-    fn pass(&mut self, ticket: &Ticket, starts: Vec<(Owned, i64)>) {
+    fn pass(&mut self, ticket: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
         let now_ms = self.surroundings.clock.wall_ms();
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         for (owned, start) in starts {
@@ -555,7 +566,7 @@ impl Shard {
                 "retention deleted events before a consumer group had read them; it continues at the first remaining event"
             );
             self.surroundings.metrics.group_skipped(start.abs_diff(from));
-            let progress = Progress { offset: start, committed_at_ms: now_ms, ..known };
+            let progress = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
             state.advance(group, place, progress, &mut self.outcome);
         }
     }
@@ -593,7 +604,7 @@ impl Shard {
         &mut self,
         group: &str,
         offsets: Vec<NewOffset>,
-        store: fn(&mut GroupState, &str, Place, Progress, &mut Outcome),
+        store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut Outcome),
     ) -> Result<(), BrokerError> {
         self.check_unowned(group, &offsets)?;
         let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());

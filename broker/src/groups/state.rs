@@ -11,20 +11,20 @@ use litemap::LiteMap;
 use tokio::sync::mpsc;
 
 use super::classic::consumer::{self, CONSUMER};
-use super::classic::{Classic, ClassicDescription, Phase, Reply};
+use super::classic::{ClassicDescription, ClassicGroup, Phase, Reply};
 use super::commands::{
-    Activity, Answer, Assigned, Described, DescribedMember, DescribedPartition, Standing, Ticket,
-    ToMember,
+    Activity, AssignedPartition, DescribedGroup, DescribedMember, DescribedPartition, GroupStatus,
+    MemberSession, ResponseSender, ToMember,
 };
-use super::engine::{Gone, Group, JoinSpec, Owned, Place, Topic};
-use super::offsets::{Offsets, Progress};
-use super::records::{self, Written};
+use super::engine::{Group, JoinSpec, OwnedPartition, RemovalReason, Topic, TopicPartition};
+use super::offsets::{CommittedOffset, Offsets};
+use super::records::{self, EncodedRecord};
 use crate::cluster::SharedView;
 
 /// A connected member's stream.
 #[derive(Debug)]
 struct Connection {
-    ticket: Ticket,
+    ticket: MemberSession,
     outbox: mpsc::Sender<ToMember>,
 }
 
@@ -37,7 +37,7 @@ impl Connection {
 /// A message to send to a member once the records that it depends on are committed.
 #[derive(Debug)]
 pub(super) struct Message {
-    pub(super) to: Ticket,
+    pub(super) to: MemberSession,
     pub(super) outbox: mpsc::Sender<ToMember>,
     pub(super) body: ToMember,
 }
@@ -45,7 +45,7 @@ pub(super) struct Message {
 /// The output of one iteration: records to commit, then messages to send.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    pub(super) records: Vec<Written>,
+    pub(super) records: Vec<EncodedRecord>,
     pub(super) messages: Vec<Message>,
     /// Whether membership or ownership changed.
     pub(super) moved: bool,
@@ -56,7 +56,7 @@ pub(super) struct Outcome {
 pub(super) struct GroupState {
     pub(super) group: Group,
     /// The classic members. A group never has both kinds of member.
-    pub(super) classic: Classic<Answer<Reply>>,
+    pub(super) classic: ClassicGroup<ResponseSender<Reply>>,
     pub(super) offsets: Offsets,
     /// When this coordinator first saw the group empty.
     empty_since: Option<Duration>,
@@ -66,7 +66,7 @@ pub(super) struct GroupState {
     /// The empty duration last written to the log.
     empty_stored: Duration,
     connections: HashMap<String, Connection>,
-    activity: HashMap<Place, Activity>,
+    activity: HashMap<TopicPartition, Activity>,
 }
 
 impl GroupState {
@@ -113,7 +113,7 @@ impl GroupState {
         &mut self,
         now: Duration,
         spec: JoinSpec,
-        ticket: &Ticket,
+        ticket: &MemberSession,
         outbox: mpsc::Sender<ToMember>,
         outcome: &mut Outcome,
     ) {
@@ -122,14 +122,14 @@ impl GroupState {
         self.group.join(now, spec);
         let connection = Connection { ticket: ticket.clone(), outbox };
         if let Some(old) = self.connections.insert(id, connection) {
-            outcome.messages.push(old.message(ToMember::Gone(Gone::Replaced)));
+            outcome.messages.push(old.message(ToMember::Gone(RemovalReason::Replaced)));
         }
     }
 
     /// Updates the group's topics from `view`, up to the size limit of its record.
     pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
         let before = self.group.left_out();
-        let places_max = records::places_max(&self.group).unwrap_or(0);
+        let places_max = records::partitions_max(&self.group).unwrap_or(0);
         self.group.set_topics(|topic| topic_of(view, topic), places_max);
         let left_out = self.group.left_out();
         if left_out != before {
@@ -169,7 +169,7 @@ impl GroupState {
                 false => topic_of(view, &topic),
             };
             let changes = self.offsets.follow(&topic, known.as_ref(), now.as_ref(), now_ms);
-            let record = |(place, progress): (Place, Option<Progress>)| {
+            let record = |(place, progress): (TopicPartition, Option<CommittedOffset>)| {
                 records::offset(name, &place, progress.as_ref())
             };
             outcome.records.extend(changes.into_iter().map(record));
@@ -191,20 +191,20 @@ impl GroupState {
     }
 
     /// Queues a message for a member, if it is connected.
-    pub(super) fn say(&self, member_id: &str, body: ToMember, outcome: &mut Outcome) {
+    pub(super) fn send(&self, member_id: &str, body: ToMember, outcome: &mut Outcome) {
         if let Some(connection) = self.connections.get(member_id) {
             outcome.messages.push(connection.message(body));
         }
     }
 
-    pub(super) fn report(&mut self, member_id: &str, place: Place, activity: Activity) {
+    pub(super) fn report(&mut self, member_id: &str, place: TopicPartition, activity: Activity) {
         if self.group.owners.get(&place).is_some_and(|owner| owner.member_id == member_id) {
             self.activity.insert(place, activity);
         }
     }
 
     /// Turns the engine's effects into records and messages.
-    pub(super) fn settle(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
+    pub(super) fn apply_effects(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
         let effects = self.group.take_effects();
         if effects.must_store {
             outcome.moved = true;
@@ -215,8 +215,8 @@ impl GroupState {
             self.activity.retain(|place, _| owners.contains_key(place));
             self.store(name, now, outcome);
         }
-        for id in effects.tell {
-            self.say(&id, self.assignment(&id), outcome);
+        for id in effects.notify {
+            self.send(&id, self.assignment(&id), outcome);
         }
         for (id, why) in effects.gone {
             if let Some(connection) = self.connections.remove(&id) {
@@ -226,9 +226,13 @@ impl GroupState {
     }
 
     fn assignment(&self, member_id: &str) -> ToMember {
-        let partitions = self.group.owned_by(member_id).map(|(place, owner)| Assigned {
+        let partitions = self.group.owned_by(member_id).map(|(place, owner)| AssignedPartition {
             topic_id: self.group.topics().get(&place.0).map(|it| it.id.clone()).unwrap_or_default(),
-            owned: Owned { topic: place.0.clone(), partition: place.1, epoch: owner.epoch },
+            owned: OwnedPartition {
+                topic: place.0.clone(),
+                partition: place.1,
+                epoch: owner.epoch,
+            },
             committed: self.offsets.get(place).map(|progress| progress.offset),
             is_wanted_back: owner.is_wanted_back,
         });
@@ -241,7 +245,7 @@ impl GroupState {
     }
 
     /// Processes the classic protocol's timeouts, and updates how long the group has been empty.
-    pub(super) fn pass_time_among_themselves(&mut self, now: Duration) {
+    pub(super) fn tick_classic(&mut self, now: Duration) {
         self.classic.tick(now);
         if !self.classic.is_empty() {
             (self.empty_since, self.empty_before) = (None, Duration::ZERO);
@@ -265,20 +269,20 @@ impl GroupState {
         self.group.topics_read().contains(topic) || self.classic.may_read(topic)
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> GroupStatus {
         match self.classic.phase() {
             Phase::Empty => {}
-            Phase::Stable => return Standing::Stable,
-            Phase::Preparing | Phase::Completing => return Standing::Rebalancing,
+            Phase::Stable => return GroupStatus::Stable,
+            Phase::Preparing | Phase::Completing => return GroupStatus::Rebalancing,
         }
         match (self.group.members.is_empty(), self.group.is_stable()) {
-            (true, _) => Standing::Empty,
-            (false, true) => Standing::Stable,
-            (false, false) => Standing::Rebalancing,
+            (true, _) => GroupStatus::Empty,
+            (false, true) => GroupStatus::Stable,
+            (false, false) => GroupStatus::Rebalancing,
         }
     }
 
-    pub(super) fn describe(&self, now: Duration) -> Described {
+    pub(super) fn describe(&self, now: Duration) -> DescribedGroup {
         let members = self.group.members.iter().map(|(id, member)| DescribedMember {
             member_id: id.clone(),
             static_id: member.spec.static_id.clone(),
@@ -289,15 +293,15 @@ impl GroupState {
             session_ends_in: member.session_ends.saturating_sub(now),
             progress_due_in: member.progress_due.saturating_sub(now),
         });
-        let mut places: BTreeMap<Place, DescribedPartition> = self
+        let mut places: BTreeMap<TopicPartition, DescribedPartition> = self
             .group
-            .places()
-            .map(|place| (place.clone(), DescribedPartition::nobodys(place)))
+            .partitions()
+            .map(|place| (place.clone(), DescribedPartition::unassigned(place)))
             .collect();
         for (place, owner) in &self.group.owners {
             let described = places
                 .entry(place.clone())
-                .or_insert_with(|| DescribedPartition::nobodys(place.clone()));
+                .or_insert_with(|| DescribedPartition::unassigned(place.clone()));
             described.member_id.clone_from(&owner.member_id);
             described.epoch = owner.epoch;
             described.is_moving = owner.is_wanted_back;
@@ -306,14 +310,14 @@ impl GroupState {
         for (place, progress) in self.offsets.iter() {
             let described = places
                 .entry(place.clone())
-                .or_insert_with(|| DescribedPartition::nobodys(place.clone()));
+                .or_insert_with(|| DescribedPartition::unassigned(place.clone()));
             described.progress = Some(progress.clone());
         }
         let classic = self.describe_classic();
         let mut members: Vec<DescribedMember> = members.collect();
         for member in classic.iter().flat_map(|it| &it.members) {
             let given = match classic.as_ref().is_some_and(|it| it.protocol_type == CONSUMER) {
-                true => consumer::places_given(&member.assignment),
+                true => consumer::assigned_partitions(&member.assignment),
                 false => Vec::new(),
             };
             members.push(DescribedMember {
@@ -321,7 +325,7 @@ impl GroupState {
                 static_id: member.instance_id.clone().unwrap_or_default(),
                 client_id: member.client_id.clone(),
                 is_connected: true,
-                topics: consumer::topics_wanted(&member.metadata),
+                topics: consumer::subscribed_topics(&member.metadata),
                 partitions: given.len(),
                 session_ends_in: Duration::ZERO,
                 progress_due_in: Duration::ZERO,
@@ -329,11 +333,11 @@ impl GroupState {
             for place in given {
                 let described = places
                     .entry(place.clone())
-                    .or_insert_with(|| DescribedPartition::nobodys(place));
+                    .or_insert_with(|| DescribedPartition::unassigned(place));
                 described.member_id.clone_from(&member.member_id);
             }
         }
-        Described {
+        DescribedGroup {
             standing: self.standing(),
             epoch: self.group.epoch,
             members,
@@ -343,7 +347,7 @@ impl GroupState {
     }
 
     /// Deletes a partition's committed offset.
-    pub(super) fn forget(&mut self, name: &str, place: &Place, outcome: &mut Outcome) {
+    pub(super) fn forget(&mut self, name: &str, place: &TopicPartition, outcome: &mut Outcome) {
         self.offsets.remove(place);
         outcome.records.push(records::offset(name, place, None));
     }
@@ -352,8 +356,8 @@ impl GroupState {
     pub(super) fn advance(
         &mut self,
         name: &str,
-        place: Place,
-        progress: Progress,
+        place: TopicPartition,
+        progress: CommittedOffset,
         outcome: &mut Outcome,
     ) {
         if self.offsets.advance(place.clone(), progress.clone()) {
@@ -365,8 +369,8 @@ impl GroupState {
     pub(super) fn reset(
         &mut self,
         name: &str,
-        place: Place,
-        progress: Progress,
+        place: TopicPartition,
+        progress: CommittedOffset,
         outcome: &mut Outcome,
     ) {
         outcome.records.push(records::offset(name, &place, Some(&progress)));
@@ -378,11 +382,11 @@ impl GroupState {
         for place in self.offsets.places() {
             outcome.records.push(records::offset(name, place, None));
         }
-        outcome.records.push(records::group_gone(name));
+        outcome.records.push(records::group_tombstone(name));
     }
 
     /// Whether the group is empty, and its offsets have expired or there are none.
-    pub(super) fn is_over(&self, now: Duration, retention: Duration) -> bool {
+    pub(super) fn is_expired(&self, now: Duration, retention: Duration) -> bool {
         let is_old = self.empty_for(now) >= retention;
         self.members() == 0 && self.classic.is_empty() && (is_old || self.offsets.is_empty())
     }
@@ -405,7 +409,7 @@ mod tests {
     fn empty_duration_carries_over_to_next_coordinator() {
         let mut outcome = Outcome::default();
         let mut state = GroupState::default();
-        let progress = Progress {
+        let progress = CommittedOffset {
             offset: 1,
             topic_id: "1".into(),
             metadata: String::new(),
@@ -416,7 +420,7 @@ mod tests {
         state.offsets.set(("orders".into(), 0), progress);
         // The new coordinator's clock reading is unrelated to the group's age.
         state.restored(HOUR, Group::new(0), HOUR * 5);
-        assert!(!state.is_over(HOUR * 5, HOUR * 10));
+        assert!(!state.is_expired(HOUR * 5, HOUR * 10));
         state.age("g", HOUR + HOUR / 2, HOUR, &mut outcome);
         assert_eq!(outcome.records.len(), 0, "too little to be stored");
         state.age("g", HOUR * 2, HOUR, &mut outcome);
@@ -424,10 +428,10 @@ mod tests {
         let (key, value) = outcome.records.pop().unwrap();
         assert_eq!(outcome.records.len(), 0, "once");
         assert_eq!((key, value), records::group("g", &state.group, HOUR * 6));
-        assert!(state.is_over(HOUR * 6, HOUR * 10));
+        assert!(state.is_expired(HOUR * 6, HOUR * 10));
         state.touch("g", HOUR * 6, &mut outcome);
-        assert!(!state.is_over(HOUR * 15, HOUR * 10));
-        assert!(state.is_over(HOUR * 16, HOUR * 10));
+        assert!(!state.is_expired(HOUR * 15, HOUR * 10));
+        assert!(state.is_expired(HOUR * 16, HOUR * 10));
     }
 
     #[test]
@@ -437,10 +441,10 @@ mod tests {
         state.offsets.follow("orders", None, Some(&topic), 0);
         state.restored(Duration::ZERO, Group::new(0), HOUR * 9);
         for hour in 0..20 {
-            assert!(!state.is_over(HOUR * hour, HOUR * 10));
+            assert!(!state.is_expired(HOUR * hour, HOUR * 10));
             state.touch("g", HOUR * hour, &mut outcome);
         }
         assert_eq!(outcome.records, [records::group("g", &state.group, Duration::ZERO)]);
-        assert!(state.is_over(HOUR * 29, HOUR * 10));
+        assert!(state.is_expired(HOUR * 29, HOUR * 10));
     }
 }

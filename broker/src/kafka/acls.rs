@@ -147,7 +147,7 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let creations = body.list(read_creation)?;
         let valid = creations.iter().flatten().cloned().collect();
-        let created = self.service.add_tuples(&self.caller, valid).await.map_err(cluster_failure);
+        let created = self.service.add_acls(&self.caller, valid).await.map_err(cluster_failure);
         out.i32(THROTTLE_TIME_MS);
         out.list(&creations, |out, creation| {
             write_error(created.as_ref().err().or(creation.as_ref().err()), out);

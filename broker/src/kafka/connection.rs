@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use super::apis::{self, API_VERSIONS, APIS, PRODUCE};
 use super::login::{Login, SASL_AUTHENTICATE, SASL_HANDSHAKE};
-use super::request::{Answer, Request};
+use super::request::{Request, ResponseResult};
 use super::wire::{Malformed, Writer};
 use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
@@ -46,18 +46,18 @@ pub(super) struct Connection {
     login: Login,
     socket: Socket,
     arrived: BytesMut,
-    answers: VecDeque<BoxFuture<'static, Answer>>,
+    answers: VecDeque<BoxFuture<'static, ResponseResult>>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
-    begun: Option<BoxFuture<'static, Result<BoxFuture<'static, Answer>, Malformed>>>,
+    begun: Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>>>,
 }
 
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
         let caller = kafka.service.identify_connection(&info, CALL);
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().from(&info.host));
-        let takes_secrets = kafka.service.takes_secrets(&info);
+        let takes_secrets = kafka.service.accepts_secrets(&info);
         let login = Login::new(info.clone());
-        let net::Connection { in_flight, seat, host, .. } = info;
+        let net::Connection { in_flight, slot: seat, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
                 caller,
@@ -137,7 +137,7 @@ impl Connection {
                         }
                     }
                 }
-                () = proved.service.proof_ended(&proved.caller) => {
+                () = proved.service.access_revoked(&proved.caller) => {
                     return Err(io::Error::other("what the client has shown does not hold any more"));
                 }
                 () = turned_on(&mut closing) => return Ok(()),
@@ -148,12 +148,12 @@ impl Connection {
 
     /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
-        self.kafka.service.check_proven(&self.kafka.caller)?;
-        self.kafka.service.take_seat(&self.kafka.caller, &self.client.seat)
+        self.kafka.service.check_authenticated(&self.kafka.caller)?;
+        self.kafka.service.take_connection_slot(&self.kafka.caller, &self.client.seat)
     }
 
     fn set_caller(&mut self, principal: Principal) {
-        let caller = principal.from(&self.client.host).calling(CALL);
+        let caller = principal.from(&self.client.host).with_call(CALL);
         self.kafka = Arc::new(Kafka { caller, session: Arc::default(), ..(*self.kafka).clone() });
     }
 
@@ -189,7 +189,7 @@ fn invalid(error: Malformed) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-async fn first(answers: &mut VecDeque<BoxFuture<'static, Answer>>) -> Answer {
+async fn first(answers: &mut VecDeque<BoxFuture<'static, ResponseResult>>) -> ResponseResult {
     match answers.front_mut() {
         Some(answer) => answer.await,
         None => std::future::pending().await,
@@ -277,7 +277,7 @@ fn begin(
     kafka: &Arc<Kafka>,
     client: &Arc<Client>,
     request: Request,
-) -> BoxFuture<'static, Result<BoxFuture<'static, Answer>, Malformed>> {
+) -> BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>> {
     let (kafka, client) = (Arc::clone(kafka), Arc::clone(client));
     let (name, clock) = (request.api.name, Arc::clone(&kafka.service.clock));
     let metrics = Arc::clone(&kafka.service.metrics);
@@ -310,7 +310,7 @@ fn begin(
     .boxed()
 }
 
-async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Answer {
+async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> ResponseResult {
     let mut out = request.answer();
     let (version, out_ref) = (request.version, &mut out);
     let client_id = std::mem::take(&mut request.client_id);

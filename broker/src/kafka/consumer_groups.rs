@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::groups::{Place, Poll};
+use crate::groups::{HeartbeatRequest, TopicPartition};
 use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
 
 /// A ConsumerGroupHeartbeat response.
@@ -19,7 +19,7 @@ struct HeartbeatResponse {
     member_id: String,
     epoch: i32,
     pause_ms: i32,
-    has: Option<BTreeSet<Place>>,
+    has: Option<BTreeSet<TopicPartition>>,
 }
 
 impl HeartbeatResponse {
@@ -63,7 +63,8 @@ impl Kafka {
             false => member_id,
         };
         let (client_id, topics) = (client_id.to_owned(), topics.map(BTreeSet::from_iter));
-        let member = Poll { group, member_id, epoch, static_id, client_id, topics, has };
+        let member =
+            HeartbeatRequest { group, member_id, epoch, static_id, client_id, topics, owned: has };
         write(&self.polled(ConsumerHeartbeat { member, pattern, assignor }).await, out);
         Ok(())
     }
@@ -74,8 +75,8 @@ impl Kafka {
             Ok(told) => HeartbeatResponse {
                 member_id,
                 epoch: told.epoch,
-                pause_ms: i32::try_from(told.pause.as_millis()).unwrap_or(i32::MAX),
-                has: told.has,
+                pause_ms: i32::try_from(told.interval.as_millis()).unwrap_or(i32::MAX),
+                has: told.assignment,
                 ..HeartbeatResponse::default()
             },
             Err(HeartbeatError::HiddenTopic) => HeartbeatResponse {

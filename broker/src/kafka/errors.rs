@@ -6,8 +6,8 @@
 use highwater_proto::batch::BatchError;
 
 use crate::error::{Argument, BrokerError};
-use crate::groups::Unpolled;
-use crate::groups::classic::Refusal;
+use crate::groups::MemberError;
+use crate::groups::classic::ClassicError;
 use crate::service::CallError;
 
 pub(super) const UNKNOWN_SERVER_ERROR: i16 = -1;
@@ -181,24 +181,24 @@ pub(super) fn of_group(error: &BrokerError) -> i16 {
 }
 
 /// Returns the code for a rejection in the classic group protocol.
-pub(super) fn of_refusal(refusal: &Refusal) -> i16 {
+pub(super) fn of_refusal(refusal: &ClassicError) -> i16 {
     match refusal {
-        Refusal::NeedsId(_) => MEMBER_ID_REQUIRED,
-        Refusal::UnknownMember => UNKNOWN_MEMBER_ID,
-        Refusal::IllegalGeneration => ILLEGAL_GENERATION,
-        Refusal::RebalanceInProgress => REBALANCE_IN_PROGRESS,
-        Refusal::InconsistentProtocol => INCONSISTENT_GROUP_PROTOCOL,
-        Refusal::FencedInstance => FENCED_INSTANCE_ID,
-        Refusal::GroupFull => GROUP_MAX_SIZE_REACHED,
+        ClassicError::NeedsId(_) => MEMBER_ID_REQUIRED,
+        ClassicError::UnknownMember => UNKNOWN_MEMBER_ID,
+        ClassicError::IllegalGeneration => ILLEGAL_GENERATION,
+        ClassicError::RebalanceInProgress => REBALANCE_IN_PROGRESS,
+        ClassicError::InconsistentProtocol => INCONSISTENT_GROUP_PROTOCOL,
+        ClassicError::FencedInstance => FENCED_INSTANCE_ID,
+        ClassicError::GroupFull => GROUP_MAX_SIZE_REACHED,
     }
 }
 
 /// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848).
-pub(super) fn of_unpolled(why: &Unpolled) -> i16 {
+pub(super) fn of_unpolled(why: &MemberError) -> i16 {
     match why {
-        Unpolled::Unknown => UNKNOWN_MEMBER_ID,
-        Unpolled::Replaced => FENCED_INSTANCE_ID,
-        Unpolled::Fenced => FENCED_MEMBER_EPOCH,
-        Unpolled::Refused(error) => of_group(error),
+        MemberError::Unknown => UNKNOWN_MEMBER_ID,
+        MemberError::Replaced => FENCED_INSTANCE_ID,
+        MemberError::Fenced => FENCED_MEMBER_EPOCH,
+        MemberError::Refused(error) => of_group(error),
     }
 }

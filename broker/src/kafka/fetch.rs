@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::names::Named;
+use super::names::TopicKey;
 use super::throttle::throttle_time_ms;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
-use crate::service::{EpochEnd, NodeId, Place, PollBounds, Polled, wire_offset};
+use crate::service::{EpochEnd, FetchTarget, NodeId, PollBounds, Polled, wire_offset};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -53,7 +53,8 @@ impl Kafka {
             out.list([(); 0], |_, ()| {});
             return Ok(());
         }
-        let places: Vec<Place> = topics.iter().flat_map(|(_, places)| places).cloned().collect();
+        let places: Vec<FetchTarget> =
+            topics.iter().flat_map(|(_, places)| places).cloned().collect();
         let bytes = |it: i32| u64::try_from(it).unwrap_or(0);
         let bounds = PollBounds {
             wait: Duration::from_millis(bytes(wait_ms.min(WAIT_MS_MAX))),
@@ -90,7 +91,7 @@ impl Kafka {
         &self,
         version: i16,
         body: &mut Reader,
-    ) -> Result<(Named, Vec<Place>), Malformed> {
+    ) -> Result<(TopicKey, Vec<FetchTarget>), Malformed> {
         let topic = self.named(version >= BY_ID, body)?;
         let places = body.list(|body| {
             let partition = u32::try_from(body.i32()?).unwrap_or(u32::MAX);
@@ -103,7 +104,7 @@ impl Kafka {
             let bytes_max = u64::try_from(body.i32()?).unwrap_or(0);
             body.tags()?;
             let topic = topic.name.clone();
-            Ok(Place { topic, partition, from, known_epoch, last_fetched_epoch, bytes_max })
+            Ok(FetchTarget { topic, partition, from, known_epoch, last_fetched_epoch, bytes_max })
         })?;
         body.tags()?;
         Ok((topic, each_once(places)))
@@ -111,7 +112,7 @@ impl Kafka {
 }
 
 /// Removes duplicate partitions, keeping the last of each.
-fn each_once(mut places: Vec<Place>) -> Vec<Place> {
+fn each_once(mut places: Vec<FetchTarget>) -> Vec<FetchTarget> {
     if !places.is_sorted_by(|one, next| one.partition < next.partition) {
         places.reverse();
         let mut seen = HashSet::with_capacity(places.len());
@@ -123,8 +124,8 @@ fn each_once(mut places: Vec<Place>) -> Vec<Place> {
 
 fn write_partition(
     version: i16,
-    topic: &Named,
-    place: &Place,
+    topic: &TopicKey,
+    place: &FetchTarget,
     found: Result<Polled, BrokerError>,
     reads_committed_only: bool,
     out: &mut Writer,

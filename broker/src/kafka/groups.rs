@@ -7,7 +7,7 @@ use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
 use crate::groups::MemberName;
-use crate::groups::classic::{JoinRequest, Joined, Refusal, Reply, Synced};
+use crate::groups::classic::{ClassicError, JoinRequest, Joined, Reply, Synced};
 use crate::service::JoinError;
 
 /// The coordinator key type of groups, the only one that is supported.
@@ -139,7 +139,7 @@ impl Kafka {
         let joined = match self.service.join_classic(&self.caller, &group, request).await {
             Ok(Reply::Joined(joined)) => joined,
             Ok(Reply::Refused(refusal)) => {
-                let id = if let Refusal::NeedsId(id) = &refusal { id } else { &member_id };
+                let id = if let ClassicError::NeedsId(id) = &refusal { id } else { &member_id };
                 return join_refused(version, errors::of_refusal(&refusal), id, out);
             }
             Ok(Reply::Synced(_)) => {
@@ -263,7 +263,7 @@ impl Kafka {
     }
 }
 
-fn code(outcome: Result<Result<(), Refusal>, BrokerError>) -> i16 {
+fn code(outcome: Result<Result<(), ClassicError>, BrokerError>) -> i16 {
     match outcome {
         Ok(Ok(())) => errors::NONE,
         Ok(Err(refusal)) => errors::of_refusal(&refusal),

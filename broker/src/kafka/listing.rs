@@ -8,7 +8,7 @@ use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
-use crate::groups::{Described, Standing};
+use crate::groups::{DescribedGroup, GroupStatus};
 
 /// The authorized operations of a group if they were not requested, or it has an error.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
@@ -25,16 +25,16 @@ fn state(phase: Phase) -> &'static str {
     }
 }
 
-fn phase(standing: Standing) -> Phase {
+fn phase(standing: GroupStatus) -> Phase {
     match standing {
-        Standing::Empty => Phase::Empty,
-        Standing::Rebalancing => Phase::Preparing,
-        Standing::Stable => Phase::Stable,
+        GroupStatus::Empty => Phase::Empty,
+        GroupStatus::Rebalancing => Phase::Preparing,
+        GroupStatus::Stable => Phase::Stable,
     }
 }
 
 /// Describes any group in the terms of the classic protocol.
-fn as_classic(group: Described) -> ClassicDescription {
+fn as_classic(group: DescribedGroup) -> ClassicDescription {
     if let Some(classic) = group.classic {
         return classic;
     }

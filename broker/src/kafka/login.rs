@@ -16,10 +16,10 @@ use super::request::Request;
 use super::wire::{Malformed, Writer};
 use super::{CALL, Kafka, errors};
 use crate::access::secrets::{Hash, Scram, split_gs2_header};
-use crate::access::{Principal, Proof};
+use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
 use crate::net;
-use crate::service::READABLE;
+use crate::service::TLS_REQUIRED;
 
 pub(super) const SASL_HANDSHAKE: i16 = 17;
 pub(super) const SASL_AUTHENTICATE: i16 = 36;
@@ -160,7 +160,7 @@ impl Login {
             let step = check.run(mechanism, scram, &token).await;
             if let Err(error) = &step {
                 let user = check.user.unwrap_or_default();
-                kafka.service.note_failed_login(&user, &connection.host, CALL, error);
+                kafka.service.audit_failed_login(&user, &connection.host, CALL, error);
             }
             step
         }
@@ -200,13 +200,13 @@ impl TokenCheck<'_> {
                 (principal, signature.into())
             }
         };
-        if *principal.proof() == Proof::Nothing {
+        if *principal.auth_method() == AuthMethod::Anonymous {
             let user = self.user.as_deref().unwrap_or_default();
-            service.note_tolerated_login(user, &self.connection.host, CALL);
+            service.audit_tolerated_login(user, &self.connection.host, CALL);
         }
         // Re-authentication must not change the principal (KIP-368).
         let caller = &self.kafka.caller;
-        if *caller.proof() != Proof::Nothing && principal.name() != caller.name() {
+        if *caller.auth_method() != AuthMethod::Anonymous && principal.name() != caller.name() {
             return Err(rejected(format!("this connection is already authenticated as {caller}")));
         }
         Ok(Progress::Authenticated(principal, last_token))
@@ -215,7 +215,7 @@ impl TokenCheck<'_> {
     /// `authzid NUL user NUL password` (RFC 4616). The password may be one of the user's API keys.
     async fn plain(&mut self, token: &str) -> Result<Principal, BrokerError> {
         if !self.kafka.takes_secrets {
-            return Err(rejected(format!("{READABLE}; or log in with SCRAM")));
+            return Err(rejected(format!("{TLS_REQUIRED}; or log in with SCRAM")));
         }
         let [authzid, user, password] = token.splitn(4, '\0').collect::<Vec<_>>()[..] else {
             return Err(rejected("a PLAIN token must have three fields, separated by NUL"));
@@ -228,7 +228,7 @@ impl TokenCheck<'_> {
     /// A GS2 header, then `key=value` fields that each end with byte 1 (RFC 7628, 3.1).
     async fn oauth_bearer(&self, token: &str) -> Result<Principal, BrokerError> {
         if !self.kafka.takes_secrets {
-            return Err(rejected(READABLE));
+            return Err(rejected(TLS_REQUIRED));
         }
         let auth = token.split('\u{1}').find_map(|field| field.strip_prefix("auth="));
         let (scheme, bearer) = auth.and_then(|it| it.split_once(' ')).unwrap_or_default();
@@ -237,7 +237,7 @@ impl TokenCheck<'_> {
         }
         let principal = self.kafka.service.identify_token(bearer.trim()).await?;
         if let Some((authzid, _)) = split_gs2_header(token)
-            && *principal.proof() != Proof::Nothing
+            && *principal.auth_method() != AuthMethod::Anonymous
         {
             check_authzid(&authzid, principal.name())?;
         }
@@ -300,8 +300,8 @@ impl Progress {
     /// The time within which the client must re-authenticate; 0 means never.
     fn session_lifetime_ms(&self, now_ms: i64) -> i64 {
         let Self::Authenticated(principal, _) = self else { return 0 };
-        match principal.proof() {
-            Proof::Token(expires_at_ms) => expires_at_ms.saturating_sub(now_ms).max(1),
+        match principal.auth_method() {
+            AuthMethod::Token(expires_at_ms) => expires_at_ms.saturating_sub(now_ms).max(1),
             _ => 0,
         }
     }

@@ -36,18 +36,19 @@ use tokio::sync::watch;
 use crate::access::Principal;
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
 use crate::net::{
-    Certificates, ConnectionLimits, InFlight, Opening, Seat, from_clients, serve_each,
+    Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, from_clients,
+    serve_each,
 };
-use crate::service::{Allowed, NodeId, NodeView, QueuePosition, Service};
+use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service};
 use connection::Connection;
 
 /// How Kafka connections are opened. Java clients send no ALPN protocol; any that do must send
 /// `kafka`.
-const OPENING: Opening = Opening {
+const OPENING: ProtocolStart = ProtocolStart {
     protocol: b"kafka",
     // The length of the first request, its API and version.
     greeting_bytes: 8,
-    farewell: Vec::new,
+    rejection: Vec::new,
 };
 
 /// One listener: what its connections share.
@@ -67,7 +68,7 @@ pub(crate) struct Kafka {
 /// What a connection keeps for one principal.
 #[derive(Default)]
 struct Session {
-    allowed: Mutex<Allowed>,
+    allowed: Mutex<PublishCache>,
     fetch_position: QueuePosition,
 }
 
@@ -75,7 +76,7 @@ struct Session {
 struct Client {
     host: Arc<str>,
     /// Its slot in the user's connection quota.
-    seat: Arc<Seat>,
+    seat: Arc<ConnectionSlot>,
     /// Limits its publishes in flight.
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,

@@ -10,14 +10,14 @@ use crate::service::TopicIdError;
 
 /// A topic as a request refers to it, and as the response must.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Named {
+pub(super) struct TopicKey {
     /// Empty if the ID was not resolved.
     pub(super) name: String,
     pub(super) id: Option<Uuid>,
     unresolved: Option<TopicIdError>,
 }
 
-impl Named {
+impl TopicKey {
     pub(super) fn write(&self, out: &mut Writer) {
         match self.id {
             Some(id) => out.uuid(id),
@@ -40,23 +40,23 @@ pub(super) fn code_of(error: TopicIdError) -> i16 {
 
 impl Kafka {
     /// Reads a topic's name or ID.
-    pub(super) fn named(&self, by_id: bool, body: &mut Reader) -> Result<Named, Malformed> {
+    pub(super) fn named(&self, by_id: bool, body: &mut Reader) -> Result<TopicKey, Malformed> {
         if !by_id {
-            return Ok(Named { name: body.string()?, ..Named::default() });
+            return Ok(TopicKey { name: body.string()?, ..TopicKey::default() });
         }
         let id = body.uuid()?;
         Ok(match self.service.topic_name_by_id(&self.caller, id) {
-            Ok(name) => Named { name, id: Some(id), unresolved: None },
-            Err(error) => Named { name: String::new(), id: Some(id), unresolved: Some(error) },
+            Ok(name) => TopicKey { name, id: Some(id), unresolved: None },
+            Err(error) => TopicKey { name: String::new(), id: Some(id), unresolved: Some(error) },
         })
     }
 
     /// How a response refers to a topic of which only the name is known.
-    pub(super) fn renamed(&self, by_id: bool, name: String) -> Named {
+    pub(super) fn renamed(&self, by_id: bool, name: String) -> TopicKey {
         let id = by_id.then(|| {
             let topic = self.service.visible_topic(&self.caller, &name);
             topic.and_then(|topic| Uuid::parse_str(&topic.id).ok()).unwrap_or_default()
         });
-        Named { name, id, unresolved: None }
+        TopicKey { name, id, unresolved: None }
     }
 }

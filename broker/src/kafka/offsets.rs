@@ -3,8 +3,8 @@
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
-use crate::service::{Found, Sought};
-use crate::together::join_all;
+use crate::join::join_all;
+use crate::service::{FoundOffset, OffsetQuery};
 
 /// One partition of a ListOffsets request.
 struct PartitionRequest {
@@ -68,18 +68,18 @@ impl Kafka {
     async fn offset(&self, version: i16, topic: &str, asked: PartitionRequest) -> Row {
         let PartitionRequest { index, known_epoch, time } = asked;
         let sought = match time {
-            0.. => Sought::Time(time),
-            -1 => Sought::End,
-            -2 => Sought::Start,
-            -3 if version >= 7 => Sought::Newest,
+            0.. => OffsetQuery::Time(time),
+            -1 => OffsetQuery::End,
+            -2 => OffsetQuery::Start,
+            -3 if version >= 7 => OffsetQuery::Newest,
             // EARLIEST_LOCAL: without tiered storage, the whole log is local.
-            -4 if version >= 8 => Sought::Start,
+            -4 if version >= 8 => OffsetQuery::Start,
             -5 if version >= 9 => return (index, errors::NONE, -1, -1, -1),
             _ => return (index, errors::UNSUPPORTED_VERSION, -1, -1, -1),
         };
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
         match self.service.locate(&self.caller, topic, partition, sought, known_epoch).await {
-            Ok(Some(Found { offset, timestamp_ms, leader_epoch })) => {
+            Ok(Some(FoundOffset { offset, timestamp_ms, leader_epoch })) => {
                 let offset = i64::try_from(offset).unwrap_or(i64::MAX);
                 let epoch = i32::try_from(leader_epoch).unwrap_or(-1);
                 (index, errors::NONE, timestamp_ms.unwrap_or(-1), offset, epoch)

@@ -8,13 +8,13 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use highwater_proto::v1;
 
-use super::names::Named;
-use super::request::{Answer, Request};
+use super::names::TopicKey;
+use super::request::{Request, ResponseResult};
 use super::sequences::Received;
 use super::wire::Malformed;
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{Customs, Enqueued};
+use crate::service::{BatchOrigin, Enqueued};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 13;
@@ -62,7 +62,7 @@ pub(super) async fn begin(
     kafka: Arc<Kafka>,
     client: Arc<Client>,
     mut request: Request,
-) -> Result<BoxFuture<'static, Answer>, Malformed> {
+) -> Result<BoxFuture<'static, ResponseResult>, Malformed> {
     let version = request.version;
     let body = &mut request.body;
     let is_transactional = body.nullable_string()?.is_some();
@@ -120,7 +120,7 @@ pub(super) async fn begin(
                         ..v1::ProduceBatch::default()
                     };
                     let may_resume = received.is_some_and(|batch| batch.is_oldest);
-                    let customs = Customs::Kafkas { may_resume };
+                    let customs = BatchOrigin::Kafka { may_resume };
                     let appended = kafka.service.append(
                         &kafka.caller,
                         &mut allowed,
@@ -158,8 +158,8 @@ async fn finish(
     request: &Request,
     acks: i16,
     throttle_ms: i32,
-    taken: Vec<(Named, Vec<TakenPart>)>,
-) -> Answer {
+    taken: Vec<(TopicKey, Vec<TakenPart>)>,
+) -> ResponseResult {
     let topics = taken.into_iter().map(|(topic, parts)| async {
         let waits = parts.into_iter().map(|part| {
             let topic = topic.name.clone();

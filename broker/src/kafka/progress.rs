@@ -2,30 +2,30 @@
 
 use litemap::LiteMap;
 
-use super::names::Named;
+use super::names::TopicKey;
 use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
-use crate::groups::{NewOffset, Place, Progress};
+use crate::groups::{CommittedOffset, NewOffset, TopicPartition};
 use crate::service::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 
 /// The first version that names topics by their ids.
 const BY_ID: i16 = 10;
 
 /// Topics of a request, each with its partitions.
-type Topics<T> = Vec<(Named, Vec<T>)>;
+type Topics<T> = Vec<(TopicKey, Vec<T>)>;
 
 /// One partition of an OffsetFetch response.
 struct FetchedOffset {
     index: i32,
-    committed: Option<Progress>,
+    committed: Option<CommittedOffset>,
     code: i16,
 }
 
-fn place(topic: &Named, index: i32) -> Place {
+fn place(topic: &TopicKey, index: i32) -> TopicPartition {
     (topic.name.clone(), u32::try_from(index).unwrap_or(u32::MAX))
 }
 
-fn partition_code(topic: &Named, error: PartitionError) -> i16 {
+fn partition_code(topic: &TopicKey, error: PartitionError) -> i16 {
     match error {
         PartitionError::TopicDenied => errors::TOPIC_AUTHORIZATION_FAILED,
         PartitionError::UnknownPartition => topic.code(errors::UNKNOWN_TOPIC_OR_PARTITION),
@@ -36,7 +36,7 @@ fn partition_code(topic: &Named, error: PartitionError) -> i16 {
 }
 
 /// Builds one result for each requested partition, in the order of the request.
-fn map_partitions<T, U>(topics: Topics<T>, result: impl Fn(&Named, T) -> U) -> Topics<U> {
+fn map_partitions<T, U>(topics: Topics<T>, result: impl Fn(&TopicKey, T) -> U) -> Topics<U> {
     let results = topics.into_iter().map(|(topic, partitions)| {
         let results = partitions.into_iter().map(|it| result(&topic, it)).collect();
         (topic, results)
@@ -196,7 +196,7 @@ impl Kafka {
                 let code = errors::of_group(&error);
                 // Before version 2 only partitions can carry the error.
                 let topics = topics.filter(|_| version < 2).unwrap_or_default();
-                let failed = |_: &Named, index| FetchedOffset { index, committed: None, code };
+                let failed = |_: &TopicKey, index| FetchedOffset { index, committed: None, code };
                 return (code, map_partitions(topics, failed));
             }
         };
@@ -237,7 +237,7 @@ impl Kafka {
         let outcome = self.service.delete_offsets(&self.caller, &group, places.collect()).await;
         let (code, codes) = match outcome {
             Ok(rejected) => {
-                let code = |topic: &Named, index| {
+                let code = |topic: &TopicKey, index| {
                     let error = rejected.get(&place(topic, index));
                     (index, error.map_or(errors::NONE, |error| partition_code(topic, *error)))
                 };

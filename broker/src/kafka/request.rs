@@ -47,4 +47,4 @@ impl Request {
 }
 
 /// The response frame, if any. An error closes the connection.
-pub(super) type Answer = Result<Option<Vec<Bytes>>, Malformed>;
+pub(super) type ResponseResult = Result<Option<Vec<Bytes>>, Malformed>;

@@ -246,7 +246,7 @@ impl Kafka {
             let change = changes.entry(name).or_default();
             if let Some((hash, _)) = change.claim(mechanism) {
                 let iterations = u32::try_from(iterations).unwrap_or(0);
-                change.set.push(hash.keep(&salted_password, &salt, iterations));
+                change.set.push(hash.stored_credential(&salted_password, &salt, iterations));
             }
             body.tags()
         })?;

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls};
 
 use super::proxy::Proxy;
-use super::tls::{Unusable, trusting};
+use super::tls::{TlsFileError, trusting};
 use super::url::redacted;
 
 /// Timeout of a request.
@@ -58,7 +58,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Fetcher {
     /// A client that trusts the CAs in the file of configuration key `key`, or else the system's.
-    pub(crate) fn new(key: &'static str, authorities: Option<&Path>) -> Result<Self, Unusable> {
+    pub(crate) fn new(key: &'static str, authorities: Option<&Path>) -> Result<Self, TlsFileError> {
         Ok(Self { tls: Some(trusting(key, authorities)?), proxy: None })
     }
 

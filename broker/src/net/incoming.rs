@@ -14,9 +14,9 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
+use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
-use super::seats::Seat;
-use super::seldom::Seldom;
+use super::single_log_throttle::LogThrottle;
 use super::tls::{ClientTls, NodeTls};
 use super::wire::PlainOrTls;
 use crate::access::password_cache::Fingerprint;
@@ -37,14 +37,14 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The protocol-specific settings for the start of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Opening {
+pub(crate) struct ProtocolStart {
     /// The ALPN protocol ID.
     pub(crate) protocol: &'static [u8],
     /// The bytes that a client must send within [`GREETING_TIMEOUT`], or be disconnected.
     pub(crate) greeting_bytes: usize,
     /// Builds the message that a rejected plaintext client receives, so that it can report the
     /// cause.
-    pub(crate) farewell: fn() -> Vec<u8>,
+    pub(crate) rejection: fn() -> Vec<u8>,
 }
 
 /// The limits that all connections of a node share.
@@ -59,9 +59,9 @@ pub(crate) struct ConnectionLimits {
     /// The node's metrics.
     pub(crate) metrics: Arc<Metrics>,
     /// Throttles the log line about the connection limit.
-    pub(crate) full: Seldom,
+    pub(crate) limit_log: LogThrottle,
     /// Throttles the log line about failed handshakes.
-    pub(crate) refused: Seldom,
+    pub(crate) handshake_log: LogThrottle,
 }
 
 /// The state of a client connection, available in each request's extensions.
@@ -70,7 +70,7 @@ pub(crate) struct Connection {
     /// The limits on its produce bytes.
     pub(crate) in_flight: Arc<InFlight>,
     /// Its slot in the user's connection quota.
-    pub(crate) seat: Arc<Seat>,
+    pub(crate) slot: Arc<ConnectionSlot>,
     /// The peer's IP address, as text.
     pub(crate) host: Arc<str>,
     /// The user named in the client certificate.
@@ -87,7 +87,15 @@ impl Connection {
     /// A connection to the admin socket of this or another node. It has every permission.
     pub(crate) fn of_admin_socket(in_flight: Arc<InFlight>) -> Self {
         let (seat, password, host) = (Arc::default(), Arc::default(), "local".into());
-        Self { in_flight, seat, host, user: None, is_socket: true, is_private: true, password }
+        Self {
+            in_flight,
+            slot: seat,
+            host,
+            user: None,
+            is_socket: true,
+            is_private: true,
+            password,
+        }
     }
 }
 
@@ -143,7 +151,7 @@ pub(crate) fn from_clients(
     listener: TcpListener,
     limits: Arc<ConnectionLimits>,
     tls: Option<Arc<ClientTls>>,
-    opening: Opening,
+    opening: ProtocolStart,
 ) -> Accepted<Connection> {
     let shared = Arc::clone(&limits);
     let is_plain = tls.is_none();
@@ -162,7 +170,7 @@ pub(crate) fn from_clients(
                     }
                     Err(why) => {
                         limits.metrics.handshake_failed();
-                        limits.refused.say(|times| {
+                        limits.handshake_log.log(|times| {
                             tracing::info!(why, times, "TLS handshake with a client failed");
                         });
                         None
@@ -216,7 +224,7 @@ pub(crate) fn from_nodes(
     listener: TcpListener,
     metrics: Arc<Metrics>,
     tls: Option<Arc<NodeTls>>,
-    opening: Opening,
+    opening: ProtocolStart,
 ) -> Accepted<Caller> {
     let begun = accepted(listener).map(move |stream| {
         let acceptor = tls.as_ref().map(|tls| tls.acceptor());
@@ -280,11 +288,11 @@ fn admit(
     stream: TcpStream,
     limits: &ConnectionLimits,
     is_plain: bool,
-    opening: Opening,
+    opening: ProtocolStart,
 ) -> Option<(TcpStream, Connection, Counted)> {
     let Ok(permit) = Arc::clone(&limits.connections).try_acquire_owned() else {
         limits.metrics.connection_refused();
-        limits.full.say(|refused| {
+        limits.limit_log.log(|refused| {
             tracing::warn!(
                 refused,
                 "rejecting connections: limits.connections is reached; raise it, or find the client that opens so many"
@@ -292,7 +300,7 @@ fn admit(
         });
         if is_plain && let Ok(mut stream) = stream.into_std() {
             // Best effort: the write does not block.
-            let _ = io::Write::write(&mut stream, &(opening.farewell)());
+            let _ = io::Write::write(&mut stream, &(opening.rejection)());
         }
         return None;
     };
@@ -305,7 +313,7 @@ fn admit(
     let host = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
     let connection = Connection {
         in_flight: Arc::new(in_flight),
-        seat: Arc::default(),
+        slot: Arc::default(),
         host: host.into(),
         user: None,
         is_socket: false,

@@ -1,33 +1,33 @@
 //! Protocol-independent networking: sockets, TLS, connection limits and peer identity.
 
 mod certificate_check;
-mod certificate_end;
+mod certificate_expiry;
+mod connection_slots;
 mod fetch;
 mod in_flight;
 mod incoming;
 mod log_throttle;
-mod names;
 mod proxy;
-mod seats;
-mod seldom;
+mod resolver;
 mod serving;
+mod single_log_throttle;
 mod tls;
 pub(crate) mod url;
 mod wire;
 
+pub(crate) use connection_slots::{ConnectionCounts, ConnectionSlot};
 pub(crate) use fetch::{FetchError, Fetcher};
 pub(crate) use in_flight::{ByteBudget, InFlight, InFlightPermit};
 pub(crate) use incoming::{
-    Accepted, Caller, Connection, ConnectionLimits, Opening, Socket, from_administrators,
+    Accepted, Caller, Connection, ConnectionLimits, ProtocolStart, Socket, from_administrators,
     from_clients, from_nodes, from_probes,
 };
 pub(crate) use log_throttle::KeyedLogThrottle;
-pub(crate) use names::Names;
-pub(crate) use seats::{Seat, Seats};
-pub(crate) use seldom::Seldom;
+pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};
+pub(crate) use single_log_throttle::LogThrottle;
 pub use tls::certificate_warnings;
-pub(crate) use tls::{Certificates, NodeTls, Unusable};
+pub(crate) use tls::{Certificates, NodeTls, TlsFileError};
 pub(crate) use wire::PlainOrTls;
 
 use tokio::sync::watch;

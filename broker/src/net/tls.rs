@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 use webpki::EndEntityCert;
 
 use super::certificate_check::{AdvertisedHost, rejection_reasons};
-use super::certificate_end::certificate_end;
+use super::certificate_expiry::not_after;
 use crate::cluster::{NodeId, StartError};
 use crate::config::{Config, DEFAULT_LISTENER, InternalTlsSection, TlsSection};
 use crate::env::Tasks;
@@ -35,19 +35,19 @@ const NODE_URI: &str = "highwater://node/";
 
 /// An unusable TLS file: its configuration key, and the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unusable {
+pub(crate) struct TlsFileError {
     key: &'static str,
     why: String,
 }
 
-impl fmt::Display for Unusable {
+impl fmt::Display for TlsFileError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}: {}", self.key, self.why)
     }
 }
 
-impl From<Unusable> for StartError {
-    fn from(Unusable { key, why }: Unusable) -> Self {
+impl From<TlsFileError> for StartError {
+    fn from(TlsFileError { key, why }: TlsFileError) -> Self {
         Self::Config { key, why }
     }
 }
@@ -64,11 +64,11 @@ impl NamedFile {
         Self { key, path: path.to_owned() }
     }
 
-    fn unusable(&self, why: impl fmt::Display) -> Unusable {
-        Unusable { key: self.key, why: format!("{} {why}", self.path.display()) }
+    fn unusable(&self, why: impl fmt::Display) -> TlsFileError {
+        TlsFileError { key: self.key, why: format!("{} {why}", self.path.display()) }
     }
 
-    fn read(&self) -> Result<Vec<u8>, Unusable> {
+    fn read(&self) -> Result<Vec<u8>, TlsFileError> {
         std::fs::File::open(&self.path).and_then(highwater_proto::bounded::read_config).map_err(
             |error| {
                 self.unusable(format_args!(
@@ -79,19 +79,19 @@ impl NamedFile {
     }
 
     /// Parses the certificates in the file's `content`. Fails if there are none.
-    fn certificates(&self, content: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    fn certificates(&self, content: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
         let all = pem::certificates(content).map_err(|why| self.unusable(why))?;
         Ok(all.into_iter().map(|block| CertificateDer::from(block.der)).collect())
     }
 
-    fn private_key(&self, content: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
+    fn private_key(&self, content: &[u8]) -> Result<PrivateKeyDer<'static>, TlsFileError> {
         let key = pem::private_key(content).map_err(|why| self.unusable(why))?;
         // The library's error could contain key material.
         PrivateKeyDer::from_pem_slice(key.to_pem().as_bytes())
             .map_err(|_| self.unusable("holds a private key that cannot be read"))
     }
 
-    fn roots(&self, content: &[u8]) -> Result<Arc<RootCertStore>, Unusable> {
+    fn roots(&self, content: &[u8]) -> Result<Arc<RootCertStore>, TlsFileError> {
         let mut roots = RootCertStore::empty();
         for (number, certificate) in (1..).zip(self.certificates(content)?) {
             roots.add(certificate).map_err(|error| {
@@ -108,7 +108,7 @@ impl NamedFile {
 pub(super) fn trusting(
     key: &'static str,
     authorities: Option<&Path>,
-) -> Result<TlsConnector, Unusable> {
+) -> Result<TlsConnector, TlsFileError> {
     let roots = match authorities {
         Some(path) => {
             let file = NamedFile::new(key, path);
@@ -122,11 +122,11 @@ pub(super) fn trusting(
     };
     if roots.is_empty() {
         let why = "is required: this machine has no system CA certificates (ca-certificates)";
-        return Err(Unusable { key, why: why.to_owned() });
+        return Err(TlsFileError { key, why: why.to_owned() });
     }
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error| Unusable { key, why: error.to_string() })?;
+        .map_err(|error| TlsFileError { key, why: error.to_string() })?;
     let config = config.with_root_certificates(roots).with_no_client_auth();
     Ok(TlsConnector::from(Arc::new(config)))
 }
@@ -148,7 +148,7 @@ struct Contents {
 }
 
 impl Files {
-    fn read(&self) -> Result<Contents, Unusable> {
+    fn read(&self) -> Result<Contents, TlsFileError> {
         Ok(Contents {
             certificate: self.certificate.read()?,
             key: self.key.read()?,
@@ -159,12 +159,12 @@ impl Files {
     /// Returns the certificate's expiry in Unix seconds.
     fn expires(&self, contents: &Contents) -> Option<i64> {
         let chain = self.certificate.certificates(&contents.certificate).ok()?;
-        certificate_end(chain.first()?)
+        not_after(chain.first()?)
     }
 
     /// Builds the server configuration. With a CA file, peers must present a certificate from that
     /// CA.
-    fn server(&self, contents: &Contents) -> Result<ServerConfig, Unusable> {
+    fn server(&self, contents: &Contents) -> Result<ServerConfig, TlsFileError> {
         let provider = provider();
         let roots = match (&self.authority, &contents.authority) {
             (Some(file), Some(content)) => Some((file, file.roots(content)?)),
@@ -201,7 +201,7 @@ fn provider() -> Arc<CryptoProvider> {
 /// A value that is built from files and rebuilt when they change. Invalid files leave it unchanged.
 struct Watched<T> {
     files: Files,
-    make: fn(&Files, &Contents) -> Result<T, Unusable>,
+    make: fn(&Files, &Contents) -> Result<T, TlsFileError>,
     current: RwLock<T>,
     last: Mutex<LastReload>,
 }
@@ -211,14 +211,14 @@ struct LastReload {
     /// The contents from which the current value was built.
     contents: Contents,
     /// Why the last reload failed, if it did.
-    refused: Option<Unusable>,
+    refused: Option<TlsFileError>,
 }
 
 impl<T: Clone> Watched<T> {
     fn load(
         files: Files,
-        make: fn(&Files, &Contents) -> Result<T, Unusable>,
-    ) -> Result<Self, Unusable> {
+        make: fn(&Files, &Contents) -> Result<T, TlsFileError>,
+    ) -> Result<Self, TlsFileError> {
         let contents = files.read()?;
         let current = RwLock::new(make(&files, &contents)?);
         Ok(Self { files, make, current, last: Mutex::new(LastReload { contents, refused: None }) })
@@ -235,7 +235,7 @@ impl<T: Clone> Watched<T> {
 
     /// Reloads the files if they have changed. Rejected files are retried every time, because a
     /// certificate may become valid later.
-    fn reload(&self, fits: impl FnOnce(&T) -> Result<(), Unusable>) -> Reload {
+    fn reload(&self, fits: impl FnOnce(&T) -> Result<(), TlsFileError>) -> Reload {
         let mut last = self.last.lock();
         let contents = match self.files.read() {
             Ok(contents) if contents == last.contents => {
@@ -272,12 +272,12 @@ enum Reload {
     /// The files are invalid and the old value stays in use. `is_new` is false if the last reload
     /// failed in the same way.
     Refused {
-        why: Unusable,
+        why: TlsFileError,
         is_new: bool,
     },
 }
 
-/// A node's TLS configurations. They track their files while [`Certificates::keep_up`] runs.
+/// A node's TLS configurations. They track their files while [`Certificates::reload_forever`] runs.
 #[derive(Clone)]
 pub(crate) struct Certificates {
     /// For client connections; `None` without TLS.
@@ -288,12 +288,17 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     /// Reads the configured files.
-    pub(crate) fn load(config: &Config) -> Result<Self, Unusable> {
+    pub(crate) fn load(config: &Config) -> Result<Self, TlsFileError> {
         Ok(Self { clients: ClientTls::load(config)?, nodes: NodeTls::load(config)? })
     }
 
     /// Reloads the files periodically, forever. Changes apply only to new connections.
-    pub(crate) async fn keep_up(self, interval: Duration, tasks: Tasks, metrics: Arc<Metrics>) {
+    pub(crate) async fn reload_forever(
+        self,
+        interval: Duration,
+        tasks: Tasks,
+        metrics: Arc<Metrics>,
+    ) {
         if self.clients.is_none() && self.nodes.is_none() {
             std::future::pending::<()>().await;
         }
@@ -356,7 +361,7 @@ pub(crate) struct ClientTls {
 }
 
 impl ClientTls {
-    fn load(config: &Config) -> Result<Option<Arc<Self>>, Unusable> {
+    fn load(config: &Config) -> Result<Option<Arc<Self>>, TlsFileError> {
         let TlsSection { cert_file, key_file, client_ca_file, .. } = &config.tls;
         let (Some(certificate), Some(key)) = (cert_file, key_file) else { return Ok(None) };
         let files = Files {
@@ -437,7 +442,7 @@ struct NodeConfigs {
 }
 
 impl NodeTls {
-    pub(crate) fn load(config: &Config) -> Result<Option<Arc<Self>>, Unusable> {
+    pub(crate) fn load(config: &Config) -> Result<Option<Arc<Self>>, TlsFileError> {
         let InternalTlsSection { cert_file, key_file, ca_file } = &config.internal_tls;
         let (Some(certificate), Some(key), Some(authority)) = (cert_file, key_file, ca_file) else {
             return Ok(None);
@@ -479,7 +484,7 @@ impl NodeTls {
 
 impl Files {
     /// Builds the server and client configurations for connections between nodes.
-    fn configs(&self, contents: &Contents) -> Result<NodeConfigs, Unusable> {
+    fn configs(&self, contents: &Contents) -> Result<NodeConfigs, TlsFileError> {
         let server = self.server(contents)?;
         let chain = self.certificate.certificates(&contents.certificate)?;
         let key = self.key.private_key(&contents.key)?;

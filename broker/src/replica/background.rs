@@ -11,20 +11,20 @@ use crate::env;
 /// A handle to a background thread, which is started at most once.
 #[derive(Debug, Default)]
 pub(super) struct Background {
-    stopping: Stopping,
+    stopping: StopSignal,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// The stop signal, as seen by the thread.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Stopping(Arc<(Mutex<bool>, Condvar)>);
+pub(super) struct StopSignal(Arc<(Mutex<bool>, Condvar)>);
 
 impl Background {
     /// Starts the thread. `body` must return soon after [`StopSignal::wait`] returns true.
     pub(super) fn start(
         &self,
         name: &str,
-        body: impl FnOnce(Stopping) + Send + 'static,
+        body: impl FnOnce(StopSignal) + Send + 'static,
     ) -> std::io::Result<()> {
         let stopping = self.stopping.clone();
         *self.thread.lock() = Some(env::spawn_thread(name, move || body(stopping))?);
@@ -44,9 +44,9 @@ impl Background {
     }
 }
 
-impl Stopping {
+impl StopSignal {
     /// Sleeps for up to `pause`. Returns true if the thread should stop.
-    pub(super) fn within(&self, pause: Duration) -> bool {
+    pub(super) fn wait(&self, pause: Duration) -> bool {
         let (stopping, condvar) = &*self.0;
         let mut stopping = stopping.lock();
         if !*stopping {

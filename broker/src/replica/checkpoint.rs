@@ -33,12 +33,12 @@ pub(crate) struct SmallFiles {
     /// The newest state stored by any clone, ordered by applied index.
     stored: Arc<Newest>,
     /// Serializes the writing of checkpoints that may already exist.
-    leaving: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
 }
 
 impl SmallFiles {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
-        Self { disk, dir: dir.to_owned(), stored: Arc::default(), leaving: Arc::default() }
+        Self { disk, dir: dir.to_owned(), stored: Arc::default(), write_lock: Arc::default() }
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -85,13 +85,13 @@ impl SmallFiles {
     ///
     /// Does nothing if its entry has been truncated, or if it already exists: the existing file may
     /// be durable, and the log start may depend on it.
-    pub(crate) fn leave_checkpoint_of(
+    pub(crate) fn write_checkpoint_unsynced(
         &self,
         log: &LogReader,
         checkpoint: &ReplicaCheckpoint,
     ) -> Result<(), StorageError> {
         // Make the existence check and the write atomic.
-        let _writing = self.leaving.lock();
+        let _writing = self.write_lock.lock();
         let (index, term) = (checkpoint.index, checkpoint.term);
         if log.term(index) != Some(term)
             || self.load_checkpoint(index)?.is_some_and(|there| there.term == term)
@@ -171,7 +171,7 @@ impl SmallFiles {
     }
 
     /// Fsyncs the directory.
-    pub(crate) fn sync_names(&self) -> Result<(), StorageError> {
+    pub(crate) fn sync_dir(&self) -> Result<(), StorageError> {
         self.disk.sync_dir(&self.dir).map_err(self.failed("sync", &self.dir))
     }
 
@@ -242,9 +242,9 @@ mod tests {
         log.truncate_suffix(7).unwrap();
         append(&mut log, 7, 7);
         files.store_checkpoint(&checkpoint(7)).unwrap();
-        files.leave_checkpoint_of(&log.reader(), &waiting).unwrap();
+        files.write_checkpoint_unsynced(&log.reader(), &waiting).unwrap();
         assert_eq!(files.load_checkpoint(7).unwrap().unwrap().term, 7);
-        files.leave_checkpoint_of(&log.reader(), &checkpoint(7)).unwrap();
+        files.write_checkpoint_unsynced(&log.reader(), &checkpoint(7)).unwrap();
         assert_eq!(files.load_checkpoint(7).unwrap().unwrap().term, 7);
     }
 
@@ -262,7 +262,7 @@ mod tests {
             let checkpoint = ReplicaCheckpoint { index: 5, term: 5, ..Default::default() };
             files.store_checkpoint(&checkpoint).unwrap();
             sim.sync_tree(Path::new("/")).unwrap();
-            files.leave_checkpoint_of(&log.reader(), &checkpoint).unwrap();
+            files.write_checkpoint_unsynced(&log.reader(), &checkpoint).unwrap();
             sim.crash();
             assert_eq!(files.load_checkpoint(5).unwrap(), Some(checkpoint), "{seed}");
         }

@@ -17,7 +17,7 @@ use highwater_proto::batch::{
 use highwater_storage::{SegmentInfo, StagedCompaction, StorageError, StoredEntry};
 use tokio::sync::oneshot;
 
-use super::background::Stopping;
+use super::background::StopSignal;
 use super::handle::PartitionHandle;
 use super::input::{Input, Queue};
 use super::key_map::KeyMap;
@@ -51,14 +51,14 @@ pub(super) struct CompactorConfig {
 pub(super) fn run(
     config: &CompactorConfig,
     replicas: impl Fn() -> Option<Vec<PartitionHandle>>,
-    stopping: &Stopping,
+    stopping: &StopSignal,
 ) {
     let mut passes = 0;
-    while !stopping.within(config.check) {
+    while !stopping.wait(config.check) {
         let Some(replicas) = replicas() else { return };
         for replica in replicas {
             passes += 1;
-            match look(&replica, config, passes, stopping) {
+            match compact_if_due(&replica, config, passes, stopping) {
                 Ok(()) => {}
                 Err(PassError::Stopped) => return,
                 Err(error) => {
@@ -82,11 +82,11 @@ pub(super) enum PassError {
 }
 
 /// Compacts a replica if it is due, and has its worker install the result.
-fn look(
+fn compact_if_due(
     replica: &PartitionHandle,
     config: &CompactorConfig,
     passes: u64,
-    stopping: &Stopping,
+    stopping: &StopSignal,
 ) -> Result<(), PassError> {
     let settings = *replica.shared.settings.lock();
     if !settings.compact || replica.quarantined().is_some() {
@@ -110,9 +110,9 @@ fn look(
     let plan = Plan::make(reader, &sealed[..count], log_start, now_ms);
     let Some(plan) = plan else { return Ok(()) };
     let secret = [config.seed ^ passes.rotate_left(32), config.seed.rotate_left(17)];
-    let mut pace = Pace { config, stopping, since: config.clock.monotonic() };
+    let mut pace = Throttle { config, stopping, since: config.clock.monotonic() };
     let (staged, report) =
-        plan.carry_out(reader, &settings, config.map_bytes_max, secret, &mut || pace.rest())?;
+        plan.execute(reader, &settings, config.map_bytes_max, secret, &mut || pace.rest())?;
     let (group, cleaned_to) = (replica.shared.group, staged.manifest().cleaned_to);
     let (done, installed) = oneshot::channel();
     replica.inbox.push(Input::Compacted { group, staged, done });
@@ -125,19 +125,19 @@ fn look(
 }
 
 /// Limits compaction to half of one thread's time by sleeping as long as it has worked.
-struct Pace<'a> {
+struct Throttle<'a> {
     config: &'a CompactorConfig,
-    stopping: &'a Stopping,
+    stopping: &'a StopSignal,
     since: Duration,
 }
 
-impl Pace<'_> {
+impl Throttle<'_> {
     fn rest(&mut self) -> Result<(), PassError> {
         let worked = self.config.clock.monotonic().saturating_sub(self.since);
         if worked < WORK_MIN {
             return Ok(());
         }
-        if self.stopping.within(worked) {
+        if self.stopping.wait(worked) {
             return Err(PassError::Stopped);
         }
         self.since = self.config.clock.monotonic();
@@ -200,7 +200,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Stages the new compacted part, calling `rest` between steps.
-    pub(super) fn carry_out(
+    pub(super) fn execute(
         &self,
         reader: &PartitionReader,
         settings: &PartitionSettings,
@@ -220,8 +220,8 @@ impl<'a> Plan<'a> {
             Some(segment) => segment_end(reader, segment)?,
             None => reader.compacted.manifest().map(|manifest| manifest.end),
         };
-        let Some(end) = end else { return Err(moved(reader)) };
-        let mut cleaning = Cleaning {
+        let Some(end) = end else { return Err(log_replaced(reader)) };
+        let mut cleaning = Cleaner {
             map: &map,
             cleaned_to,
             end_offset: end.next_offset,
@@ -233,7 +233,7 @@ impl<'a> Plan<'a> {
         while from < end.next_offset {
             let stored = reader.read_offsets(from, end.next_offset, STEP_BYTES)?;
             if stored.next_offset == from {
-                return Err(moved(reader));
+                return Err(log_replaced(reader));
             }
             for entry in stored.entries {
                 rest_if_compressed(&entry, rest)?;
@@ -264,7 +264,7 @@ impl<'a> Plan<'a> {
         while from < to {
             let stored = reader.read_offsets(from, to, STEP_BYTES)?;
             if stored.next_offset == from {
-                return Err(moved(reader));
+                return Err(log_replaced(reader));
             }
             for entry in &stored.entries {
                 rest_if_compressed(entry, rest)?;
@@ -314,7 +314,7 @@ fn segment_end(
 }
 
 /// Returns the error for a log that was replaced during the pass.
-fn moved(reader: &PartitionReader) -> PassError {
+fn log_replaced(reader: &PartitionReader) -> PassError {
     StorageError::Compacted { first_index: reader.log.first_index() }.into()
 }
 
@@ -332,7 +332,7 @@ fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
 }
 
 /// Decides which records to keep.
-struct Cleaning<'a> {
+struct Cleaner<'a> {
     map: &'a KeyMap,
     /// Keys at or after this offset were not collected.
     cleaned_to: u64,
@@ -346,7 +346,7 @@ struct Cleaning<'a> {
     next_horizon_ms: i64,
 }
 
-impl Cleaning<'_> {
+impl Cleaner<'_> {
     /// Returns the batch without its obsolete records, or `None` if none remain.
     fn clean(
         &mut self,

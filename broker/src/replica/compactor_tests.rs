@@ -80,7 +80,7 @@ impl Partition {
             ..PartitionSettings::default()
         };
         let (mut staged, report) =
-            plan.carry_out(&reader, &settings, self.map_bytes_max, [1, 2], &mut || Ok(())).unwrap();
+            plan.execute(&reader, &settings, self.map_bytes_max, [1, 2], &mut || Ok(())).unwrap();
         self.part.install(&mut staged).unwrap();
         self.log.truncate_prefix(self.part.end().unwrap().first_index).unwrap();
         report

@@ -38,7 +38,7 @@ pub(super) const FROM_PEERS: [MessageType; 10] = [
 /// A message from a peer that must not reach the core.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("invalid raft message: {0}")]
-pub(crate) struct RefusedMessage(String);
+pub(crate) struct InvalidMessage(String);
 
 /// Converts a message to its wire form.
 pub(crate) fn to_wire(mut message: Message) -> RaftMessage {
@@ -81,12 +81,12 @@ pub(crate) fn to_wire(mut message: Message) -> RaftMessage {
 
 /// Validates a peer's message and converts it to raft's type. The core performs the checks that
 /// need the replica's state.
-pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
+pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, InvalidMessage> {
     let msg_type = message_type(wire.msg_type)?;
     // Raft treats a message with term 0 as local and skips all checks. Our logs have no entries of
     // term 0.
     if wire.term == 0 || (msg_type == MessageType::MsgAppend && wire.log_term == 0) {
-        return Err(RefusedMessage(format!("{msg_type:?} without a term")));
+        return Err(InvalidMessage(format!("{msg_type:?} without a term")));
     }
     let numbers = [
         wire.term,
@@ -98,18 +98,18 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
         wire.reject_hint,
     ];
     if let Some(number) = numbers.into_iter().find(|number| *number > NUMBER_MAX) {
-        return Err(RefusedMessage(format!(
+        return Err(InvalidMessage(format!(
             "{msg_type:?} has an out-of-range term or index: {number}"
         )));
     }
     if wire.entries.len() > ENTRIES_MAX {
-        return Err(RefusedMessage(format!("{} entries in one message", wire.entries.len())));
+        return Err(InvalidMessage(format!("{} entries in one message", wire.entries.len())));
     }
     if msg_type != MessageType::MsgAppend && !wire.entries.is_empty() {
-        return Err(RefusedMessage(format!("{msg_type:?} with entries")));
+        return Err(InvalidMessage(format!("{msg_type:?} with entries")));
     }
     if (msg_type == MessageType::MsgSnapshot) != wire.snapshot.is_some() {
-        return Err(RefusedMessage(format!("{msg_type:?} has a missing or unexpected snapshot")));
+        return Err(InvalidMessage(format!("{msg_type:?} has a missing or unexpected snapshot")));
     }
     let mut entries = Vec::with_capacity(wire.entries.len());
     let mut expected = wire.index.saturating_add(1);
@@ -117,7 +117,7 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
     for entry in wire.entries {
         let entry = entry_from_wire(entry)?;
         if entry.index != expected || entry.term < term || entry.term > wire.term {
-            return Err(RefusedMessage(format!(
+            return Err(InvalidMessage(format!(
                 "found entry {} of term {}, expected entry {expected} with a term from {term} to {}",
                 entry.index, entry.term, wire.term
             )));
@@ -149,11 +149,11 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, RefusedMessage> {
     Ok(message)
 }
 
-fn message_type(number: i32) -> Result<MessageType, RefusedMessage> {
+fn message_type(number: i32) -> Result<MessageType, InvalidMessage> {
     FROM_PEERS
         .into_iter()
         .find(|known| *known as i32 == number)
-        .ok_or_else(|| RefusedMessage(format!("message type {number} is not accepted from peers")))
+        .ok_or_else(|| InvalidMessage(format!("message type {number} is not accepted from peers")))
 }
 
 fn entry_to_wire(entry: Entry) -> RaftEntry {
@@ -166,13 +166,13 @@ fn entry_to_wire(entry: Entry) -> RaftEntry {
     }
 }
 
-fn entry_from_wire(wire: RaftEntry) -> Result<Entry, RefusedMessage> {
+fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
     let entry_type =
         [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2]
             .into_iter()
             .find(|known| *known as i32 == wire.entry_type)
             .ok_or_else(|| {
-                RefusedMessage(format!("entry type {} is not known", wire.entry_type))
+                InvalidMessage(format!("entry type {} is not known", wire.entry_type))
             })?;
     let entry = Entry {
         entry_type,
@@ -183,11 +183,11 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, RefusedMessage> {
         ..Entry::default()
     };
     let described =
-        envelope::describe(&entry, 0).map_err(|error| RefusedMessage(error.to_string()))?;
+        envelope::describe(&entry, 0).map_err(|error| InvalidMessage(error.to_string()))?;
     if described.meta.kind == EntryKind::Batch as u8 {
         // Network checksums are weak, and this replica may one day hold the only copy.
         batch::check_stored(&entry.data, &batch::BatchLimits::default())
-            .map_err(|error| RefusedMessage(format!("entry {}: {error}", entry.index)))?;
+            .map_err(|error| InvalidMessage(format!("entry {}: {error}", entry.index)))?;
     }
     Ok(entry)
 }
@@ -204,11 +204,11 @@ fn snapshot_to_wire(snapshot: Snapshot) -> RaftSnapshot {
     }
 }
 
-fn snapshot_from_wire(wire: RaftSnapshot) -> Result<Snapshot, RefusedMessage> {
+fn snapshot_from_wire(wire: RaftSnapshot) -> Result<Snapshot, InvalidMessage> {
     let metadata = wire.metadata.unwrap_or_default();
     let made_up = |number: u64| number == 0 || number > NUMBER_MAX;
     if made_up(metadata.index) || made_up(metadata.term) {
-        return Err(RefusedMessage(format!(
+        return Err(InvalidMessage(format!(
             "snapshot at index {} of term {}",
             metadata.index, metadata.term
         )));
@@ -218,7 +218,7 @@ fn snapshot_from_wire(wire: RaftSnapshot) -> Result<Snapshot, RefusedMessage> {
         .as_ref()
         .map(members_from_wire)
         .filter(|members| !members.voters.is_empty())
-        .ok_or_else(|| RefusedMessage("snapshot without members".into()))?;
+        .ok_or_else(|| InvalidMessage("snapshot without members".into()))?;
     let mut snapshot = Snapshot { data: wire.data, ..Snapshot::default() };
     snapshot.mut_metadata().index = metadata.index;
     snapshot.mut_metadata().term = metadata.term;

@@ -55,12 +55,12 @@ use raft::{RawNode, StateRole};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-pub(crate) use discard::{Discard, Discardable, Discarded};
+pub(crate) use discard::{DiscardRequest, DiscardedSegments, DurableDiscard};
 pub(crate) use open::{CoreConfig, NewCore, OpenError, durable_floor};
 pub(crate) use proposal::{Conditions, FirstSequence, Proposal, ProposalBody};
-pub(crate) use quiesce::Alarm;
-pub(crate) use waiters::Answer;
+pub(crate) use quiesce::WakeTimer;
 pub use waiters::Appended;
+pub(crate) use waiters::CoreResponse;
 
 use self::quiesce::Quiescence;
 use self::reads::Reads;
@@ -114,9 +114,9 @@ pub(crate) struct Effects {
     /// Checkpoints of derived state to write in the background.
     pub(crate) checkpoints: Vec<ReplicaCheckpoint>,
     /// State to store in the background before calling [`Core::discard`].
-    pub(crate) discard: Option<Box<Discard>>,
+    pub(crate) discard: Option<Box<DiscardRequest>>,
     /// Segments whose files can be removed in the background.
-    pub(crate) discarded: Vec<Discarded>,
+    pub(crate) discarded: Vec<DiscardedSegments>,
     /// Raft messages to send immediately.
     pub(crate) messages: Vec<Outbound>,
     /// Acknowledgements of entries that are appended but not yet fsynced, to send immediately.
@@ -124,7 +124,7 @@ pub(crate) struct Effects {
     /// Quiescence messages to send immediately.
     pub(crate) quiesces: Vec<Quiesce>,
     /// Responses to clients, by request token.
-    pub(crate) answers: Vec<(u64, Result<Answer, BrokerError>)>,
+    pub(crate) responses: Vec<(u64, Result<CoreResponse, BrokerError>)>,
     /// Bytes appended, for metrics.
     pub(crate) appended_bytes: u64,
     pub(crate) appended_entries: u64,
@@ -152,7 +152,7 @@ pub(crate) struct Persist {
 
 /// The state of a replica that is published to readers and request routing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Visible {
+pub(crate) struct ReplicaView {
     pub(crate) is_leader: bool,
     /// The replica is in service, so committed records can be read from it.
     pub(crate) serves: bool,
@@ -189,7 +189,7 @@ struct Unpersisted {
 }
 
 /// A leader's request for an acknowledgement as soon as its entries are appended.
-struct AppendedAsk {
+struct AppendAckRequest {
     leader_term: u64,
     /// The last index of the append message. If the log has `entry_term` at this index, all earlier
     /// entries match too.
@@ -236,13 +236,13 @@ pub(crate) struct Core {
     /// the current term.
     appended: BTreeMap<u64, u64>,
     /// On a follower: the leader's pending request for an early acknowledgement.
-    wants_appended: Option<AppendedAsk>,
+    wants_appended: Option<AppendAckRequest>,
     role_term: (StateRole, u64),
     random: SmallRng,
     election_ticks: usize,
     timeout_ticks: usize,
     /// Remaining ticks during which a new group's preferred leader campaigns early.
-    birth_ticks: u32,
+    early_campaign_ticks: u32,
     /// The commit index at the last two samples, one election timeout apart, for `in_sync`.
     committed_before: [u64; 2],
     ticks: u64,
@@ -255,7 +255,7 @@ pub(crate) struct Core {
     discarding: Option<u64>,
     broken: Option<Quarantine>,
     /// The nodes of replicas that have sent messages but are not known members, by replica ID.
-    strangers: BTreeMap<u64, u64>,
+    unknown_senders: BTreeMap<u64, u64>,
     /// The membership has changed since the last `take_changed_members`.
     members_changed: bool,
     quiescence: Quiescence,
@@ -271,11 +271,11 @@ impl Core {
     }
 
     /// Puts the replica into service. Must be the first call after `create` or `open`.
-    pub(crate) fn begin(&mut self, effects: &mut Effects) {
-        if self.birth_ticks > 0 {
+    pub(crate) fn start(&mut self, effects: &mut Effects) {
+        if self.early_campaign_ticks > 0 {
             self.campaign();
         }
-        self.settle(effects);
+        self.advance(effects);
     }
 
     /// Advances time by one tick. `live` holds the other nodes that are reachable.
@@ -296,21 +296,21 @@ impl Core {
         }
         if !self.must_not_campaign() {
             self.raw.tick();
-            self.campaign_at_birth();
+            self.campaign_early();
         }
-        self.settle(effects);
+        self.advance(effects);
     }
 
     /// Lets a new group's preferred leader campaign without waiting for an election timeout. It
     /// retries because its peers may still be creating their replicas.
-    fn campaign_at_birth(&mut self) {
-        if self.birth_ticks == 0 {
+    fn campaign_early(&mut self) {
+        if self.early_campaign_ticks == 0 {
             return;
         }
-        self.birth_ticks -= 1;
+        self.early_campaign_ticks -= 1;
         if self.raw.raft.leader_id != 0 {
-            self.birth_ticks = 0;
-        } else if self.birth_ticks.is_multiple_of(2) {
+            self.early_campaign_ticks = 0;
+        } else if self.early_campaign_ticks.is_multiple_of(2) {
             self.campaign();
         }
     }
@@ -362,7 +362,7 @@ impl Core {
         wants_appended: bool,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        self.take(message, wants_appended, None, effects)
+        self.step_inner(message, wants_appended, None, effects)
     }
 
     /// Steps a snapshot message after the segments listed by [`Core::files_wanted`] have been
@@ -373,10 +373,10 @@ impl Core {
         received: StagedCompaction,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        self.take(message, false, Some(received), effects)
+        self.step_inner(message, false, Some(received), effects)
     }
 
-    fn take(
+    fn step_inner(
         &mut self,
         message: Message,
         wants_appended: bool,
@@ -395,7 +395,7 @@ impl Core {
             return Err("the snapshot's compacted segments must be fetched first".into());
         }
         if let Err(why) = self.check_message(&message) {
-            self.settle(effects);
+            self.advance(effects);
             return Err(why);
         }
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
@@ -409,14 +409,14 @@ impl Core {
             let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
             let brings_batches = message.entries.iter().any(envelope::is_batch);
             let room_for = match brings_batches {
-                true => RoomFor::LeadersBatches,
+                true => RoomFor::ReplicatedBatches,
                 false => RoomFor::Control,
             };
             self.make_room(bytes, message.entries.len(), room_for, effects)
                 .map_err(|error| format!("no room to append: {error}"))?;
         }
         let last = message.entries.last();
-        let request = AppendedAsk {
+        let request = AppendAckRequest {
             leader_term: message.term,
             index: last.map_or(message.index, |entry| entry.index),
             entry_term: last.map_or(message.log_term, |entry| entry.term),
@@ -428,7 +428,7 @@ impl Core {
             self.wants_appended = Some(request);
         }
         self.received = received;
-        self.settle(effects);
+        self.advance(effects);
         // Drop the fetched segments if raft ignored the snapshot.
         self.received = None;
         Ok(())
@@ -512,7 +512,7 @@ impl Core {
         if in_term && ack.index <= self.log.last_index() {
             let known = self.appended.entry(ack.from_replica).or_insert(0);
             *known = (*known).max(ack.index);
-            self.answer_quorum(effects);
+            self.acknowledge_quorum(effects);
         }
     }
 
@@ -528,7 +528,7 @@ impl Core {
             self.send(front.messages, false, effects);
         }
         self.report_snapshots(effects);
-        self.settle(effects);
+        self.advance(effects);
     }
 
     /// Notifies raft that the last message to `replica` may have been lost.
@@ -582,7 +582,7 @@ impl Core {
             .max_by_key(|(id, progress)| (progress.matched, **id))
             .map(|(id, _)| *id)?;
         self.raw.transfer_leader(best);
-        self.settle(effects);
+        self.advance(effects);
         Some(best)
     }
 
@@ -592,22 +592,22 @@ impl Core {
         self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
             why: "the replica was removed; was its topic deleted?",
         });
-        self.refuse_reads(effects);
+        self.fail_reads(effects);
     }
 
     /// Takes this replica out of service: it stops voting and acknowledging, and reports `why`. Its
     /// data is kept.
     pub(crate) fn quarantine(&mut self, why: String) {
-        self.take_out(Quarantine { why, is_damage: false });
+        self.enter_quarantine(Quarantine { why, is_damage: false });
     }
 
     /// Quarantines the replica because its data on disk is corrupt.
     pub(crate) fn damaged(&mut self, why: String, effects: &mut Effects) {
-        self.take_out(Quarantine { why, is_damage: true });
-        self.settle(effects);
+        self.enter_quarantine(Quarantine { why, is_damage: true });
+        self.advance(effects);
     }
 
-    fn take_out(&mut self, quarantine: Quarantine) {
+    fn enter_quarantine(&mut self, quarantine: Quarantine) {
         if self.broken.is_none() {
             let why = &quarantine.why;
             tracing::error!(group = self.group, replica = self.replica, %why, "replica quarantined");
@@ -617,33 +617,33 @@ impl Core {
 
     /// Processes pending `Ready`s, the commit index and role changes. Call it whenever raft's state
     /// may have changed.
-    fn settle(&mut self, effects: &mut Effects) {
-        self.follow_role(effects);
+    fn advance(&mut self, effects: &mut Effects) {
+        self.handle_role_change(effects);
         self.handle_ready(effects);
-        self.follow_role(effects);
+        self.handle_role_change(effects);
         if self.broken.is_some() {
             self.wake_others(effects);
             // These entries are in the log, and the next leader may still commit them.
             self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
                 why: "the replica was quarantined before the batch was committed",
             });
-            self.refuse_reads(effects);
+            self.fail_reads(effects);
         }
     }
 
     /// Quarantines the replica if raft failed to read the log.
-    fn notice_damage(&mut self) {
+    fn check_read_errors(&mut self) {
         let damage = self.raw.store().damage.borrow_mut().take();
         if let Some(damage) = damage {
             let why = format!("the log cannot be read: {damage}");
-            self.take_out(Quarantine { why, is_damage: true });
+            self.enter_quarantine(Quarantine { why, is_damage: true });
         }
     }
 
     /// Handles a change of role or term: fails a former leader's pending requests and draws a new
     /// election timeout. The timeout comes from our seed because the raft crate's generator cannot
     /// be seeded.
-    fn follow_role(&mut self, effects: &mut Effects) {
+    fn handle_role_change(&mut self, effects: &mut Effects) {
         let now = (self.raw.raft.state, self.raw.raft.term);
         if now != self.role_term {
             let before = std::mem::replace(&mut self.role_term, now);
@@ -651,7 +651,7 @@ impl Core {
                 self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
                     why: "this replica lost the leadership before the batch was committed",
                 });
-                self.refuse_reads(effects);
+                self.fail_reads(effects);
             }
             if now.0 == StateRole::PreCandidate || now.0 == StateRole::Candidate {
                 self.elections += 1;
@@ -666,7 +666,7 @@ impl Core {
     }
 
     /// Acknowledges the `acks=quorum` batches that a majority has appended.
-    fn answer_quorum(&mut self, effects: &mut Effects) {
+    fn acknowledge_quorum(&mut self, effects: &mut Effects) {
         if !self.is_leader() || !self.waiters.has_quorum_waiters() {
             return;
         }
@@ -692,7 +692,7 @@ impl Core {
         // A joint configuration needs a majority of both halves. An empty outgoing half yields
         // `u64::MAX`.
         let index = reached(&members.voters).min(reached(&members.voters_outgoing));
-        self.waiters.answer_quorum(index, effects);
+        self.waiters.acknowledge_quorum(index, effects);
     }
 
     // Accessors for drivers and tests.
@@ -728,7 +728,7 @@ impl Core {
     }
 
     /// Whether this is the metadata group rather than a partition.
-    pub(crate) fn is_machine(&self) -> bool {
+    pub(crate) fn has_state_machine(&self) -> bool {
         self.machine.is_some()
     }
 
@@ -760,9 +760,9 @@ impl Core {
         &mut self.log
     }
 
-    pub(crate) fn visible(&self) -> Visible {
+    pub(crate) fn visible(&self) -> ReplicaView {
         let is_leader = self.is_leader() && self.broken.is_none();
-        Visible {
+        ReplicaView {
             is_leader,
             serves: self.broken.is_none(),
             is_settled: is_leader && self.raw.raft.commit_to_current_term(),

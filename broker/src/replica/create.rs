@@ -14,9 +14,9 @@ use super::options::{NewReplica, ReplicaError};
 use super::staging::{STAGING_PREFIX, clear, io};
 
 /// Minimum number of replicas to create as a batch.
-const TOGETHER_MIN: usize = 4;
+const BATCH_MIN: usize = 4;
 /// Maximum batch size, so that the first replicas are in service while the rest are created.
-const TOGETHER_MAX: usize = 1_000;
+const BATCH_MAX: usize = 1_000;
 
 impl Engine {
     /// Creates partition replicas and puts them into service. Returns the groups that failed, with
@@ -25,8 +25,8 @@ impl Engine {
         let mut failures = Vec::new();
         let mut news = news.into_iter().peekable();
         while news.peek().is_some() {
-            let some: Vec<NewReplica> = news.by_ref().take(TOGETHER_MAX).collect();
-            let outcome = match some.len() < TOGETHER_MIN {
+            let some: Vec<NewReplica> = news.by_ref().take(BATCH_MAX).collect();
+            let outcome = match some.len() < BATCH_MIN {
                 true => Ok(some),
                 false => self.create_together(some, &mut failures),
             };

@@ -60,7 +60,7 @@ impl Engine {
     }
 
     /// Returns whether a group has no directory on this node.
-    pub(crate) fn has_nothing_of(&self, group: u64) -> bool {
+    pub(crate) fn lacks_directory(&self, group: u64) -> bool {
         !self.disk().exists(&self.group_dir(group))
     }
 
@@ -86,7 +86,7 @@ impl Engine {
             path: to.clone(),
             source,
         };
-        if !self.has_nothing_of(group) {
+        if !self.lacks_directory(group) {
             disk.create_dir_all(&parent).map_err(failed)?;
             disk.rename(&self.group_dir(group), &to).map_err(failed)?;
             for dir in [&parent, &self.groups_dir(), &self.inner.config.dir] {

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::core::{Alarm, Core, Effects, Proposal};
+use super::core::{Core, Effects, Proposal, WakeTimer};
 use super::options::PartitionSettings;
 use super::published::Shared;
-use super::retention::Ahead;
+use super::retention::FutureSegments;
 use crate::locks::{Ordered, Rank};
 
 /// A core and its worker's bookkeeping.
@@ -24,7 +24,7 @@ pub(crate) struct Replica {
     pub(crate) dirty: bool,
     /// The log has advanced since its progress was last recorded in the journal.
     pub(crate) moved: bool,
-    pub(crate) alarm: Alarm,
+    pub(crate) wake_timer: WakeTimer,
     /// The files of a snapshot are being fetched.
     pub(crate) pulling: bool,
     pub(crate) elections_counted: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Replica {
     /// size limit may be exceeded.
     pub(crate) retained_at: u64,
     /// Segments with timestamps in the future.
-    pub(crate) ahead: Ahead,
+    pub(crate) future_segments: FutureSegments,
 }
 
 impl Replica {
@@ -60,11 +60,11 @@ impl Replica {
             proofs: Vec::new(),
             dirty: false,
             moved: false,
-            alarm: Alarm::default(),
+            wake_timer: WakeTimer::default(),
             pulling: false,
             elections_counted: 0,
             retained_at: 0,
-            ahead: Ahead::default(),
+            future_segments: FutureSegments::default(),
         }
     }
 }

@@ -52,7 +52,7 @@ const OPEN_SEALED_MAX: usize = 1024;
 /// Idle time after which a group sleeps, in election timeouts.
 const QUIET_TIMEOUTS: u32 = 4;
 /// Interval at which the append journal's flush thread checks for shutdown.
-const SETTLE_PAUSE: Duration = Duration::from_millis(200);
+const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The configuration of an [`Engine`].
 #[derive(Clone)]
@@ -210,8 +210,8 @@ impl Engine {
         let config = &self.inner.config;
         let (appends, fatal) = (self.inner.appends.clone(), Arc::clone(&config.fatal));
         self.inner.settler.start("settle", move |stopping| {
-            while !stopping.within(Duration::ZERO) {
-                if let Err(error) = appends.settle_full_half(SETTLE_PAUSE) {
+            while !stopping.wait(Duration::ZERO) {
+                if let Err(error) = appends.settle_full_half(SETTLE_POLL_INTERVAL) {
                     fatal(format!("appended entries could not be synced ({error})"));
                     return;
                 }
@@ -511,7 +511,7 @@ impl Engine {
     /// full election timeout.
     pub fn broke(&self, node: u64) {
         for worker in &self.inner.workers {
-            worker.inbox.push(Input::Broke { node });
+            worker.inbox.push(Input::Disconnected { node });
         }
     }
 
@@ -607,22 +607,22 @@ pub(super) fn new_worker(
         fatal: Arc::clone(&config.fatal),
         leader_changed: Arc::clone(&config.leader_changed),
         replicas: BTreeMap::new(),
-        answers: HashMap::new(),
+        pending: HashMap::new(),
         next_token: 1,
         dirty: Vec::new(),
         moved: Vec::new(),
         to_retain: Vec::new(),
         awake: BTreeSet::new(),
-        alarms: BTreeMap::new(),
+        wake_timers: BTreeMap::new(),
         heartbeats: Arc::clone(heartbeats),
-        watch: Liveness::default(),
+        liveness: Liveness::default(),
         election_ticks: config.election_ticks,
         feature_level: 1,
         ticks: 0,
         ticks_seen: Arc::default(),
         quarantines: Arc::default(),
         held: DelayedCommits::default(),
-        may_stay: config.may_wait,
+        may_sync_inline: config.may_wait,
         next_tick: now + config.tick,
         next_retention: now + config.retention_check,
         inputs: Vec::new(),
@@ -641,7 +641,7 @@ fn start_worker(
     let worker = new_worker(config, journal, peers, file_tasks, inbox.clone());
     let syncer = Arc::clone(&worker.syncer);
     let (ticks, quarantines) = (Arc::clone(&worker.ticks_seen), Arc::clone(&worker.quarantines));
-    inbox.begin(worker);
+    inbox.attach(worker);
     let threads = vec![
         start_thread(config, format!("raft-{number}"), {
             let inbox = Arc::clone(&inbox);

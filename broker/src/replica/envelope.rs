@@ -107,7 +107,7 @@ impl Envelope {
 }
 
 /// The metadata of a Raft entry that is needed to store it.
-pub(crate) struct Described {
+pub(crate) struct ParsedEntry {
     pub(crate) meta: EntryMeta,
     /// `None` for entries that raft created.
     pub(crate) envelope: Option<Envelope>,
@@ -120,7 +120,7 @@ pub(crate) struct Described {
 pub(crate) fn describe(
     entry: &Entry,
     append_time_floor_ms: i64,
-) -> Result<Described, MalformedEntry> {
+) -> Result<ParsedEntry, MalformedEntry> {
     let malformed = |why: String| MalformedEntry { index: entry.index, why };
     let mut meta = EntryMeta {
         index: entry.index,
@@ -137,7 +137,7 @@ pub(crate) fn describe(
             EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => EntryKind::Members,
         };
         meta.kind = kind as u8;
-        return Ok(Described { meta, envelope: None, header: None });
+        return Ok(ParsedEntry { meta, envelope: None, header: None });
     }
     let envelope = Envelope::decode(&entry.context).map_err(malformed)?;
     meta.kind = envelope.kind as u8;
@@ -156,7 +156,7 @@ pub(crate) fn describe(
         meta.max_timestamp_ms = read.max_timestamp_ms;
         header = Some(read);
     }
-    Ok(Described { meta, envelope: Some(envelope), header })
+    Ok(ParsedEntry { meta, envelope: Some(envelope), header })
 }
 
 /// Returns whether an entry has a valid envelope of kind `Batch`.

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::checkpoint::SmallFiles;
-use super::core::{Discard, Discarded};
+use super::core::{DiscardRequest, DiscardedSegments};
 use super::input::{Input, MaySync, Queue};
 use crate::locks::Ordered;
 
@@ -22,7 +22,7 @@ use crate::locks::Ordered;
 const THREADS: usize = 4;
 /// Limit on the tasks per batch. Each keeps a few files open, and removing a replica waits for the
 /// batch.
-const TOGETHER_MAX: usize = 32;
+const BATCH_MAX: usize = 32;
 
 /// The hard-state journal, shared by the workers, the syncers and the file threads.
 pub(crate) type SharedJournal = Ordered<Mutex<HardStateJournal>>;
@@ -33,13 +33,13 @@ pub(crate) enum FileTask {
     /// Write a checkpoint of a durable entry.
     Checkpoint(SmallFiles, LogReader, Box<ReplicaCheckpoint>),
     /// Store the state needed to drop a group's segments, then notify its worker.
-    Discard { group: u64, discard: Box<Discard>, worker: Arc<dyn Queue> },
+    Discard { group: u64, discard: Box<DiscardRequest>, worker: Arc<dyn Queue> },
     /// Record the progress of replicas in the journal, by journal key.
-    Note(Vec<(u64, Reached)>),
+    RecordProgress(Vec<(u64, Reached)>),
     /// Remove files that are no longer used.
-    Remove(Discarded),
+    Remove(DiscardedSegments),
     /// Signal the sender once all earlier tasks are done.
-    Say(oneshot::Sender<()>),
+    Barrier(oneshot::Sender<()>),
     /// Stop the thread.
     Stop,
 }
@@ -56,7 +56,7 @@ impl FileTasks {
     }
 
     /// Queues a task for a group. After shutdown the task is dropped, and the next start cleans up.
-    pub(crate) fn leave(&self, group: u64, task: FileTask) {
+    pub(crate) fn submit(&self, group: u64, task: FileTask) {
         if let Some(thread) = usize::try_from(group).ok().and_then(|n| self.0.get(n % THREADS)) {
             let _ = thread.send(task);
         }
@@ -76,15 +76,15 @@ pub(crate) fn run(
     fatal: &(dyn Fn(String) + Send + Sync),
 ) {
     while let Ok(first) = tasks.recv() {
-        let together = std::iter::once(first).chain(tasks.try_iter().take(TOGETHER_MAX));
-        if !carry_out(together, journal, fatal) {
+        let together = std::iter::once(first).chain(tasks.try_iter().take(BATCH_MAX));
+        if !run_batch(together, journal, fatal) {
             return;
         }
     }
 }
 
 /// Runs a batch of tasks. Returns false if the thread must stop.
-pub(super) fn carry_out(
+pub(super) fn run_batch(
     tasks: impl Iterator<Item = FileTask>,
     journal: &SharedJournal,
     fatal: &(dyn Fn(String) + Send + Sync),
@@ -95,19 +95,19 @@ pub(super) fn carry_out(
             FileTask::Checkpoint(files, log, checkpoint) => {
                 // A failure is harmless: recovery can use an older checkpoint and replay more of
                 // the log.
-                if let Err(error) = files.leave_checkpoint_of(&log, &checkpoint) {
+                if let Err(error) = files.write_checkpoint_unsynced(&log, &checkpoint) {
                     tracing::warn!(%error, "a checkpoint could not be written");
                 }
             }
             FileTask::Discard { group, discard, worker } => discards.add(group, *discard, worker),
-            FileTask::Note(reached) => {
-                if let Err(error) = note(journal, &reached) {
+            FileTask::RecordProgress(reached) => {
+                if let Err(error) = record_progress(journal, &reached) {
                     fatal(format!("the hard-state journal cannot be synced: {error}"));
                     return false;
                 }
             }
             FileTask::Remove(discarded) => discarded.remove_files(),
-            FileTask::Say(done) => {
+            FileTask::Barrier(done) => {
                 discards.store();
                 let _ = done.send(());
             }
@@ -123,7 +123,7 @@ pub(super) fn carry_out(
 
 /// Durably records the progress of replicas. On error the node must stop, because a later fsync
 /// would not report the lost writes.
-fn note(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<()> {
+fn record_progress(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<()> {
     let point = {
         let mut journal = journal.lock();
         if let Err(error) = journal.note(reached) {
@@ -138,10 +138,10 @@ fn note(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<
 /// Pending discard requests with their groups and workers. A replica waits for the result before it
 /// sends another, so each appears once.
 #[derive(Default)]
-struct Discards(Vec<(u64, Arc<dyn Queue>, Discard)>);
+struct Discards(Vec<(u64, Arc<dyn Queue>, DiscardRequest)>);
 
 impl Discards {
-    fn add(&mut self, group: u64, discard: Discard, worker: Arc<dyn Queue>) {
+    fn add(&mut self, group: u64, discard: DiscardRequest, worker: Arc<dyn Queue>) {
         if self.0.iter().any(|(other, ..)| *other == group) {
             // The replica was removed and recreated, so keep the two requests in order.
             self.store();
@@ -153,7 +153,9 @@ impl Discards {
     fn store(&mut self) {
         let split = |(group, worker, discard)| ((group, worker), discard);
         let (requesters, discards): (Vec<_>, _) = self.0.drain(..).map(split).unzip();
-        for ((group, worker), stored) in requesters.into_iter().zip(Discard::store_all(discards)) {
+        for ((group, worker), stored) in
+            requesters.into_iter().zip(DiscardRequest::store_all(discards))
+        {
             let stored = stored.map(Box::new);
             worker.push_and_work(Input::Discard { group, stored }, MaySync::No);
         }

@@ -14,7 +14,7 @@ use highwater_proto::v1;
 use highwater_storage::{Origin, StorageError, StoredEntry};
 use tokio::sync::oneshot;
 
-use super::core::{Answer, Appended, Conditions, ProposalBody, Quarantine, Visible};
+use super::core::{Appended, Conditions, CoreResponse, ProposalBody, Quarantine, ReplicaView};
 use super::epochs::EpochEnd;
 use super::inbox::Inbox;
 use super::input::{Input, MaySync, Queue};
@@ -34,7 +34,7 @@ const SETTLED_MAX: Duration = Duration::from_secs(1);
 /// A future for the result of an append. Dropping it does not cancel the append.
 #[derive(Debug)]
 pub struct AppendTicket {
-    response: oneshot::Receiver<Result<Answer, BrokerError>>,
+    response: oneshot::Receiver<Result<CoreResponse, BrokerError>>,
 }
 
 impl AppendTicket {
@@ -49,7 +49,7 @@ impl Future for AppendTicket {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.response).poll(context).map(|response| match response {
-            Ok(Ok(Answer::Appended(appended))) => Ok(appended),
+            Ok(Ok(CoreResponse::Appended(appended))) => Ok(appended),
             Ok(Ok(other)) => {
                 Err(BrokerError::Internal(format!("unexpected response to an append: {other:?}")))
             }
@@ -161,7 +161,7 @@ impl PartitionHandle {
     /// Proposes a state machine command and returns its result once it is applied locally.
     pub(crate) async fn command(&self, command: Bytes) -> Result<Bytes, BrokerError> {
         match self.propose(ProposalBody::Command(command), MaySync::Yes).await {
-            Ok(Ok(Answer::Applied(outcome))) => Ok(outcome),
+            Ok(Ok(CoreResponse::Applied(outcome))) => Ok(outcome),
             other => Err(unexpected(other)),
         }
     }
@@ -170,7 +170,7 @@ impl PartitionHandle {
         &self,
         body: ProposalBody,
         may_sync: MaySync,
-    ) -> oneshot::Receiver<Result<Answer, BrokerError>> {
+    ) -> oneshot::Receiver<Result<CoreResponse, BrokerError>> {
         let (sender, response) = oneshot::channel();
         let input = Input::Propose { group: self.shared.group, body, response: sender };
         self.inbox.push_and_work(input, may_sync);
@@ -251,7 +251,7 @@ impl PartitionHandle {
         }
     }
 
-    fn not_leader(&self, visible: &Visible) -> BrokerError {
+    fn not_leader(&self, visible: &ReplicaView) -> BrokerError {
         let leader = self.members().nodes.get(&visible.leader).copied();
         BrokerError::NotLeader { leader: leader.filter(|node| *node != self.shared.node) }
     }
@@ -290,7 +290,7 @@ impl PartitionHandle {
     pub async fn change_members(&self, change: MembersChange) -> Result<(), BrokerError> {
         self.check_leads()?;
         match self.propose(ProposalBody::Members(change), MaySync::Yes).await {
-            Ok(Ok(Answer::MembersChanged)) => Ok(()),
+            Ok(Ok(CoreResponse::MembersChanged)) => Ok(()),
             other => Err(unexpected(other)),
         }
     }
@@ -298,13 +298,13 @@ impl PartitionHandle {
     /// Confirms leadership with a ReadIndex round and returns the replica's state. Its high
     /// watermark covers every batch acknowledged as durable on a quorum before the call. Fails with
     /// `NotLeader` if the replica was deposed.
-    async fn prove_leadership(&self) -> Result<Visible, BrokerError> {
+    async fn prove_leadership(&self) -> Result<ReplicaView, BrokerError> {
         self.check_leads()?;
         let (sender, response) = oneshot::channel();
         let input = Input::Prove { group: self.shared.group, response: sender };
         self.inbox.push_and_work(input, MaySync::No);
         match tokio::time::timeout(PROOF_MAX, response).await {
-            Ok(Ok(Ok(Answer::Leads(visible)))) => Ok(visible),
+            Ok(Ok(Ok(CoreResponse::LeadershipConfirmed(visible)))) => Ok(visible),
             Ok(Err(_)) => Err(BrokerError::NotLeader { leader: None }),
             Ok(other) => Err(unexpected(other)),
             Err(_) => Err(BrokerError::NotReady {
@@ -425,7 +425,7 @@ impl PartitionHandle {
 
     /// Fails with `OffsetOutOfRange` if `offset` is beyond the log end. Confirms leadership first,
     /// because a deposed leader may simply be behind.
-    async fn check_within_end(&self, offset: u64, seen: &Visible) -> Result<(), BrokerError> {
+    async fn check_within_end(&self, offset: u64, seen: &ReplicaView) -> Result<(), BrokerError> {
         if !seen.is_settled || offset <= seen.log_end_offset {
             return Ok(());
         }
@@ -460,7 +460,7 @@ impl PartitionHandle {
         &self,
         from: u64,
         bytes_max: u64,
-        visible: &Visible,
+        visible: &ReplicaView,
     ) -> Result<Stored, BrokerError> {
         if from >= visible.high_watermark {
             return Ok(Stored { entries: Vec::new(), next_offset: from });
@@ -577,7 +577,11 @@ impl PartitionHandle {
         Ok(Some(found))
     }
 
-    async fn resolve_time(&self, timestamp_ms: i64, visible: &Visible) -> Result<u64, BrokerError> {
+    async fn resolve_time(
+        &self,
+        timestamp_ms: i64,
+        visible: &ReplicaView,
+    ) -> Result<u64, BrokerError> {
         let found = self.find_time(timestamp_ms, visible).await?;
         Ok(found.map_or(visible.high_watermark, |(offset, _)| offset))
     }
@@ -585,7 +589,7 @@ impl PartitionHandle {
     async fn find_time(
         &self,
         timestamp_ms: i64,
-        visible: &Visible,
+        visible: &ReplicaView,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
         // Records below the log start offset may still be on disk, but must not be returned.
         let (start, end) = (visible.log_start_offset, visible.high_watermark);
@@ -615,7 +619,7 @@ impl PartitionHandle {
             return Err(out_of_range(wire(to_offset), &visible));
         }
         match self.propose(ProposalBody::AdvanceLogStart(to_offset), MaySync::Yes).await {
-            Ok(Ok(Answer::LogStart(start))) => Ok(start),
+            Ok(Ok(CoreResponse::LogStart(start))) => Ok(start),
             other => Err(unexpected(other)),
         }
     }
@@ -710,7 +714,7 @@ impl PartitionHandle {
 }
 
 fn unexpected(
-    response: Result<Result<Answer, BrokerError>, oneshot::error::RecvError>,
+    response: Result<Result<CoreResponse, BrokerError>, oneshot::error::RecvError>,
 ) -> BrokerError {
     match response {
         Ok(Ok(other)) => BrokerError::Internal(format!("unexpected response: {other:?}")),
@@ -725,7 +729,7 @@ fn wire(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
 }
 
-fn out_of_range(offset: i64, visible: &Visible) -> BrokerError {
+fn out_of_range(offset: i64, visible: &ReplicaView) -> BrokerError {
     BrokerError::OffsetOutOfRange {
         offset,
         log_start_offset: visible.log_start_offset,

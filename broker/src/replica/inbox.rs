@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::input::{Input, LITTLE_BYTES, MaySync, Queue};
-use super::worker::{BurstResult, Worker};
+use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue};
+use super::worker::{IterationResult, Worker};
 use crate::locks::{Ordered, Rank};
 
 /// Maximum payload bytes of queued Raft messages. Further messages are dropped, and raft resends
 /// them.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// Maximum number of inputs that the submitting thread processes inline.
-const LITTLE_INPUTS: usize = 64;
+const INLINE_INPUTS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -59,7 +59,7 @@ impl std::fmt::Debug for Inbox {
 
 impl Inbox {
     /// Attaches the worker to the queue.
-    pub(crate) fn begin(&self, worker: Worker) {
+    pub(crate) fn attach(&self, worker: Worker) {
         *self.worker.lock() = Some(worker);
     }
 
@@ -104,10 +104,10 @@ impl Inbox {
             return;
         }
         match self.worker.try_lock() {
-            Some(mut worker) if added.is_little => {
-                let left = self.burst(&mut worker, may_sync, false);
+            Some(mut worker) if added.is_small => {
+                let left = self.run_once(&mut worker, may_sync, false);
                 drop(worker);
-                if let BurstResult::ToSync(here, points) = left
+                if let IterationResult::ToSync(here, points) = left
                     && here.sync(&points)
                 {
                     self.push_and_work(Input::Synced(points), MaySync::No);
@@ -126,21 +126,26 @@ impl Inbox {
         loop {
             self.wait(timeout);
             let mut worker = self.worker.lock();
-            self.burst(&mut worker, MaySync::No, true);
+            self.run_once(&mut worker, MaySync::No, true);
             let Some(worker) = worker.as_ref() else { return };
             timeout = worker.until_due();
         }
     }
 
-    fn burst(&self, slot: &mut Option<Worker>, may_sync: MaySync, ticks: bool) -> BurstResult {
-        let Some(worker) = slot else { return BurstResult::Nothing };
+    fn run_once(
+        &self,
+        slot: &mut Option<Worker>,
+        may_sync: MaySync,
+        ticks: bool,
+    ) -> IterationResult {
+        let Some(worker) = slot else { return IterationResult::Nothing };
         // The worker's state cannot be trusted after a panic, and the node cannot run without it.
-        let outcome = catch_unwind(AssertUnwindSafe(|| worker.burst(may_sync, ticks)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| worker.run_once(may_sync, ticks)));
         let left = outcome.unwrap_or_else(|_| {
             (worker.fatal)("the replica worker panicked; please report this bug".to_owned());
-            BurstResult::Ended
+            IterationResult::Ended
         });
-        if matches!(left, BurstResult::Ended) {
+        if matches!(left, IterationResult::Ended) {
             *slot = None;
             self.close();
         }
@@ -200,7 +205,7 @@ struct Added {
     /// The queue was empty.
     is_first: bool,
     /// Processing the queue takes less time than waking a thread.
-    is_little: bool,
+    is_small: bool,
 }
 
 impl Waiting {
@@ -216,7 +221,7 @@ impl Waiting {
     fn added(&self, was_empty: bool) -> Added {
         Added {
             is_first: was_empty && !self.inputs.is_empty(),
-            is_little: self.bytes <= LITTLE_BYTES && self.inputs.len() <= LITTLE_INPUTS,
+            is_small: self.bytes <= INLINE_BYTES_MAX && self.inputs.len() <= INLINE_INPUTS_MAX,
         }
     }
 }

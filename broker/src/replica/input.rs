@@ -8,13 +8,13 @@ use highwater_storage::{StagedCompaction, StorageError, SyncPoint};
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
-use super::core::{Answer, Discardable, ProposalBody};
+use super::core::{CoreResponse, DurableDiscard, ProposalBody};
 use super::driven::Replica;
 use super::options::PartitionSettings;
 use crate::error::BrokerError;
 
 /// Maximum payload bytes that the submitting thread processes inline.
-pub(super) const LITTLE_BYTES: usize = 64 << 10;
+pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// A worker's input queue, for code that must not depend on the worker itself.
 pub(crate) trait Queue: Debug + Send + Sync {
@@ -62,14 +62,14 @@ pub(crate) enum Input {
     Propose {
         group: u64,
         body: ProposalBody,
-        response: oneshot::Sender<Result<Answer, BrokerError>>,
+        response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
     },
     /// Confirm leadership, and respond with the replica's state.
-    Prove { group: u64, response: oneshot::Sender<Result<Answer, BrokerError>> },
+    Prove { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
     /// The syncer has made these durable.
     Synced(Vec<Synced>),
     /// The result of storing a discard request.
-    Discard { group: u64, stored: Result<Box<Discardable>, StorageError> },
+    Discard { group: u64, stored: Result<Box<DurableDiscard>, StorageError> },
     /// Drive this replica from now on.
     Add(Box<Replica>),
     /// The replica's log is corrupt.
@@ -89,7 +89,7 @@ pub(crate) enum Input {
     /// Messages to this node are not being delivered.
     Unreachable { node: u64 },
     /// The connection to this node broke.
-    Broke { node: u64 },
+    Disconnected { node: u64 },
     /// Stop the worker.
     Stop,
 }

@@ -52,7 +52,7 @@ impl MeasuredGroup {
         let reader = leader.core.partition_reader();
         let mut group = Self { members, proposals: 0, answered: 0, reader };
         for replica in 1..=replicas {
-            group.call(replica, Core::begin)?;
+            group.call(replica, Core::start)?;
         }
         for _ in 0..TICKS_MAX {
             if group.leader()?.visible().is_settled {
@@ -126,7 +126,7 @@ impl MeasuredGroup {
         if let Some(quarantine) = core.broken() {
             return Err(quarantine.why.clone().into());
         }
-        for (_, answer) in effects.answers {
+        for (_, answer) in effects.responses {
             answer?;
             self.answered += 1;
         }

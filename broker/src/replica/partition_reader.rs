@@ -4,7 +4,7 @@
 use highwater_storage::{CompactedReader, LogReader, StorageError, StoredEntry};
 
 /// Maximum attempts of a read whose entries keep moving to the compacted part.
-const LOOKS_MAX: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
 /// Reads a partition. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ impl PartitionReader {
                 Ok(entries) => return Ok(stored(entries, from.max(end))),
                 // A compaction moved the boundary in the meantime.
                 Err(StorageError::Compacted { .. })
-                    if attempts < LOOKS_MAX && self.compacted.end_offset() > end => {}
+                    if attempts < ATTEMPTS_MAX && self.compacted.end_offset() > end => {}
                 Err(error) => return Err(error),
             }
         }
@@ -73,7 +73,7 @@ impl PartitionReader {
             let outcome = self.log.entry_at_time_from(timestamp_ms, from, to);
             // Retry if a compaction moved the boundary, because both lookups may have missed the
             // moved entries.
-            if self.compacted.end_offset() == end || attempts == LOOKS_MAX {
+            if self.compacted.end_offset() == end || attempts == ATTEMPTS_MAX {
                 return outcome;
             }
         }

@@ -12,7 +12,7 @@ use crate::locks::{Ordered, Rank};
 
 /// Counts of what was received from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Heard {
+struct ReceivedCounts {
     batches: u64,
     /// Batches with a heartbeat, which signals that the node's workers are healthy.
     beats: u64,
@@ -22,7 +22,7 @@ struct Heard {
 
 /// Counts of what was received, by node.
 #[derive(Debug)]
-pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, Heard>>>);
+pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, ReceivedCounts>>>);
 
 impl Default for PeerHeartbeats {
     fn default() -> Self {
@@ -45,15 +45,15 @@ impl PeerHeartbeats {
 }
 
 #[derive(Debug)]
-struct Pulse {
-    last: Heard,
+struct PeerState {
+    last: ReceivedCounts,
     ticks_without_batch: u32,
     ticks_without_beat: u32,
 }
 
 /// The state of a node that has never sent a heartbeat.
-const NEVER: Pulse = Pulse {
-    last: Heard { batches: 0, beats: 0, start: 0 },
+const NEVER: PeerState = PeerState {
+    last: ReceivedCounts { batches: 0, beats: 0, start: 0 },
     ticks_without_batch: u32::MAX,
     ticks_without_beat: u32::MAX,
 };
@@ -70,7 +70,7 @@ pub(super) enum Change {
 /// A worker's view of the other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    peers: LiteMap<u64, Pulse>,
+    peers: LiteMap<u64, PeerState>,
     live: BTreeSet<u64>,
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::core::{Quarantine, Visible};
+use super::core::{Quarantine, ReplicaView};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
@@ -26,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Ordered<Mutex<PartitionSettings>>,
     /// The last entry that is applied and durable here.
     pub(crate) settled: AtomicU64,
-    pub(crate) visible: watch::Sender<Visible>,
+    pub(crate) visible: watch::Sender<ReplicaView>,
     /// Refreshed a few times a second.
     pub(crate) followers: Ordered<Mutex<Vec<Follower>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,

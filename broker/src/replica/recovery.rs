@@ -72,8 +72,8 @@ impl Engine {
                 Some(quarantine) => ReplicaCopy::damaged(quarantine.why, None),
                 None => ReplicaCopy::of(&handle.shared.reader.log),
             }),
-            None if !self.has_nothing_of(group) => {
-                copies.push(self.look_into(&self.group_dir(group), None));
+            None if !self.lacks_directory(group) => {
+                copies.push(self.inspect_copy(&self.group_dir(group), None));
             }
             None => {}
         }
@@ -88,14 +88,14 @@ impl Engine {
             let prefix = format!("{group}-");
             for name in names.iter().filter(|name| name.starts_with(&prefix)) {
                 let dir = parent.join(name);
-                copies.push(self.look_into(&dir, Some(dir.clone())));
+                copies.push(self.inspect_copy(&dir, Some(dir.clone())));
             }
         }
         copies.sort_by_key(|copy| std::cmp::Reverse(copy.rank()));
         Ok(copies)
     }
 
-    fn look_into(&self, dir: &Path, set_aside: Option<PathBuf>) -> ReplicaCopy {
+    fn inspect_copy(&self, dir: &Path, set_aside: Option<PathBuf>) -> ReplicaCopy {
         match Log::look(&**self.disk(), dir) {
             Ok(end) => ReplicaCopy {
                 leader_epoch: end.prev_term,
@@ -110,7 +110,7 @@ impl Engine {
 
     /// Makes the best local copy the sole member of its group, with ID `replica`. It will lead in a
     /// term above `leader_epoch`. The caller must then open the replica.
-    pub(crate) async fn go_on_alone(
+    pub(crate) async fn recover_as_sole_member(
         &self,
         group: u64,
         replica: u64,
@@ -122,7 +122,7 @@ impl Engine {
             return Err(ReplicaError::State("this node has no copy that can be read".into()));
         };
         if let Some(from) = &best.set_aside {
-            if !self.has_nothing_of(group) {
+            if !self.lacks_directory(group) {
                 self.set_aside(group).await?;
             }
             self.put_back(from, group)?;

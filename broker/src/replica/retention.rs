@@ -23,11 +23,11 @@ pub(crate) struct Now {
 /// from when they were first seen in their current state (active or sealed). Otherwise they would
 /// be kept until the clock catches up.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead(HashMap<(u64, bool), Duration>);
+pub(crate) struct FutureSegments(HashMap<(u64, bool), Duration>);
 
-impl Ahead {
+impl FutureSegments {
     /// Returns whether `time_ms`, a timestamp in `segment`, is more than `age_ms` ago.
-    fn is_over(&mut self, segment: (u64, bool), time_ms: i64, age_ms: i64, now: Now) -> bool {
+    fn has_expired(&mut self, segment: (u64, bool), time_ms: i64, age_ms: i64, now: Now) -> bool {
         let Some(now_ms) = now.wall_ms else { return false };
         if time_ms.saturating_sub(now_ms) <= DIFFERENCE_MAX_MS {
             self.0.remove(&segment);
@@ -44,10 +44,10 @@ pub(crate) fn check(
     core: &mut Core,
     settings: &PartitionSettings,
     now: Now,
-    ahead: &mut Ahead,
+    ahead: &mut FutureSegments,
     effects: &mut Effects,
 ) -> Option<u64> {
-    if core.broken().is_some() || core.is_machine() {
+    if core.broken().is_some() || core.has_state_machine() {
         return None;
     }
     if is_to_be_rolled(core, settings, now, ahead)
@@ -71,7 +71,7 @@ pub(crate) fn check(
     };
     let mut is_too_old = |segment: &Deletable| {
         let key = (segment.first_index, true);
-        let of_age = |(time_ms, age)| ahead.is_over(key, time_ms, age, now);
+        let of_age = |(time_ms, age)| ahead.has_expired(key, time_ms, age, now);
         segment.time_ms.zip(settings.retention_ms).is_some_and(of_age)
     };
     let mut start = visible.log_start_offset;
@@ -131,12 +131,12 @@ fn is_to_be_rolled(
     core: &mut Core,
     settings: &PartitionSettings,
     now: Now,
-    ahead: &mut Ahead,
+    ahead: &mut FutureSegments,
 ) -> bool {
     let age = settings.segment_ms.into_iter().chain(settings.retention_ms).min();
     let log = core.log_mut();
     let (Some(age), Some(since_ms)) = (age, log.active_since_ms()) else { return false };
-    ahead.is_over((log.active_since(), false), since_ms, age, now)
+    ahead.has_expired((log.active_since(), false), since_ms, age, now)
 }
 
 #[cfg(test)]
@@ -195,7 +195,7 @@ mod tests {
         monotonic: Duration,
     ) -> Option<u64> {
         let now = Now { wall_ms, monotonic };
-        check(core, settings, now, &mut Ahead::default(), &mut Effects::default())
+        check(core, settings, now, &mut FutureSegments::default(), &mut Effects::default())
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut core = settled_leader(&disk);
         let settings = settings(7 * DAY_MS, DAY_MS);
-        let mut ahead = Ahead::default();
+        let mut ahead = FutureSegments::default();
         let mut at = |core: &mut Core, days: u32, wall_ms: Option<i64>| {
             let now = Now { wall_ms, monotonic: Duration::from_secs(24 * 3_600) * days };
             check(core, &settings, now, &mut ahead, &mut Effects::default())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_storage::{ScrubStep, StorageError};
 
-use super::background::Stopping;
+use super::background::StopSignal;
 use super::handle::PartitionHandle;
 use crate::metrics::Metrics;
 
@@ -22,7 +22,7 @@ pub(super) fn run(
     bytes_per_s: u64,
     metrics: &Metrics,
     replicas: impl Fn() -> Option<Vec<PartitionHandle>>,
-    stopping: Stopping,
+    stopping: StopSignal,
 ) {
     let pace = Pace { bytes_per_s, stopping };
     while let Some(replicas) = replicas() {
@@ -31,7 +31,7 @@ pub(super) fn run(
                 return;
             }
         }
-        if pace.stopping.within(IDLE_PAUSE) {
+        if pace.stopping.wait(IDLE_PAUSE) {
             return;
         }
     }
@@ -39,7 +39,7 @@ pub(super) fn run(
 
 struct Pace {
     bytes_per_s: u64,
-    stopping: Stopping,
+    stopping: StopSignal,
 }
 
 /// Scrubs one replica. Returns `None` if the thread should stop.
@@ -79,7 +79,7 @@ fn scrub_part(
         next = step.next_index;
         if step.bytes > 0 {
             let nanos = step.bytes.saturating_mul(1_000_000_000) / pace.bytes_per_s.max(1);
-            if pace.stopping.within(Duration::from_nanos(nanos)) {
+            if pace.stopping.wait(Duration::from_nanos(nanos)) {
                 return None;
             }
         }

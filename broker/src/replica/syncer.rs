@@ -22,11 +22,11 @@ use crate::locks::{Ordered, Rank};
 use crate::metrics::Metrics;
 
 /// Inline syncs are disabled while recent syncs take longer than this.
-const SYNC_HERE_MAX: Duration = Duration::from_millis(2);
+const INLINE_SYNC_LATENCY_MAX: Duration = Duration::from_millis(2);
 
 /// The work that is queued for the next sync.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct PendingSync {
     /// By group; a later point covers an earlier one.
     points: BTreeMap<u64, (u64, SyncPoint)>,
     pub(super) journal: bool,
@@ -41,7 +41,7 @@ pub(super) struct Gathered {
     has_ended: bool,
 }
 
-impl Gathered {
+impl PendingSync {
     fn is_empty(&self) -> bool {
         self.points.is_empty()
             && !self.journal
@@ -78,7 +78,7 @@ pub(crate) struct SyncRequest {
 
 /// A worker's queue of pending syncs.
 pub(crate) struct Syncer {
-    gathered: Ordered<Mutex<Gathered>>,
+    gathered: Ordered<Mutex<PendingSync>>,
     arrived: Condvar,
     /// A decaying maximum of the sync latency.
     recent: Ordered<Mutex<Duration>>,
@@ -142,14 +142,14 @@ impl Syncer {
 
     /// Returns a permit to sync on the calling thread, which saves two thread handoffs. Returns
     /// `None` if another sync is running or queued, or if the disk is slow.
-    pub(crate) fn begin_here(self: &Arc<Self>) -> Option<SyncHere> {
+    pub(crate) fn try_begin_inline(self: &Arc<Self>) -> Option<InlineSyncPermit> {
         let mut gathered = self.gathered.lock();
         let is_busy = gathered.running || gathered.has_ended || !gathered.is_empty();
-        if is_busy || *self.recent.lock() > SYNC_HERE_MAX {
+        if is_busy || *self.recent.lock() > INLINE_SYNC_LATENCY_MAX {
             return None;
         }
         gathered.running = true;
-        Some(SyncHere { syncer: Arc::clone(self), is_done: false })
+        Some(InlineSyncPermit { syncer: Arc::clone(self), is_done: false })
     }
 
     /// Runs the syncer's thread until it is stopped or a sync fails on any thread.
@@ -157,33 +157,38 @@ impl Syncer {
         while let Some(mut gathered) = self.take() {
             let synced = gathered.take_points();
             if !self.try_sync(gathered.journal, &synced) {
-                return self.end();
+                return self.abort();
             }
-            if !self.tell(synced, gathered, inbox) {
+            if !self.complete(synced, gathered, inbox) {
                 return;
             }
         }
     }
 
     /// Reports a completed sync to the worker. Returns false if the thread must stop.
-    pub(super) fn tell(&self, synced: Vec<Synced>, gathered: Gathered, inbox: &dyn Queue) -> bool {
+    pub(super) fn complete(
+        &self,
+        synced: Vec<Synced>,
+        gathered: PendingSync,
+        inbox: &dyn Queue,
+    ) -> bool {
         // Queue the checkpoints first, because the resulting commits may drop the segments that
         // they cover.
         for (group, checkpoint) in gathered.checkpoints {
-            self.file_tasks.leave(group, checkpoint);
+            self.file_tasks.submit(group, checkpoint);
         }
         inbox.push_and_work(Input::Synced(synced), MaySync::No);
         for (group, done) in gathered.removed {
-            self.file_tasks.leave(group, FileTask::Say(done));
+            self.file_tasks.submit(group, FileTask::Barrier(done));
         }
         if !gathered.stop {
-            self.rest();
+            self.mark_idle();
         }
         !gathered.stop
     }
 
     /// Waits for the next batch to sync. Returns `None` once syncing has been aborted.
-    fn take(&self) -> Option<Gathered> {
+    fn take(&self) -> Option<PendingSync> {
         let mut gathered = self.gathered.lock();
         while !gathered.has_ended && !gathered.is_due() {
             gathered.wait(&self.arrived);
@@ -193,19 +198,19 @@ impl Syncer {
 
     /// Returns the next batch to sync, if any, without blocking.
     #[cfg(test)]
-    pub(super) fn take_now(&self) -> Option<Gathered> {
+    pub(super) fn take_now(&self) -> Option<PendingSync> {
         let mut gathered = self.gathered.lock();
         (!gathered.has_ended && gathered.is_due()).then(|| gathered.begin())
     }
 
     /// Stops all syncing permanently and releases the waiters.
-    fn end(&self) {
-        *self.gathered.lock() = Gathered { has_ended: true, ..Gathered::default() };
+    fn abort(&self) {
+        *self.gathered.lock() = PendingSync { has_ended: true, ..PendingSync::default() };
         self.arrived.notify_one();
     }
 
     /// Marks the running sync as finished.
-    fn rest(&self) {
+    fn mark_idle(&self) {
         let mut gathered = self.gathered.lock();
         gathered.running = false;
         if !gathered.is_empty() {
@@ -246,12 +251,12 @@ impl Syncer {
 
 /// An exclusive permit to sync on the current thread. Dropping it without a successful sync stops
 /// all syncing, because later writes may depend on the unsynced ones.
-pub(crate) struct SyncHere {
+pub(crate) struct InlineSyncPermit {
     syncer: Arc<Syncer>,
     is_done: bool,
 }
 
-impl SyncHere {
+impl InlineSyncPermit {
     /// Syncs the logs. Returns false if the node must stop.
     pub(crate) fn sync(mut self, points: &[Synced]) -> bool {
         self.is_done = self.syncer.try_sync(false, points);
@@ -259,9 +264,9 @@ impl SyncHere {
     }
 }
 
-impl Drop for SyncHere {
+impl Drop for InlineSyncPermit {
     fn drop(&mut self) {
-        if self.is_done { self.syncer.rest() } else { self.syncer.end() }
+        if self.is_done { self.syncer.mark_idle() } else { self.syncer.abort() }
     }
 }
 
@@ -317,8 +322,8 @@ mod tests {
         for fails in [true, false] {
             let disk = SimDisk::new(1);
             let (syncer, ended, synced) = start(&disk);
-            let here = syncer.begin_here().expect("nothing else is synced");
-            assert!(syncer.begin_here().is_none(), "one at a time");
+            let here = syncer.try_begin_inline().expect("nothing else is synced");
+            assert!(syncer.try_begin_inline().is_none(), "one at a time");
             if fails {
                 disk.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
                 assert!(!here.sync(&[synced]));
@@ -331,14 +336,14 @@ mod tests {
             assert!(removed.blocking_recv().is_err(), "the waiter is released");
             syncer.stop();
             ended.recv_timeout(Duration::from_secs(60)).expect("the thread ends");
-            assert!(syncer.begin_here().is_none());
+            assert!(syncer.try_begin_inline().is_none());
         }
     }
 
     #[test]
     fn thread_keeps_running_after_a_successful_inline_sync() {
         let (syncer, ended, synced) = start(&SimDisk::new(1));
-        assert!(syncer.begin_here().unwrap().sync(&[synced]));
+        assert!(syncer.try_begin_inline().unwrap().sync(&[synced]));
         syncer.stop();
         ended.recv_timeout(Duration::from_secs(60)).expect("the thread stops on request");
     }

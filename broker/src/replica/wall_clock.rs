@@ -17,9 +17,9 @@ use crate::metrics::Metrics;
 pub(super) const DIFFERENCE_MAX_MS: i64 = 3_600_000;
 /// Without peers, a clock that jumped forward is trusted after this long, which gives an operator
 /// time to correct it.
-const ALONE_MIN: Duration = Duration::from_secs(24 * 3_600);
+const TRUST_DELAY_WITHOUT_PEERS: Duration = Duration::from_secs(24 * 3_600);
 /// How long a peer's clock reading remains valid.
-const HEARD_MAX: Duration = Duration::from_secs(60);
+const PEER_READING_TTL: Duration = Duration::from_secs(60);
 
 /// A wall clock that detects forward jumps.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct WallClock {
 /// unless the clock is set.
 #[derive(Debug, Default)]
 struct State {
-    believed_ms: Option<i64>,
+    trusted_ms: Option<i64>,
     /// When the untrusted jump was seen, and the offset after it.
     doubted: Option<(Duration, i64)>,
     /// The receive time and offset of each peer's last reading.
@@ -59,10 +59,10 @@ impl WallClock {
     pub(super) fn now_ms(&self) -> Option<i64> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.wall_ms());
         let mut state = self.state.lock();
-        let is_trusted = state.judge(now, ahead(wall_ms, now));
+        let is_trusted = state.is_trusted(now, ahead(wall_ms, now));
         let was_trusted = state.doubted.is_none();
         if is_trusted {
-            state.believed_ms = Some(ahead(wall_ms, now));
+            state.trusted_ms = Some(ahead(wall_ms, now));
             state.doubted = None;
         } else if was_trusted {
             state.doubted = Some((now, ahead(wall_ms, now)));
@@ -84,19 +84,20 @@ impl WallClock {
 }
 
 impl State {
-    fn judge(&mut self, now: Duration, own: i64) -> bool {
-        self.others.retain(|_, (received_at, _)| now.saturating_sub(*received_at) <= HEARD_MAX);
+    fn is_trusted(&mut self, now: Duration, own: i64) -> bool {
+        self.others
+            .retain(|_, (received_at, _)| now.saturating_sub(*received_at) <= PEER_READING_TTL);
         let is_far = |from: i64| own.saturating_sub(from) > DIFFERENCE_MAX_MS;
         if !self.others.is_empty() {
             let ahead_of = self.others.values().filter(|(_, other)| is_far(*other)).count();
             return ahead_of * 2 < self.others.len();
         }
-        if !self.believed_ms.is_some_and(is_far) {
+        if !self.trusted_ms.is_some_and(is_far) {
             return true;
         }
         match self.doubted {
             Some((since, to)) if own.abs_diff(to) <= DIFFERENCE_MAX_MS.unsigned_abs() => {
-                now.saturating_sub(since) >= ALONE_MIN
+                now.saturating_sub(since) >= TRUST_DELAY_WITHOUT_PEERS
             }
             // Another jump restarts the waiting period.
             _ => {
@@ -160,12 +161,12 @@ mod tests {
         assert_eq!(wall.now_ms(), Some(clock.wall_ms()));
         clock.wrong_by_ms.store(YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
-        clock.pass(ALONE_MIN / 2);
+        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
         clock.wrong_by_ms.store(2 * YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
-        clock.pass(ALONE_MIN / 2);
+        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
         assert_eq!(wall.now_ms(), None, "the second jump restarts the wait");
-        clock.pass(ALONE_MIN / 2);
+        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
         assert_eq!(wall.now_ms(), Some(clock.wall_ms()));
     }
 

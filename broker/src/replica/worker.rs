@@ -16,15 +16,15 @@ use raft::eraftpb::Message;
 use tokio::sync::{mpsc, oneshot};
 
 use super::convert;
-use super::core::{Answer, Core, Effects, Proposal};
+use super::core::{Core, CoreResponse, Effects, Proposal};
 use super::delayed_commits::DelayedCommits;
 use super::driven::Replica;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
-use super::input::{Input, LITTLE_BYTES, MaySync, Queue, Synced};
+use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue, Synced};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
 use super::retention;
-use super::syncer::{SyncHere, SyncRequest, Syncer};
+use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::wall_clock::WallClock;
 use crate::env::Clock;
 use crate::error::BrokerError;
@@ -38,22 +38,22 @@ const RESERVE_TICKS: u64 = 8;
 /// Ticks between two refreshes of what a leader publishes about its followers.
 const FOLLOWERS_TICKS: u64 = 4;
 /// Ticks between clock readings sent to peers. The first is sent when a peer becomes reachable.
-const TELL_CLOCK_TICKS: u64 = 256;
+const SEND_CLOCK_TICKS: u64 = 256;
 /// Ticks between records of log progress in the journal. If a log loses recorded entries, that is
 /// detected when it is opened.
-const NOTE_TICKS: u64 = 16;
+const PROGRESS_TICKS: u64 = 16;
 
 const _: () =
     assert!(PEER_BATCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX + (1 << 16) < 8 << 20);
 
 /// The response channel and arrival time of each pending request, by token.
-type Answers = HashMap<u64, (oneshot::Sender<Result<Answer, BrokerError>>, Duration)>;
+type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, BrokerError>>, Duration)>;
 
 /// What the calling thread must do after an iteration.
-pub(crate) enum BurstResult {
+pub(crate) enum IterationResult {
     Nothing,
     /// Sync these points immediately. The syncer is blocked until then.
-    ToSync(SyncHere, Vec<Synced>),
+    ToSync(InlineSyncPermit, Vec<Synced>),
     /// The worker has stopped.
     Ended,
 }
@@ -76,7 +76,7 @@ pub(crate) struct Worker {
     pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
     /// Boxed, because B-tree nodes are about half empty and the values are large.
     pub(crate) replicas: BTreeMap<u64, Box<Replica>>,
-    pub(crate) answers: Answers,
+    pub(crate) pending: PendingRequests,
     pub(crate) next_token: u64,
     pub(crate) dirty: Vec<u64>,
     /// Groups with log progress to record in the journal.
@@ -87,9 +87,9 @@ pub(crate) struct Worker {
     /// The groups that tick.
     pub(crate) awake: BTreeSet<u64>,
     /// Sleeping groups, by the tick of their next check. Some may have woken since.
-    pub(crate) alarms: BTreeMap<u64, Vec<u64>>,
+    pub(crate) wake_timers: BTreeMap<u64, Vec<u64>>,
     pub(super) heartbeats: Arc<PeerHeartbeats>,
-    pub(super) watch: Liveness,
+    pub(super) liveness: Liveness,
     pub(crate) election_ticks: u32,
     pub(crate) feature_level: u32,
     pub(crate) ticks: u64,
@@ -100,7 +100,7 @@ pub(crate) struct Worker {
     /// Commit messages that have not been sent yet.
     pub(super) held: DelayedCommits,
     /// Whether submitting threads may fsync inline on a fast disk.
-    pub(crate) may_stay: bool,
+    pub(crate) may_sync_inline: bool,
     pub(crate) next_tick: Duration,
     pub(crate) next_retention: Duration,
     /// The input buffer, reused between iterations.
@@ -118,14 +118,14 @@ impl Worker {
 
     /// Runs one iteration over all queued inputs. On the worker's own thread (`ticks`), it also
     /// ticks and applies retention.
-    pub(crate) fn burst(&mut self, may_sync: MaySync, ticks: bool) -> BurstResult {
+    pub(crate) fn run_once(&mut self, may_sync: MaySync, ticks: bool) -> IterationResult {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.take(&mut inputs);
         self.now = self.clock.monotonic();
         for input in inputs.drain(..) {
             if matches!(input, Input::Stop) {
                 self.finish();
-                return BurstResult::Ended;
+                return IterationResult::Ended;
             }
             self.handle(input);
         }
@@ -157,13 +157,13 @@ impl Worker {
     fn handle(&mut self, input: Input) {
         match input {
             Input::Step { group, node, message, wants_appended } => {
-                if let Some(message) = self.without_files(group, node, message) {
+                if let Some(message) = self.defer_if_files_needed(group, node, message) {
                     self.on(group, |core, effects| {
                         let from = message.from;
                         let checked = core.check_sender_node(from, node);
                         let outcome =
                             checked.and_then(|()| core.step(message, wants_appended, effects));
-                        note_refusal(group, from, outcome);
+                        log_rejection(group, from, outcome);
                     });
                 }
             }
@@ -171,23 +171,23 @@ impl Worker {
                 self.on(ack.group_id, |core, effects| {
                     let checked = core.check_sender_node(ack.from_replica, node);
                     let outcome = checked.map(|()| core.peer_appended(&ack, effects));
-                    note_refusal(ack.group_id, ack.from_replica, outcome);
+                    log_rejection(ack.group_id, ack.from_replica, outcome);
                 });
             }
             Input::Quiesce { node, incoming } => {
                 self.on(incoming.group_id, |core, effects| {
                     let outcome = core.check_sender_node(incoming.from_replica, node);
                     let outcome = outcome.map(|()| core.step_quiesce(&incoming, effects));
-                    note_refusal(incoming.group_id, incoming.from_replica, outcome);
+                    log_rejection(incoming.group_id, incoming.from_replica, outcome);
                 });
             }
             Input::Propose { group, body, response } => {
-                if let Some((token, replica)) = self.expect_answer(group, response) {
+                if let Some((token, replica)) = self.register_request(group, response) {
                     replica.proposals.push(Proposal { token, body });
                 }
             }
             Input::Prove { group, response } => {
-                if let Some((token, replica)) = self.expect_answer(group, response) {
+                if let Some((token, replica)) = self.register_request(group, response) {
                     replica.proofs.push(token);
                 }
             }
@@ -203,7 +203,7 @@ impl Worker {
                 let group = replica.shared.group;
                 let known = self.replicas.entry(group).insert_entry(replica);
                 known.into_mut().core.set_feature_level(self.feature_level);
-                self.on(group, Core::begin);
+                self.on(group, Core::start);
             }
             Input::Remove { group, done } => {
                 self.awake.remove(&group);
@@ -226,7 +226,7 @@ impl Worker {
                 match staged {
                     Ok(staged) => self.on(group, |core, effects| {
                         let from = message.from;
-                        note_refusal(group, from, core.step_snapshot(message, staged, effects));
+                        log_rejection(group, from, core.step_snapshot(message, staged, effects));
                     }),
                     Err(why) => {
                         // The leader will send a new snapshot.
@@ -254,7 +254,7 @@ impl Worker {
                 let _ = response.send(chosen);
             }
             Input::Unreachable { node } => self.unreachable(node),
-            Input::Broke { node } => {
+            Input::Disconnected { node } => {
                 self.on_all(|core, effects| core.leader_lost(node, effects));
             }
             Input::Stop => {}
@@ -262,10 +262,10 @@ impl Worker {
     }
 
     /// Registers a request and returns the token that its response will carry.
-    fn expect_answer(
+    fn register_request(
         &mut self,
         group: u64,
-        response: oneshot::Sender<Result<Answer, BrokerError>>,
+        response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
     ) -> Option<(u64, &mut Replica)> {
         let token = self.next_token;
         self.next_token += 1;
@@ -273,13 +273,18 @@ impl Worker {
             let _ = response.send(Err(BrokerError::NotLeader { leader: None }));
             return None;
         };
-        self.answers.insert(token, (response, self.now));
+        self.pending.insert(token, (response, self.now));
         mark(&mut self.dirty, replica);
         Some((token, replica))
     }
 
     /// Returns the message, unless it is a snapshot whose compacted segments must be fetched first.
-    fn without_files(&mut self, group: u64, from_node: u64, message: Message) -> Option<Message> {
+    fn defer_if_files_needed(
+        &mut self,
+        group: u64,
+        from_node: u64,
+        message: Message,
+    ) -> Option<Message> {
         let Some(replica) = self.replicas.get_mut(&group) else { return Some(message) };
         let Some(manifest) = replica.core.files_wanted(&message) else { return Some(message) };
         if replica.pulling {
@@ -309,9 +314,9 @@ impl Worker {
         let proposals = replica.proposals.into_iter().map(|proposal| proposal.token);
         for token in proposals.chain(replica.proofs) {
             let rejection = BrokerError::NotLeader { leader: None };
-            replica.effects.answers.push((token, Err(rejection)));
+            replica.effects.responses.push((token, Err(rejection)));
         }
-        self.respond(replica.effects.answers);
+        self.respond(replica.effects.responses);
         // Wake the readers that wait for its records.
         replica.shared.visible.send_modify(|visible| {
             visible.is_leader = false;
@@ -342,28 +347,28 @@ impl Worker {
         self.ticks += 1;
         self.ticks_seen.store(self.ticks, Ordering::Relaxed);
         self.refill_reserve();
-        for change in self.watch.tick(&self.heartbeats, self.election_ticks) {
+        for change in self.liveness.tick(&self.heartbeats, self.election_ticks) {
             match change {
                 Change::Silent(node) => {
                     self.on_all(|core, effects| core.node_is_silent(node, effects));
                 }
                 Change::Back(node) => {
                     self.on_all(|core, effects| core.node_is_back(node, effects));
-                    self.tell_clock([node]);
+                    self.send_clock([node]);
                 }
             }
         }
-        self.look_at_sleepers();
-        if self.ticks.is_multiple_of(NOTE_TICKS) {
-            self.note_reached();
+        self.check_wake_timers();
+        if self.ticks.is_multiple_of(PROGRESS_TICKS) {
+            self.record_progress();
         }
-        if self.ticks.is_multiple_of(TELL_CLOCK_TICKS) {
-            self.tell_clock(self.watch.live().iter().copied());
+        if self.ticks.is_multiple_of(SEND_CLOCK_TICKS) {
+            self.send_clock(self.liveness.live().iter().copied());
         }
         self.metrics.replicas_asleep(self.replicas.len() - self.awake.len());
         for group in &self.awake {
             let Some(replica) = self.replicas.get_mut(group) else { continue };
-            replica.core.tick(self.watch.live(), &mut replica.effects);
+            replica.core.tick(self.liveness.live(), &mut replica.effects);
             // Staggered, so that thousands of groups do not all refresh on the same tick.
             if (self.ticks + group).is_multiple_of(FOLLOWERS_TICKS) && replica.core.is_leader() {
                 *replica.shared.followers.lock() = replica.core.followers();
@@ -377,7 +382,7 @@ impl Worker {
 
     /// Records the progress of logs that have advanced, repeating until they are fully committed. A
     /// file thread does the write, because the journal may have to start a new file.
-    fn note_reached(&mut self) {
+    fn record_progress(&mut self) {
         let mut reached = Vec::with_capacity(self.moved.len());
         self.moved.retain(|group| {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
@@ -387,12 +392,12 @@ impl Worker {
             replica.moved
         });
         if !reached.is_empty() {
-            self.file_tasks.leave(0, FileTask::Note(reached));
+            self.file_tasks.submit(0, FileTask::RecordProgress(reached));
         }
     }
 
     /// Sends the wall-clock time to peers, which use it to validate their own clocks.
-    fn tell_clock(&self, nodes: impl IntoIterator<Item = u64>) {
+    fn send_clock(&self, nodes: impl IntoIterator<Item = u64>) {
         let clock_ms = self.clock.wall_ms();
         for node in nodes {
             self.outbox.send(node, PeerBatch { clock_ms, ..PeerBatch::default() });
@@ -400,22 +405,22 @@ impl Worker {
     }
 
     /// Renews or ends the sleep of replicas whose timers have expired.
-    fn look_at_sleepers(&mut self) {
-        let later = self.alarms.split_off(&(self.ticks + 1));
-        for group in std::mem::replace(&mut self.alarms, later).into_values().flatten() {
+    fn check_wake_timers(&mut self) {
+        let later = self.wake_timers.split_off(&(self.ticks + 1));
+        for group in std::mem::replace(&mut self.wake_timers, later).into_values().flatten() {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
-            if replica.alarm.rings(self.ticks) {
-                replica.core.rest_is_over(self.watch.live(), &mut replica.effects);
+            if replica.wake_timer.has_expired(self.ticks) {
+                replica.core.sleep_expired(self.liveness.live(), &mut replica.effects);
                 mark(&mut self.dirty, replica);
             }
         }
     }
 
     /// Updates whether a replica needs ticks after an iteration, and sets its timer if it sleeps.
-    fn note_rest(&mut self, group: u64) {
+    fn update_sleep_state(&mut self, group: u64) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
-        if let Some(tick) = replica.alarm.note(&replica.core, self.ticks) {
-            self.alarms.entry(tick).or_default().push(group);
+        if let Some(tick) = replica.wake_timer.update(&replica.core, self.ticks) {
+            self.wake_timers.entry(tick).or_default().push(group);
         }
         if replica.core.is_asleep() {
             self.awake.remove(&group);
@@ -478,7 +483,7 @@ impl Worker {
                 &mut replica.core,
                 &replica.settings,
                 now,
-                &mut replica.ahead,
+                &mut replica.future_segments,
                 &mut replica.effects,
             );
             mark(&mut self.dirty, replica);
@@ -494,7 +499,7 @@ impl Worker {
 
     /// Executes an iteration's effects. The sync starts first, and runs while messages and
     /// responses are sent.
-    fn flush(&mut self, may_sync: MaySync) -> BurstResult {
+    fn flush(&mut self, may_sync: MaySync) -> IterationResult {
         let mut request = SyncRequest::default();
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
         let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
@@ -519,10 +524,10 @@ impl Worker {
             }
             if let Some(discard) = effects.discard {
                 let worker = Arc::clone(&self.inbox);
-                self.file_tasks.leave(group, FileTask::Discard { group, discard, worker });
+                self.file_tasks.submit(group, FileTask::Discard { group, discard, worker });
             }
             for gone in effects.discarded {
-                self.file_tasks.leave(group, FileTask::Remove(gone));
+                self.file_tasks.submit(group, FileTask::Remove(gone));
             }
             appended_bytes += effects.appended_bytes;
             if effects.appended_entries > 0 {
@@ -539,7 +544,7 @@ impl Worker {
             }
             for outbound in effects.messages {
                 // Every node waits for metadata commits, so never delay those.
-                let passed = if replica.core.is_machine() {
+                let passed = if replica.core.has_state_machine() {
                     Some(outbound)
                 } else {
                     self.held.pass(group, outbound, self.now)
@@ -557,8 +562,8 @@ impl Worker {
                 }
             }
             publish(replica, &self.metrics, &*self.leader_changed, &self.quarantines);
-            answers.extend(effects.answers);
-            self.note_rest(group);
+            answers.extend(effects.responses);
+            self.update_sleep_state(group);
         }
         for (group, outbound) in messages {
             let Some(replica) = self.replicas.get(&group) else { continue };
@@ -579,10 +584,10 @@ impl Worker {
         }
         // Do not sync inline if that would delay outgoing messages or responses.
         let has_output = !answers.is_empty() || !batches.is_empty();
-        let is_small = appended_bytes <= LITTLE_BYTES as u64;
-        let may_stay = self.may_stay && may_sync == MaySync::Yes && is_small && !has_output;
+        let is_small = appended_bytes <= INLINE_BYTES_MAX as u64;
+        let may_stay = self.may_sync_inline && may_sync == MaySync::Yes && is_small && !has_output;
         let left = self.start_sync(request, &hard_states, may_stay);
-        if matches!(left, BurstResult::Ended) {
+        if matches!(left, IterationResult::Ended) {
             return left;
         }
         for (node, batch) in batches {
@@ -595,11 +600,14 @@ impl Worker {
         left
     }
 
-    fn respond(&mut self, answers: Vec<(u64, Result<Answer, BrokerError>)>) {
+    fn respond(&mut self, answers: Vec<(u64, Result<CoreResponse, BrokerError>)>) {
         let now = self.clock.monotonic();
         for (token, response) in answers {
-            if let Some((waiting, since)) = self.answers.remove(&token) {
-                if response.as_ref().is_ok_and(|response| !matches!(response, Answer::Leads(_))) {
+            if let Some((waiting, since)) = self.pending.remove(&token) {
+                if response
+                    .as_ref()
+                    .is_ok_and(|response| !matches!(response, CoreResponse::LeadershipConfirmed(_)))
+                {
                     self.metrics.commit_latency(now.saturating_sub(since).as_secs_f64());
                 }
                 let _ = waiting.send(response);
@@ -612,27 +620,27 @@ impl Worker {
         mut request: SyncRequest,
         hard_states: &[(u64, HardState)],
         may_stay: bool,
-    ) -> BurstResult {
+    ) -> IterationResult {
         if !hard_states.is_empty() {
             if let Err(error) = self.journal.lock().put(hard_states) {
                 // Without the journal, no vote may be cast and no entry of a new term acknowledged.
                 (self.fatal)(format!("the hard-state journal cannot be written: {error}"));
-                return BurstResult::Ended;
+                return IterationResult::Ended;
             }
             request.journal = true;
         }
         let only_points = !request.journal && request.checkpoints.is_empty();
         if only_points && request.points.is_empty() {
-            return BurstResult::Nothing;
+            return IterationResult::Nothing;
         }
         if only_points
             && may_stay
-            && let Some(here) = self.syncer.begin_here()
+            && let Some(here) = self.syncer.try_begin_inline()
         {
-            return BurstResult::ToSync(here, request.points);
+            return IterationResult::ToSync(here, request.points);
         }
         self.syncer.submit(request);
-        BurstResult::Nothing
+        IterationResult::Nothing
     }
 
     /// Writes the hard state and progress of stopping replicas to the journal.
@@ -656,7 +664,7 @@ impl Worker {
     }
 }
 
-fn note_refusal(group: u64, from: u64, outcome: Result<(), String>) {
+fn log_rejection(group: u64, from: u64, outcome: Result<(), String>) {
     if let Err(why) = outcome {
         tracing::debug!(group, from, %why, "rejected a message from a peer");
     }

@@ -31,7 +31,7 @@ async fn create_acls(
     request: Request<v1::CreateAclsRequest>,
 ) -> Result<Response<v1::CreateAclsResponse>, Status> {
     let caller = caller_of(&request)?;
-    let created = async { context.add_tuples(&caller, to_rules(request.into_inner().acls)?).await };
+    let created = async { context.add_acls(&caller, to_rules(request.into_inner().acls)?).await };
     context.answer(created.await.map(|()| v1::CreateAclsResponse {}))
 }
 
@@ -41,7 +41,7 @@ async fn delete_acls(
 ) -> Result<Response<v1::DeleteAclsResponse>, Status> {
     let caller = caller_of(&request)?;
     let deleted =
-        async { context.remove_tuples(&caller, to_rules(request.into_inner().acls)?).await };
+        async { context.remove_acls(&caller, to_rules(request.into_inner().acls)?).await };
     context.answer(deleted.await.map(|()| v1::DeleteAclsResponse {}))
 }
 

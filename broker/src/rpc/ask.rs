@@ -16,7 +16,7 @@ use super::listener_context::{ListenerContext, deadline, expired, rights_changed
 use super::{caller_of, turned_on};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::service::{Announced, CallError, Line};
+use crate::service::{CallError, RegisteredInstance, ResponderSession};
 
 /// Messages between a stream's task and the connection.
 const QUEUED_MAX: usize = 4;
@@ -104,16 +104,16 @@ fn start(
                     () = expired(time_left) => {
                         Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
                     }
-                    () = context.proof_ended(&caller) => Ended::With(rights_changed()),
+                    () = context.access_revoked(&caller) => Ended::With(rights_changed()),
                     () = turned_on(&mut stopping) => {
                         refuse(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
-                    () = context.keep_announced(&announced) => Ended::Normally,
+                    () = context.keep_registered(&announced) => Ended::Normally,
                     ended = run(&context, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
                 drop(line);
-                context.end_answering(&announced).await;
+                context.deregister_responder(&announced).await;
                 ended
             }
         };
@@ -129,7 +129,7 @@ async fn begin(
     context: &ListenerContext,
     caller: &Principal,
     inbound: &mut Streaming<v1::ServeRequest>,
-) -> Result<(Line, Announced), Ended> {
+) -> Result<(ResponderSession, RegisteredInstance), Ended> {
     let init = match inbound.message().await {
         Ok(Some(v1::ServeRequest { message: Some(Said::Init(init)) })) => init,
         Ok(Some(_)) => {
@@ -137,13 +137,13 @@ async fn begin(
         }
         Ok(None) | Err(_) => return Err(Ended::Normally),
     };
-    let begun = context.begin_answering(caller, init).await;
+    let begun = context.register_responder(caller, init).await;
     begun.map_err(|error| Ended::With(context.status(&CallError::Local(error))))
 }
 
 async fn run(
     context: &ListenerContext,
-    line: &mut Line,
+    line: &mut ResponderSession,
     instance: &v1::ServiceInstance,
     inbound: &mut Streaming<v1::ServeRequest>,
     outbound: &Outbound,

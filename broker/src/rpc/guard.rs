@@ -55,7 +55,7 @@ async fn admit(
     if admission != Admission::Open {
         let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
         context.throttle_request(&caller, wait_max).await?;
-        context.check_proven(&caller)?;
+        context.check_authenticated(&caller)?;
     }
     Ok(caller)
 }

@@ -82,7 +82,7 @@ impl ListenerContext {
         tokio::select! {
             () = turned_on(&mut stopping) => {}
             () = expired(deadline) => {}
-            () = self.proof_ended(&caller) => {}
+            () = self.access_revoked(&caller) => {}
         }
     }
 

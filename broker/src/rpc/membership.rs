@@ -15,7 +15,7 @@ use super::listener_context::{ListenerContext, expired, rights_changed};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::groups::{
-    Activity, Gone, Heartbeat, MemberOffset, Owned, Report, ToMember, check_count,
+    Activity, Heartbeat, MemberOffset, OwnedPartition, RemovalReason, Report, ToMember, check_count,
 };
 use crate::service::{CallError, GroupSession};
 
@@ -42,7 +42,7 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
             }
-            () = context.proof_ended(&caller) => {
+            () = context.access_revoked(&caller) => {
                 Ended::With(rights_changed())
             }
             ended = run(&context, &caller, inbound, &outbound, &mut session) => ended,
@@ -220,14 +220,14 @@ fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Op
             Response::Committed(v1::MemberCommitted { request_id, fenced, error })
         }
         ToMember::Heartbeat { sequence } => Response::Heartbeat(v1::GroupHeartbeat { sequence }),
-        ToMember::Gone(Gone::Left) => return Err(None),
-        ToMember::Gone(Gone::Silent) => {
+        ToMember::Gone(RemovalReason::Left) => return Err(None),
+        ToMember::Gone(RemovalReason::SessionExpired) => {
             return Err(Some(fenced("SILENT", "it sent no heartbeat within its session timeout")));
         }
-        ToMember::Gone(Gone::Stuck) => {
+        ToMember::Gone(RemovalReason::ProgressTimedOut) => {
             return Err(Some(fenced("STUCK", "it held partitions without progress for too long")));
         }
-        ToMember::Gone(Gone::Replaced) => return Err(Some(BrokerError::replaced())),
+        ToMember::Gone(RemovalReason::Replaced) => return Err(Some(BrokerError::replaced())),
     })
 }
 
@@ -235,8 +235,8 @@ fn fenced(cause: &'static str, why: &'static str) -> BrokerError {
     BrokerError::MemberFenced { cause, why }
 }
 
-fn owned(it: v1::OwnedPartition) -> Owned {
-    Owned { topic: it.topic, partition: it.partition, epoch: it.epoch }
+fn owned(it: v1::OwnedPartition) -> OwnedPartition {
+    OwnedPartition { topic: it.topic, partition: it.partition, epoch: it.epoch }
 }
 
 fn millis(duration: Duration) -> u32 {

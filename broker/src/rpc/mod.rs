@@ -44,7 +44,7 @@ pub(crate) use serve::serve_http2;
 use crate::access::Principal;
 use crate::env;
 use crate::net::{
-    ByteBudget, Certificates, Connection, ConnectionLimits, Seldom, from_clients, from_nodes,
+    ByteBudget, Certificates, Connection, ConnectionLimits, LogThrottle, from_clients, from_nodes,
     turned_on,
 };
 use crate::service::Service;
@@ -156,8 +156,8 @@ impl Servers {
             connection_bytes_max: config.in_flight_bytes_per_connection,
             node_bytes: Arc::new(ByteBudget::new(node_bytes)),
             metrics: Arc::clone(&service.metrics),
-            full: Seldom::new(Arc::clone(&service.clock)),
-            refused: Seldom::new(Arc::clone(&service.clock)),
+            limit_log: LogThrottle::new(Arc::clone(&service.clock)),
+            handshake_log: LogThrottle::new(Arc::clone(&service.clock)),
         };
         let (is_serving, limits) = (watch::Sender::new(false), Arc::new(limits));
         Self { service, limits, is_serving, closing, tls }

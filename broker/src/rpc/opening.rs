@@ -1,16 +1,16 @@
 //! The HTTP/2 connection preface, and the GOAWAY sent at the connection limit.
 
-use crate::net::Opening;
+use crate::net::ProtocolStart;
 
 /// The client connection preface (RFC 9113, 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// HTTP/2, as gRPC needs it.
-pub(super) const HTTP2: Opening = Opening {
+pub(super) const HTTP2: ProtocolStart = ProtocolStart {
     protocol: b"h2",
     // A frame of settings follows the preface.
     greeting_bytes: HTTP2_PREFACE.len() + 9,
-    farewell,
+    rejection: farewell,
 };
 
 /// The GOAWAY debug data, which clients include in their error.

@@ -23,7 +23,7 @@ use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
-use crate::service::{Allowed, Customs, Ordered, Throttle};
+use crate::service::{BatchOrigin, Ordered, PublishCache, Throttle};
 
 /// The capacity of the response queue. A client that reads no responses is eventually not read
 /// either.
@@ -65,7 +65,7 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 reader.end(Status::deadline_exceeded("the stream's deadline has passed")).await;
             }
-            () = reader.context.proof_ended(&reader.caller) => {
+            () = reader.context.access_revoked(&reader.caller) => {
                 reader.end(rights_changed()).await;
             }
             () = reader.run(inbound, &mut stopping) => {}
@@ -157,7 +157,7 @@ impl Reader {
 
     /// Reads batches until the client has sent its last one.
     async fn read(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) -> Result<(), Status> {
-        let mut allowed = Allowed::default();
+        let mut allowed = PublishCache::default();
         while let Some(batch) = next_batch(inbound).await? {
             let throttle =
                 self.context.throttle_publish(&self.caller, batch.batch.len() as u64).await;
@@ -167,13 +167,15 @@ impl Reader {
     }
 
     /// Enqueues one batch at its replica, and its pending result for the writer.
-    async fn take(&self, batch: v1::ProduceBatch, throttle: Throttle, allowed: &mut Allowed) {
+    async fn take(&self, batch: v1::ProduceBatch, throttle: Throttle, allowed: &mut PublishCache) {
         let request_id = batch.request_id;
         let topic = batch.topic.clone();
         let partition = batch.partition;
         let lane = (Arc::from(topic.as_str()), partition);
-        let enqueued =
-            self.context.append(&self.caller, allowed, &self.in_flight, batch, Customs::Ours).await;
+        let enqueued = self
+            .context
+            .append(&self.caller, allowed, &self.in_flight, batch, BatchOrigin::Native)
+            .await;
         let context = self.context.clone();
         let answer = async move {
             let outcome = match enqueued {

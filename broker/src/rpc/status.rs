@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::error::BrokerError;
-use crate::service::{CallError, NodeId, facts, may_pass};
+use crate::service::{CallError, NodeId, error_details, is_transient_error};
 
 /// `ErrorInfo.domain` of every error.
 pub(super) const DOMAIN: &str = "highwater";
@@ -59,8 +59,8 @@ fn cut(mut text: String, bytes_max: usize) -> String {
 /// The status of a failed unary call. Beside the reason's facts its metadata says `retriable` and
 /// `may_have_been_written`, each "true" or "false".
 pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<String>) -> Status {
-    let mut metadata = facts(error, address_of);
-    metadata.insert("retriable".to_owned(), may_pass(error).to_string());
+    let mut metadata = error_details(error, address_of);
+    metadata.insert("retriable".to_owned(), is_transient_error(error).to_string());
     metadata.insert("may_have_been_written".to_owned(), error.may_have_been_written().to_string());
     with_info(error.reason(), &error.to_string(), metadata)
 }
@@ -102,8 +102,8 @@ pub(super) fn detail(
         code: code(error.reason()).into(),
         reason: error.reason().to_owned(),
         message: error.to_string(),
-        metadata: facts(error, address_of),
-        retriable: may_pass(error),
+        metadata: error_details(error, address_of),
+        retriable: is_transient_error(error),
         may_have_been_written: error.may_have_been_written(),
     }
 }

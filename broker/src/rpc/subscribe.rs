@@ -43,7 +43,7 @@ pub(super) fn serve(
             () = expired(deadline) => Err(Ended::With(Status::deadline_exceeded(
                 "the stream's deadline has passed",
             ))),
-            () = client.context.proof_ended(&caller) => Err(Ended::With(rights_changed())),
+            () = client.context.access_revoked(&caller) => Err(Ended::With(rights_changed())),
             ended = client.run(caller.clone(), inbound) => ended,
         };
         if let Err(Ended::With(status)) = ended {
@@ -113,7 +113,7 @@ impl Client {
                     None => is_inbound_open = false,
                 },
                 () = turned_on(&mut stopping) => {
-                    subscription.say_goodbye();
+                    subscription.end_for_shutdown();
                     next = Next::End;
                 }
                 due = subscription.due() => subscription.advance(due).await,

@@ -6,7 +6,7 @@ use highwater_proto::internal::RightImage;
 use highwater_proto::v1;
 
 use super::Service;
-use crate::access::rights::{Operation, Rights};
+use crate::access::rights::{AclRules, Operation};
 use crate::access::{Access, Principal, Resource, Right};
 use crate::error::BrokerError;
 
@@ -86,7 +86,7 @@ impl Service {
 }
 
 /// Sets aside one deny rule after the other, so that the result cannot differ from enforcement.
-fn evaluate(rights: &Rights, check: &AclCheck<'_>) -> AclDecision {
+fn evaluate(rights: &AclRules, check: &AclCheck<'_>) -> AclDecision {
     let mut remaining = rights.clone();
     let mut denied_by = Vec::new();
     loop {
@@ -120,7 +120,7 @@ mod tests {
         };
         let allow = rule("User:a", "*", false);
         let denials = vec![rule("User:a", "pay", true), rule("User:*", "pay", true)];
-        let mut rights = Rights::default();
+        let mut rights = AclRules::default();
         for rule in [allow.clone(), rule("User:b", "pay", true)].into_iter().chain(denials.clone())
         {
             rights.add(rule);

@@ -11,9 +11,9 @@ use highwater_proto::batch::{
 };
 use highwater_proto::v1;
 
-use super::deeds::Deed;
+use super::audit_queue::AuditEvent;
 use super::fault_hook::FaultPoint;
-use super::{Allowed, Service, acks, batch_limits, reject_internal_topic, wire_offset};
+use super::{PublishCache, Service, acks, batch_limits, reject_internal_topic, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
@@ -34,14 +34,14 @@ pub(super) const ADOPTED_RECORD_BYTES_MAX: usize = 3 << 20;
 
 /// The source of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Customs {
+pub(crate) enum BatchOrigin {
     /// A native client. The batch is validated without corrections.
-    Ours,
+    Native,
     /// A Kafka client. Some fields are corrected, and limits apply to whole batches. With
     /// `may_resume`, a producer whose state the partition may have lost continues its sequence.
-    Kafkas { may_resume: bool },
+    Kafka { may_resume: bool },
     /// The broker itself. Validated like a native batch, but may target an internal topic.
-    Brokers,
+    Internal,
 }
 
 /// A batch that is in its replica's queue.
@@ -74,18 +74,18 @@ impl Service {
     pub(crate) async fn append(
         &self,
         principal: &Principal,
-        allowed: &mut Allowed,
+        allowed: &mut PublishCache,
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
-        origin: Customs,
+        origin: BatchOrigin,
     ) -> Result<Enqueued, BrokerError> {
         self.authorize_batch(allowed, principal, &produce.topic)?;
         let may_create = match origin {
-            Customs::Kafkas { .. } => {
+            BatchOrigin::Kafka { .. } => {
                 self.config.topics.auto_create && self.may_create(principal, &produce.topic)
             }
             // By setting `topics.auto_create` the operator lets native publishers create topics.
-            Customs::Ours | Customs::Brokers => {
+            BatchOrigin::Native | BatchOrigin::Internal => {
                 self.authorize_auto_creation(principal, &produce.topic)?;
                 true
             }
@@ -109,7 +109,7 @@ impl Service {
         &self,
         principal: &Principal,
     ) -> Result<i64, BrokerError> {
-        self.check_proven(principal)?;
+        self.check_authenticated(principal)?;
         self.node.allocate_producer_id().await
     }
 
@@ -126,7 +126,12 @@ impl Service {
             let why = format!("{principal} does not have permission to publish to any topic");
             let error = BrokerError::NotAllowed { why };
             let operation = Operation::IDEMPOTENT_WRITE;
-            self.note(Deed::new(principal, operation, Resource::Cluster, Some(&error)));
+            self.record_event(AuditEvent::new(
+                principal,
+                operation,
+                Resource::Cluster,
+                Some(&error),
+            ));
             return Err(error);
         }
         self.allocate_producer_id(principal).await
@@ -137,15 +142,15 @@ impl Service {
         &self,
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
-        origin: Customs,
+        origin: BatchOrigin,
         may_create: bool,
     ) -> Result<Enqueued, BrokerError> {
         let acks = acks(produce.acks)?;
         check_batch_bytes(produce.batch.len())?;
-        if origin != Customs::Brokers {
+        if origin != BatchOrigin::Internal {
             reject_internal_topic(&produce.topic)?;
         }
-        self.check(FaultPoint::Publish, &produce.topic)?;
+        self.check_fault(FaultPoint::Publish, &produce.topic)?;
         self.topic(&produce.topic, &produce.topic_id, may_create).await?;
         let (topic, handle) =
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
@@ -172,8 +177,13 @@ impl Service {
         })
     }
 
-    fn first_sequence(&self, topic: &str, header: &BatchHeader, origin: Customs) -> FirstSequence {
-        if origin != (Customs::Kafkas { may_resume: true }) {
+    fn first_sequence(
+        &self,
+        topic: &str,
+        header: &BatchHeader,
+        origin: BatchOrigin,
+    ) -> FirstSequence {
+        if origin != (BatchOrigin::Kafka { may_resume: true }) {
             FirstSequence::Zero
         } else if self.node.may_have_lost_producer(topic, header.producer_id) {
             FirstSequence::Any
@@ -219,11 +229,11 @@ impl Service {
         handle: &PartitionHandle,
         batch: Bytes,
         config: &TopicConfig,
-        origin: Customs,
+        origin: BatchOrigin,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let limits = match origin {
-            Customs::Ours | Customs::Brokers => batch_limits(config),
-            Customs::Kafkas { .. } => BatchLimits {
+            BatchOrigin::Native | BatchOrigin::Internal => batch_limits(config),
+            BatchOrigin::Kafka { .. } => BatchLimits {
                 batch_bytes_max: batch_limits(config).record_bytes_max + KAFKA_OVERHEAD_BYTES,
                 record_bytes_max: ADOPTED_RECORD_BYTES_MAX,
                 ..batch_limits(config)
@@ -247,11 +257,11 @@ fn check(
     batch: Bytes,
     codec: Option<Compression>,
     limits: &BatchLimits,
-    origin: Customs,
+    origin: BatchOrigin,
 ) -> Result<(Bytes, BatchHeader), BrokerError> {
     let (batch, header) = match origin {
-        Customs::Kafkas { .. } => batch::adopt(batch, limits)?,
-        Customs::Ours | Customs::Brokers => {
+        BatchOrigin::Kafka { .. } => batch::adopt(batch, limits)?,
+        BatchOrigin::Native | BatchOrigin::Internal => {
             let header = batch::validate(&batch, ValidateDepth::Structure, limits)?;
             (batch, header)
         }
@@ -325,7 +335,7 @@ mod tests {
         let plain = one_batch(Compression::None);
         let limits = BatchLimits::default();
         let (stored, header) =
-            check(plain.clone(), Some(Compression::Zstd), &limits, Customs::Ours).unwrap();
+            check(plain.clone(), Some(Compression::Zstd), &limits, BatchOrigin::Native).unwrap();
         assert_eq!(header.compression().unwrap(), Compression::Zstd);
         assert_eq!((header.producer_id, header.producer_epoch, header.base_sequence), (7, 0, 40));
         let records = |batch: Bytes| -> Vec<_> {
@@ -340,7 +350,7 @@ mod tests {
         let batch = one_batch(Compression::Lz4);
         for codec in [None, Some(Compression::Lz4)] {
             let (stored, _) =
-                check(batch.clone(), codec, &BatchLimits::default(), Customs::Ours).unwrap();
+                check(batch.clone(), codec, &BatchLimits::default(), BatchOrigin::Native).unwrap();
             assert_eq!(stored.as_ptr(), batch.as_ptr(), "no copy");
         }
     }
@@ -348,7 +358,8 @@ mod tests {
     #[test]
     fn record_over_the_topic_limit_is_rejected() {
         let limits = BatchLimits { record_bytes_max: 50, ..BatchLimits::default() };
-        let error = check(one_batch(Compression::None), None, &limits, Customs::Ours).unwrap_err();
+        let error =
+            check(one_batch(Compression::None), None, &limits, BatchOrigin::Native).unwrap_err();
         assert!(matches!(error, BrokerError::InvalidBatch(ref batch) if batch.is_over_limit()));
     }
 }

@@ -17,7 +17,7 @@ use v1::ask_all_response::Message as AskAllMessage;
 
 use super::accounts::Limit;
 use super::error::{CallError, from_peer};
-use super::responders::{Given, Line, Pending, check_size, millis};
+use super::responders::{Dispatch, Pending, ResponderSession, check_size, millis};
 use super::throttle::Credit;
 use super::{NodeId, Service};
 use crate::access::{Principal, Resource, Right};
@@ -59,9 +59,9 @@ fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
 }
 
 /// An instance that [`Service::register_responder`] has authorized and registered.
-pub(crate) struct Announced(v1::ServiceInstance);
+pub(crate) struct RegisteredInstance(v1::ServiceInstance);
 
-impl Announced {
+impl RegisteredInstance {
     pub(crate) fn instance(&self) -> &v1::ServiceInstance {
         &self.0
     }
@@ -108,7 +108,7 @@ impl AskPermit<'_> {
         let answers = service.ask_each(question, answers_max)?.inspect(move |message| {
             meter.overdraw(&reader, Limit::ConsumeBytes, message.encoded_len() as u64);
         });
-        Ok(answers.take_until(Box::pin(async move { service.proof_ended(&principal).await })))
+        Ok(answers.take_until(Box::pin(async move { service.access_revoked(&principal).await })))
     }
 }
 
@@ -132,7 +132,7 @@ impl Service {
         // Whether an instance may have received the request.
         let is_delivered = AtomicBool::new(false);
         let asking = async {
-            let _asker = self.askers.take(&question).await?;
+            let _asker = self.request_limits.take(&question).await?;
             self.ask_until(&question, deadline, &is_delivered).await
         };
         match tokio::time::timeout(timeout, asking).await {
@@ -156,8 +156,8 @@ impl Service {
             let mut room = std::pin::pin!(freed.notified());
             room.as_mut().enable();
             let mut has_instances = true;
-            match self.responders.give(question, self.time_left(deadline)) {
-                Given::To(pending) => {
+            match self.responders.dispatch(question, self.time_left(deadline)) {
+                Dispatch::To(pending) => {
                     is_delivered.store(true, Ordering::Relaxed);
                     match pending.answer().await {
                         Some(answer) => return Ok(answer?),
@@ -165,8 +165,8 @@ impl Service {
                         None => return Err(lost().into()),
                     }
                 }
-                Given::AllBusy => {}
-                Given::Nobody => has_instances = false,
+                Dispatch::AllBusy => {}
+                Dispatch::NoInstance => has_instances = false,
             }
             for node in self.nodes_with_instances(service)? {
                 let was_delivered = is_delivered.swap(true, Ordering::Relaxed);
@@ -234,22 +234,25 @@ impl Service {
         let is_delivered = AtomicBool::new(false);
         let asking = async {
             let pending = match instance_id.as_str() {
-                "" => self.responders.give(&question, timeout),
+                "" => self.responders.dispatch(&question, timeout),
                 id => {
-                    match self.responders.give_to(id, &question, || self.time_left(deadline)).await
+                    match self
+                        .responders
+                        .dispatch_to(id, &question, || self.time_left(deadline))
+                        .await
                     {
-                        Some(pending) => Given::To(pending),
-                        None => Given::Nobody,
+                        Some(pending) => Dispatch::To(pending),
+                        None => Dispatch::NoInstance,
                     }
                 }
             };
             match pending {
-                Given::To(pending) => {
+                Dispatch::To(pending) => {
                     is_delivered.store(true, Ordering::Relaxed);
                     answer_of(pending, service()).await
                 }
-                Given::AllBusy => Err(BrokerError::Busy { service: service() }),
-                Given::Nobody => Err(BrokerError::NoResponders { service: service() }),
+                Dispatch::AllBusy => Err(BrokerError::Busy { service: service() }),
+                Dispatch::NoInstance => Err(BrokerError::NoResponders { service: service() }),
             }
         };
         let outcome = tokio::time::timeout(timeout, asking).await;
@@ -307,7 +310,7 @@ impl Service {
         if targets.is_empty() {
             return Err(BrokerError::NoResponders { service: question.service });
         }
-        let place = self.askers.place(&question.service)?;
+        let place = self.request_limits.try_take_slot(&question.service)?;
         let silent: Vec<String> = targets.keys().cloned().collect();
         let service = Arc::clone(self);
         let one = move |(id, node): (String, NodeId)| -> BoxFuture<'static, _> {
@@ -347,16 +350,16 @@ impl Service {
             return self.ask_at(node, question, id, deadline).await;
         }
         let no_responders = || BrokerError::NoResponders { service: question.service.clone() };
-        let pending = self.responders.give_to(id, &question, || self.time_left(deadline)).await;
+        let pending = self.responders.dispatch_to(id, &question, || self.time_left(deadline)).await;
         Ok(answer_of(pending.ok_or_else(no_responders)?, question.service.clone()).await?)
     }
 
     /// Registers an instance that serves requests over a stream to this node.
-    pub(crate) async fn begin_answering(
+    pub(crate) async fn register_responder(
         &self,
         principal: &Principal,
         init: v1::ServeInit,
-    ) -> Result<(Line, Announced), BrokerError> {
+    ) -> Result<(ResponderSession, RegisteredInstance), BrokerError> {
         let mut instance = init.instance.unwrap_or_default();
         self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         let questions_max = match init.questions_max {
@@ -374,11 +377,11 @@ impl Service {
         let instance = self.node.register_instance(instance).await?;
         let questions_max = usize::try_from(questions_max).unwrap_or(1);
         let session = self.responders.enter(&instance.service, &instance.id, questions_max);
-        Ok((session, Announced(instance)))
+        Ok((session, RegisteredInstance(instance)))
     }
 
     /// Renews an instance's lease forever, and registers it again if the lease has expired.
-    pub(crate) async fn keep_announced(&self, Announced(instance): &Announced) {
+    pub(crate) async fn keep_registered(&self, RegisteredInstance(instance): &RegisteredInstance) {
         let delay = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let renewal = v1::RegistryServiceRenewRequest { service, id };
@@ -399,7 +402,10 @@ impl Service {
     }
 
     /// Deregisters an instance, unless it has reconnected to another node.
-    pub(crate) async fn end_answering(&self, Announced(instance): &Announced) {
+    pub(crate) async fn deregister_responder(
+        &self,
+        RegisteredInstance(instance): &RegisteredInstance,
+    ) {
         let leaving = self.node.end_instance(instance);
         if !matches!(tokio::time::timeout(DEREGISTER_TIMEOUT, leaving).await, Ok(Ok(()))) {
             let (service, id) = (&instance.service, &instance.id);

@@ -8,12 +8,12 @@ use highwater_proto::v1;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::deeds::{Count, Deed};
-use super::{CallError, Customs, Service};
+use super::audit_queue::{AuditEvent, Count};
+use super::{BatchOrigin, CallError, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::net::{ByteBudget, Seldom, turned_on};
+use crate::net::{ByteBudget, LogThrottle, turned_on};
 
 /// The audit topic. Clients cannot write to it.
 pub(crate) const AUDIT_TOPIC: &str = "__audit";
@@ -36,37 +36,37 @@ struct Entry<'a> {
     time_ms: i64,
     node: u64,
     #[serde(flatten)]
-    event: &'a Deed,
+    event: &'a AuditEvent,
     times: u64,
 }
 
 impl Service {
     /// Queues an event for the topic.
-    pub(super) fn note(&self, event: Deed) {
-        if !self.audit.note(self.clock.wall_ms(), event) {
+    pub(super) fn record_event(&self, event: AuditEvent) {
+        if !self.audit.record(self.clock.wall_ms(), event) {
             self.metrics.audit_lost(1);
         }
     }
 
     /// Records a change to users or permissions. `on` names a user or the cluster.
-    pub(crate) fn note_change(&self, caller: &Principal, on: String, change: String) {
+    pub(crate) fn audit_change(&self, caller: &Principal, on: String, change: String) {
         if self.auth_state() != v1::AuthState::Open {
-            let event = Deed::new(caller, Operation::ALTER, Resource::Cluster, None);
-            self.note(event.changing(on, change));
+            let event = AuditEvent::new(caller, Operation::ALTER, Resource::Cluster, None);
+            self.record_event(event.with_change(on, change));
         }
     }
 
     /// Audits wrong credentials that `auth observe` let in as an anonymous caller.
     /// `user` is the name that they claimed, if any.
-    pub(crate) fn note_tolerated_login(&self, user: &str, host: &str, call: &'static str) {
+    pub(crate) fn audit_tolerated_login(&self, user: &str, host: &str, call: &'static str) {
         if self.auth_state() == v1::AuthState::Observe {
             let why = "'auth on' would reject these credentials".to_owned();
-            self.note_failed_login(user, host, call, &BrokerError::NotAuthenticated { why });
+            self.audit_failed_login(user, host, call, &BrokerError::NotAuthenticated { why });
         }
     }
 
     /// Writes events as they occur and repeat counts once per interval, until shutdown.
-    pub(crate) async fn keep_audit(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
+    pub(crate) async fn run_audit_writer(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         tokio::select! {
             () = self.write_audit_forever() => {}
             () = turned_on(&mut closing) => self.metrics.audit_lost(self.audit.len() as u64),
@@ -74,11 +74,11 @@ impl Service {
     }
 
     async fn write_audit_forever(&self) {
-        let failures = Seldom::new(Arc::clone(&self.clock));
+        let failures = LogThrottle::new(Arc::clone(&self.clock));
         let mut interval_end = self.clock.monotonic() + SUM_INTERVAL;
         loop {
             while let Err(error) = self.write_audit_queue().await {
-                failures.say(|times| {
+                failures.log(|times| {
                     tracing::warn!(%error, times, "cannot write audit records to {AUDIT_TOPIC}");
                 });
                 tokio::time::sleep(RETRY_BACKOFF).await;
@@ -130,7 +130,7 @@ impl Service {
         Ok(())
     }
 
-    async fn write_audit_batch(&self, records: &[(Deed, Count)]) -> Result<(), CallError> {
+    async fn write_audit_batch(&self, records: &[(AuditEvent, Count)]) -> Result<(), CallError> {
         self.create_audit_topic().await?;
         let in_flight = &self.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
         let mut builder = BatchBuilder::new(Compression::None);
@@ -143,7 +143,7 @@ impl Service {
         let batch = builder.build().map_err(BrokerError::from)?;
         let (topic, partition) = (AUDIT_TOPIC.to_owned(), Some(0));
         let request = v1::ProduceRequest { topic, partition, batch, ..Default::default() };
-        let write = || self.produce_at_leader(in_flight, request.clone(), Customs::Brokers);
+        let write = || self.produce_at_leader(in_flight, request.clone(), BatchOrigin::Internal);
         self.retry_until_leader(write).await.map(drop)
     }
 

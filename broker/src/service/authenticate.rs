@@ -5,9 +5,9 @@ use base64::prelude::BASE64_STANDARD;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
-use super::deeds::Deed;
+use super::audit_queue::AuditEvent;
 use super::passwords::WRONG_PASSWORD;
-use crate::access::{Principal, Proof, secrets};
+use crate::access::{AuthMethod, Principal, secrets};
 use crate::error::BrokerError;
 use crate::net::Connection;
 
@@ -30,11 +30,11 @@ impl Service {
         let principal = self.identify_by(connection, authorization).await.inspect_err(|error| {
             let named = basic(authorization).map(|(user, _)| user);
             let user = named.as_deref().or(connection.user.as_deref()).unwrap_or_default();
-            self.note_failed_login(user, &connection.host, call, error);
+            self.audit_failed_login(user, &connection.host, call, error);
         })?;
-        if *principal.proof() == Proof::Nothing {
+        if *principal.auth_method() == AuthMethod::Anonymous {
             let user = basic(authorization).map(|(user, _)| user).unwrap_or_default();
-            self.note_tolerated_login(&user, &connection.host, call);
+            self.audit_tolerated_login(&user, &connection.host, call);
         }
         self.admit_on(connection, principal, call)
     }
@@ -46,11 +46,11 @@ impl Service {
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
         if connection.is_socket {
-            return Ok(Principal::proved("local", Proof::Socket).calling(call));
+            return Ok(Principal::authenticated("local", AuthMethod::AdminSocket).with_call(call));
         }
         let principal = match &connection.user {
             Some(user) if self.access().state() != AuthState::Open => {
-                Principal::proved(user, Proof::Certificate)
+                Principal::authenticated(user, AuthMethod::Certificate)
             }
             _ => Principal::anonymous(),
         };
@@ -64,18 +64,18 @@ impl Service {
         principal: Principal,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
-        let principal = principal.from(&connection.host).calling(call);
-        self.take_seat(&principal, &connection.seat)?;
+        let principal = principal.from(&connection.host).with_call(call);
+        self.take_connection_slot(&principal, &connection.slot)?;
         Ok(principal)
     }
 
     /// Whether a password, key or token is accepted on a connection.
-    pub(crate) fn takes_secrets(&self, connection: &Connection) -> bool {
+    pub(crate) fn accepts_secrets(&self, connection: &Connection) -> bool {
         connection.is_private || self.config.auth.takes_plain_secrets
     }
 
     /// Counts and audits a rejected or throttled login. An outage is not the client's failure.
-    pub(crate) fn note_failed_login(
+    pub(crate) fn audit_failed_login(
         &self,
         user: &str,
         host: &str,
@@ -84,7 +84,7 @@ impl Service {
     ) {
         if matches!(error, BrokerError::NotAuthenticated { .. } | BrokerError::Overloaded { .. }) {
             self.metrics.denied("proof");
-            self.note(Deed::unproven(user, host, call, error.to_string()));
+            self.record_event(AuditEvent::failed_login(user, host, call, error.to_string()));
         }
     }
 
@@ -94,26 +94,29 @@ impl Service {
         connection: &Connection,
         authorization: &str,
     ) -> Result<Principal, BrokerError> {
-        if !self.takes_secrets(connection) {
-            return self.unproven(READABLE);
+        if !self.accepts_secrets(connection) {
+            return self.reject_credentials(TLS_REQUIRED);
         }
         let (scheme, value) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
         let value = value.trim();
         let principal = if !scheme.eq_ignore_ascii_case("bearer") {
             match basic(authorization) {
                 Some((user, password)) => self.identify_user(connection, &user, &password).await,
-                None => self.unproven("the authorization is neither 'Bearer KEY' nor 'Basic ...'"),
+                None => self.reject_credentials(
+                    "the authorization is neither 'Bearer KEY' nor 'Basic ...'",
+                ),
             }
         } else if self.provider.is_some() && secrets::split_key(value).is_none() {
             self.identify_token(value).await
         } else {
             self.identify_key(None, value)
         }?;
-        match (principal.proof(), connection.user.as_deref()) {
-            (Proof::Nothing, Some(user)) => Ok(Principal::proved(user, Proof::Certificate)),
-            (_, Some(user)) if user != principal.name() => {
-                self.unproven("the certificate and the authorization name different users")
+        match (principal.auth_method(), connection.user.as_deref()) {
+            (AuthMethod::Anonymous, Some(user)) => {
+                Ok(Principal::authenticated(user, AuthMethod::Certificate))
             }
+            (_, Some(user)) if user != principal.name() => self
+                .reject_credentials("the certificate and the authorization name different users"),
             _ => Ok(principal),
         }
     }
@@ -130,20 +133,22 @@ impl Service {
         }
         match self.check_password(connection, user, password).await? {
             Some(principal) => Ok(principal),
-            None => self.unproven(WRONG_PASSWORD),
+            None => self.reject_credentials(WRONG_PASSWORD),
         }
     }
 
     /// Authenticates a token of the identity provider.
     pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, BrokerError> {
         let Some(provider) = &self.provider else {
-            return self.unproven("tokens are not accepted: auth.oidc.issuer is not set");
+            return self.reject_credentials("tokens are not accepted: auth.oidc.issuer is not set");
         };
         match provider.check(token, &*self.clock).await {
-            Ok(Ok(it)) => Ok(Principal::proved(&it.user, Proof::Token(it.expires_at_ms))),
-            Ok(Err(error)) => self.unproven(&error.to_string()),
+            Ok(Ok(it)) => {
+                Ok(Principal::authenticated(&it.user, AuthMethod::Token(it.expires_at_ms)))
+            }
+            Ok(Err(error)) => self.reject_credentials(&error.to_string()),
             Err(outage) if self.access().state() == AuthState::On => Err(outage),
-            Err(outage) => self.unproven(&outage.to_string()),
+            Err(outage) => self.reject_credentials(&outage.to_string()),
         }
     }
 
@@ -151,18 +156,18 @@ impl Service {
         let access = self.access();
         let found = secrets::split_key(key).and_then(|(id, secret)| {
             let (owner, key) = access.users.key(id)?;
-            secrets::is_secret(key, secret, self.clock.wall_ms()).then_some((owner, key))
+            secrets::verify_key(key, secret, self.clock.wall_ms()).then_some((owner, key))
         });
         match found.filter(|(owner, _)| user.is_none_or(|user| user == owner.name)) {
             Some((owner, key)) => {
-                Ok(Principal::proved(&owner.name, Proof::Key(key.id.as_str().into())))
+                Ok(Principal::authenticated(&owner.name, AuthMethod::Key(key.id.as_str().into())))
             }
-            None => self.unproven("the API key is wrong, has expired or was revoked"),
+            None => self.reject_credentials("the API key is wrong, has expired or was revoked"),
         }
     }
 
     /// Handles invalid credentials: an error under `auth on`, otherwise an anonymous principal.
-    fn unproven(&self, why: &str) -> Result<Principal, BrokerError> {
+    fn reject_credentials(&self, why: &str) -> Result<Principal, BrokerError> {
         if self.access().state() == AuthState::On {
             return Err(BrokerError::NotAuthenticated { why: why.to_owned() });
         }
@@ -181,4 +186,4 @@ fn basic(authorization: &str) -> Option<(String, String)> {
 }
 
 /// The error message for a secret that was sent over an unencrypted connection.
-pub(crate) const READABLE: &str = "passwords, keys and tokens are not accepted on this unencrypted port: use a port with TLS (docs/security.md)";
+pub(crate) const TLS_REQUIRED: &str = "passwords, keys and tokens are not accepted on this unencrypted port: use a port with TLS (docs/security.md)";

@@ -10,10 +10,10 @@ use highwater_proto::internal::RightImage;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
-use super::deeds::Deed;
+use super::audit_queue::AuditEvent;
 use super::topic_permissions::audited_operation;
 use crate::access::rights::{self, Operation};
-use crate::access::{Access, Principal, Proof, Resource, Right};
+use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 
@@ -27,7 +27,7 @@ const CREDENTIALS_REQUIRED: &str = "credentials are required: an API key, a user
 /// The topics that one principal's stream or connection may publish to. It is valid until users or
 /// permissions change.
 #[derive(Debug, Default)]
-pub(crate) struct Allowed {
+pub(crate) struct PublishCache {
     under: Option<Arc<Access>>,
     topics: BTreeSet<Box<str>>,
 }
@@ -36,14 +36,15 @@ impl Service {
     /// Checks the permission to publish to `topic`, using and filling a stream's cache.
     pub(super) fn authorize_batch(
         &self,
-        allowed: &mut Allowed,
+        allowed: &mut PublishCache,
         principal: &Principal,
         topic: &str,
     ) -> Result<(), BrokerError> {
         self.check_confirmed(principal)?;
         let view = self.node.shared_view();
         if !allowed.under.as_ref().is_some_and(|under| Arc::ptr_eq(under, &view.access)) {
-            *allowed = Allowed { under: Some(Arc::clone(&view.access)), topics: BTreeSet::new() };
+            *allowed =
+                PublishCache { under: Some(Arc::clone(&view.access)), topics: BTreeSet::new() };
         }
         if view.access.state() == AuthState::Open || allowed.topics.contains(topic) {
             return Ok(());
@@ -71,7 +72,7 @@ impl Service {
         right: Right,
         resource: Resource<'_>,
     ) -> Result<(), BrokerError> {
-        self.authorize_operation(principal, right.needs(), resource, right)
+        self.authorize_operation(principal, right.required_operation(), resource, right)
     }
 
     /// Like [`Self::authorize`], for one of Kafka's operations. `right` is the permission that
@@ -92,18 +93,18 @@ impl Service {
         let audited = || audited_operation(access, principal, operation, resource);
         let Err(deny_rule) = decide(access, principal, operation, resource) else {
             if right == Right::Admin {
-                self.note(Deed::new(principal, audited(), resource, None));
+                self.record_event(AuditEvent::new(principal, audited(), resource, None));
             }
             return Ok(());
         };
         let error = denial(principal, right, resource, deny_rule);
         self.metrics.denied(right.word());
-        self.note(Deed::new(principal, audited(), resource, Some(&error)));
+        self.record_event(AuditEvent::new(principal, audited(), resource, Some(&error)));
         if access.state() == AuthState::On {
             return Err(error);
         }
-        match principal.proof() {
-            Proof::Nothing => self.log_observed_denial(&format!(
+        match principal.auth_method() {
+            AuthMethod::Anonymous => self.log_observed_denial(&format!(
                 "a client at {} has no valid credentials to {} {resource}",
                 principal.host(),
                 right.word()
@@ -160,8 +161,11 @@ impl Service {
             Resource::Cluster => false,
         };
         // A caller without credentials would get no response at all, which is recorded already.
-        if state == AuthState::Observe && is_user_data && *principal.proof() != Proof::Nothing {
-            self.note(Deed::filtered(principal, operation, resource));
+        if state == AuthState::Observe
+            && is_user_data
+            && *principal.auth_method() != AuthMethod::Anonymous
+        {
+            self.record_event(AuditEvent::filtered(principal, operation, resource));
         }
         state != AuthState::On
     }
@@ -171,7 +175,7 @@ impl Service {
         let access = self.access();
         let (name, host) = (principal.qualified_name(), principal.host());
         access.state() != AuthState::On
-            || *principal.proof() == Proof::Socket
+            || *principal.auth_method() == AuthMethod::AdminSocket
             || access.rights.allows_some_topic(name, host, Operation::WRITE)
     }
 
@@ -190,17 +194,19 @@ impl Service {
     /// Whether the caller has no credentials, and authorization is or may be enforced. Records
     /// nothing.
     pub(crate) fn must_authenticate(&self, principal: &Principal) -> bool {
-        *principal.proof() == Proof::Nothing
+        *principal.auth_method() == AuthMethod::Anonymous
             && (self.access().state() == AuthState::On || self.node.check_confirmed().is_err())
     }
 
     /// Audits a caller without credentials, and fails for it while authorization is enforced.
-    pub(crate) fn check_proven(&self, principal: &Principal) -> Result<(), BrokerError> {
+    pub(crate) fn check_authenticated(&self, principal: &Principal) -> Result<(), BrokerError> {
         self.check_confirmed(principal)?;
-        if *principal.proof() != Proof::Nothing || self.access().state() == AuthState::Open {
+        if *principal.auth_method() != AuthMethod::Anonymous
+            || self.access().state() == AuthState::Open
+        {
             return Ok(());
         }
-        self.note(Deed::without_credentials(principal));
+        self.record_event(AuditEvent::without_credentials(principal));
         match self.must_authenticate(principal) {
             true => Err(BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() }),
             false => Ok(()),
@@ -215,10 +221,10 @@ pub(super) fn decide<'a>(
     operation: Operation,
     resource: Resource<'_>,
 ) -> Result<(), Option<&'a RightImage>> {
-    match principal.proof() {
-        Proof::Socket => Ok(()),
+    match principal.auth_method() {
+        AuthMethod::AdminSocket => Ok(()),
         // Otherwise a rule for `User:*` would apply to anonymous callers.
-        Proof::Nothing => Err(None),
+        AuthMethod::Anonymous => Err(None),
         _ => access
             .rights
             .decide(principal.qualified_name(), principal.host(), operation, resource)
@@ -233,13 +239,13 @@ fn denial(
     resource: Resource<'_>,
     deny_rule: Option<&RightImage>,
 ) -> BrokerError {
-    if *principal.proof() == Proof::Nothing {
+    if *principal.auth_method() == AuthMethod::Anonymous {
         return BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() };
     }
     let word = right.word();
     let remedy = match deny_rule {
         Some(rule) => {
-            format!("A deny rule of {} applies ({})", rule.principal, rights::plain(rule))
+            format!("A deny rule of {} applies ({})", rule.principal, rights::format_rule(rule))
         }
         None => {
             let target = match resource {
@@ -271,7 +277,7 @@ mod tests {
 
     #[test]
     fn suggested_command_quotes_names() {
-        let user = Principal::proved("auth0|7", Proof::Certificate);
+        let user = Principal::authenticated("auth0|7", AuthMethod::Certificate);
         let error = denial(&user, Right::Consume, Resource::Group("it's $(a) group"), None);
         let command = r"broker-cli user may 'auth0|7' consume group 'it'\''s $(a) group'";
         assert!(error.to_string().ends_with(command), "{error}");
@@ -279,7 +285,7 @@ mod tests {
 
     #[test]
     fn no_grant_is_suggested_where_a_deny_rule_would_override_it() {
-        let user = Principal::proved("ada", Proof::Certificate);
+        let user = Principal::authenticated("ada", AuthMethod::Certificate);
         let rule = RightImage { principal: "User:*".into(), is_denied: true, ..Default::default() };
         let error = denial(&user, Right::See, Resource::Cluster, Some(&rule)).to_string();
         assert!(error.contains("deny rule of User:*") && !error.contains("user may"), "{error}");

@@ -2,7 +2,7 @@
 
 use super::Service;
 use crate::access::rights::Operation;
-use crate::access::{Principal, Proof, Resource, Right, authorization};
+use crate::access::{AuthMethod, Principal, Resource, Right, authorization};
 use crate::cluster::Node;
 use crate::error::BrokerError;
 
@@ -18,7 +18,7 @@ impl Service {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<Node, BrokerError> {
-        if *principal.proof() != Proof::Socket && self.node.may_enforce_access() {
+        if *principal.auth_method() != AuthMethod::AdminSocket && self.node.may_enforce_access() {
             self.node.confirm_metadata().await?;
             self.check_credential(principal)?;
         }

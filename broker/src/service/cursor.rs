@@ -309,7 +309,7 @@ impl Service {
         let (mut fetched, memory) = match outcome {
             Ok(fetched) => fetched,
             Err(error) => {
-                let offset = error.log_start_behind(from).ok_or(error)?;
+                let offset = error.log_start_above(from).ok_or(error)?;
                 return Ok(Piece::lost(partition, from, LogPosition { offset, epoch: None }));
             }
         };

@@ -15,7 +15,7 @@ use super::{NodeId, Service, TopicView};
 use crate::access::{Principal, Resource};
 use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
-use crate::together::join_all;
+use crate::join::join_all;
 
 /// Records that expire this soon count as deleted. Otherwise a retention of a few seconds would
 /// look harmless on a topic that was just written, and so would the time that a prompt stays open.

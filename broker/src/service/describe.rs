@@ -14,8 +14,8 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::complete;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
 use crate::error::BrokerError;
+use crate::join::join_all;
 use crate::replica::{PartitionHandle, PartitionStatus};
-use crate::together::join_all;
 
 /// Timeout for a node's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -37,7 +37,7 @@ impl CallError {
     }
 
     /// Returns the log start offset, if the read failed because the requested offset is below it.
-    pub(crate) fn log_start_behind(&self, asked: i64) -> Option<i64> {
+    pub(crate) fn log_start_above(&self, asked: i64) -> Option<i64> {
         let log_start_offset = match self {
             Self::Local(BrokerError::OffsetOutOfRange { log_start_offset, .. }) => {
                 i64::try_from(*log_start_offset).ok()?
@@ -75,7 +75,7 @@ pub(crate) fn from_leader(error: PeerError) -> CallError {
 }
 
 /// Returns an error's structured details as key-value pairs.
-pub(crate) fn facts(
+pub(crate) fn error_details(
     error: &BrokerError,
     address_of: &dyn Fn(NodeId) -> Option<String>,
 ) -> BTreeMap<String, String> {
@@ -113,6 +113,6 @@ pub(crate) fn facts(
 
 /// Whether the same request may succeed shortly. A limit on load clears without intervention, but a
 /// limit on the number of resources does not.
-pub(crate) fn may_pass(error: &BrokerError) -> bool {
+pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
     error.is_retriable() && CapacityLimit::of(error).is_none()
 }

@@ -347,7 +347,7 @@ impl Service {
         request: &v1::FetchRequest,
     ) -> Result<Fetched, BrokerError> {
         check_wait(request)?;
-        self.check(FaultPoint::Read, &request.topic)?;
+        self.check_fault(FaultPoint::Read, &request.topic)?;
         self.topic(&request.topic, &request.topic_id, false).await?;
         let (topic, handle) =
             self.node.route(&request.topic, &request.topic_id, request.partition)?;
@@ -361,7 +361,7 @@ impl Service {
     /// leader.
     async fn fetch_from_replica(&self, request: &v1::FetchRequest) -> Result<Fetched, BrokerError> {
         check_wait(request)?;
-        self.check(FaultPoint::Read, &request.topic)?;
+        self.check_fault(FaultPoint::Read, &request.topic)?;
         let (topic, handle) =
             self.node.route_to_replica(&request.topic, &request.topic_id, request.partition)?;
         if !handle.knows_leader() {

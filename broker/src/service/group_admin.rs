@@ -11,7 +11,7 @@ use super::{Gathered, GroupReport, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::groups::{Described, Listed};
+use crate::groups::{DescribedGroup, GroupSummary};
 
 impl Service {
     /// Lists the visible groups of the whole cluster, by name.
@@ -41,7 +41,7 @@ impl Service {
     pub(crate) async fn list_kafka_groups(
         &self,
         principal: &Principal,
-    ) -> Result<Vec<Listed>, BrokerError> {
+    ) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = self.groups.list().await?;
         if !self.has_all_coordinators() {
             // Clients merge the lists of all brokers, and none would hold the missing groups.
@@ -73,7 +73,7 @@ impl Service {
         &self,
         principal: &Principal,
         group: &str,
-    ) -> Result<Described, BrokerError> {
+    ) -> Result<DescribedGroup, BrokerError> {
         self.authorize(principal, Right::See, Resource::Group(group))?;
         let mut described = self.groups.describe(group).await?;
         hide_topics_of_members(&mut described, self.topic_filter(principal));

@@ -11,7 +11,9 @@ use tokio::sync::{mpsc, watch};
 use super::{FaultPoint, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::groups::{Heartbeat, JoinSpec, MemberLine, MemberOffset, Owned, ToMember};
+use crate::groups::{
+    Heartbeat, JoinSpec, MemberConnection, MemberOffset, OwnedPartition, ToMember,
+};
 use crate::net::turned_on;
 
 /// An authorized member's connection to its coordinator.
@@ -20,7 +22,7 @@ pub(crate) struct GroupSession<'a> {
     principal: &'a Principal,
     /// What the member joined with. `principal` may consume all of its topics.
     spec: JoinSpec,
-    line: MemberLine,
+    line: MemberConnection,
     inbox: mpsc::Receiver<ToMember>,
     stopping: watch::Receiver<bool>,
 }
@@ -76,14 +78,14 @@ impl GroupSession<'_> {
         let mut is_visible = self.service.topic_filter(self.principal);
         let mut is_hidden = |topic: &str| !self.spec.topics.contains(topic) && !is_visible(topic);
         let hidden = partitions.extract_if(.., |it| is_hidden(&it.owned.topic));
-        let hidden: Vec<Owned> = hidden.map(|it| it.owned).collect();
+        let hidden: Vec<OwnedPartition> = hidden.map(|it| it.owned).collect();
         if !hidden.is_empty() {
             // The member cannot release what it does not know of, and their last reader is fenced.
             self.line.release(hidden).await;
         }
         let passed = self.service.pass_retention(partitions).await;
         if !passed.is_empty() {
-            self.line.pass(passed).await;
+            self.line.skip_deleted(passed).await;
         }
         message
     }
@@ -100,7 +102,7 @@ impl GroupSession<'_> {
             if !self.spec.topics.contains(topic) {
                 self.service.authorize(self.principal, Right::Consume, Resource::Topic(topic))?;
             }
-            self.service.check(FaultPoint::Commit, topic)?;
+            self.service.check_fault(FaultPoint::Commit, topic)?;
         }
         self.line.commit(request_id, offsets).await;
         Ok(())
@@ -111,7 +113,7 @@ impl GroupSession<'_> {
     }
 
     /// Returns partitions that the member has stopped reading.
-    pub(crate) async fn release(&self, partitions: Vec<Owned>) {
+    pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
         self.line.release(partitions).await;
     }
 

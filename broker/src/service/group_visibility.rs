@@ -7,7 +7,7 @@ use highwater_proto::v1;
 use super::Service;
 use crate::access::{Principal, Resource};
 use crate::groups::classic::consumer::{self, CONSUMER};
-use crate::groups::{Described, dead_letter_topic_of};
+use crate::groups::{DescribedGroup, dead_letter_topic_of};
 
 impl Service {
     /// Returns a predicate for the topics that `principal` may see. It decides each topic once, so
@@ -60,7 +60,7 @@ pub(super) fn hide_topics(
 /// previous assignment, Kafka Streams the partitions of every host. So one hidden topic anywhere in
 /// the group drops the user data of all members.
 pub(super) fn hide_topics_of_members(
-    group: &mut Described,
+    group: &mut DescribedGroup,
     mut is_visible: impl FnMut(&str) -> bool,
 ) {
     let hidden: Vec<_> = group.partitions.extract_if(.., |it| !is_visible(&it.place.0)).collect();

@@ -12,7 +12,7 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::groups::{NewOffset, Progress};
+use crate::groups::{CommittedOffset, NewOffset};
 
 /// Positions that a reset resolves concurrently.
 const LOOKUPS_AT_ONCE: usize = 16;
@@ -29,7 +29,7 @@ impl Service {
         let topics: BTreeSet<&str> = request.offsets.iter().map(|it| it.topic.as_str()).collect();
         for topic in topics {
             self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-            self.check(FaultPoint::Commit, topic)?;
+            self.check_fault(FaultPoint::Commit, topic)?;
         }
         self.commit_offsets_here(request).await
     }
@@ -161,7 +161,7 @@ impl Service {
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
         let progress = self.groups.fetch(group).await?;
-        let offset = |((topic, partition), progress): (_, Progress)| v1::CommittedOffset {
+        let offset = |((topic, partition), progress): (_, CommittedOffset)| v1::CommittedOffset {
             topic,
             partition,
             offset: progress.offset,

@@ -8,8 +8,8 @@ use super::{Service, SharedView};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::groups::{Activity, Described, OFFSETS_TOPIC, Standing};
-use crate::together::join_all;
+use crate::groups::{Activity, DescribedGroup, GroupStatus, OFFSETS_TOPIC};
+use crate::join::join_all;
 
 /// The most groups that a node describes in response to a query by topic.
 const DESCRIBED_MAX: usize = 100;
@@ -167,11 +167,11 @@ fn uses_topic(group: &v1::GroupServiceDescribeResponse, topic: &str) -> bool {
         || group.members.iter().any(|member| member.topics.iter().any(|it| it == topic))
 }
 
-fn state(standing: Standing) -> v1::GroupState {
+fn state(standing: GroupStatus) -> v1::GroupState {
     match standing {
-        Standing::Empty => v1::GroupState::Empty,
-        Standing::Rebalancing => v1::GroupState::Rebalancing,
-        Standing::Stable => v1::GroupState::Stable,
+        GroupStatus::Empty => v1::GroupState::Empty,
+        GroupStatus::Rebalancing => v1::GroupState::Rebalancing,
+        GroupStatus::Stable => v1::GroupState::Stable,
     }
 }
 
@@ -179,7 +179,7 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-fn describe(group: String, node_id: u64, it: Described) -> v1::GroupServiceDescribeResponse {
+fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupServiceDescribeResponse {
     let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let members = it.members.into_iter().map(|member| v1::GroupMember {
         member_id: member.member_id,

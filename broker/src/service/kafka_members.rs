@@ -9,8 +9,8 @@ use super::{NodeId, NodeView, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
-use crate::groups::classic::{JoinRequest, Joined, Refusal, Reply};
-use crate::groups::{MemberName, Poll, Told, Unpolled};
+use crate::groups::classic::{ClassicError, JoinRequest, Joined, Reply};
+use crate::groups::{HeartbeatRequest, HeartbeatResponse, MemberError, MemberName};
 
 /// The longest session and rebalance timeouts of a classic member.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
@@ -35,7 +35,7 @@ impl From<BrokerError> for JoinError {
 /// A heartbeat of the consumer protocol (KIP-848).
 #[derive(Debug)]
 pub(crate) struct ConsumerHeartbeat {
-    pub(crate) member: Poll,
+    pub(crate) member: HeartbeatRequest,
     /// A regular expression for the broker to find topics by.
     pub(crate) pattern: Option<String>,
     pub(crate) assignor: Option<String>,
@@ -48,7 +48,7 @@ pub(crate) enum HeartbeatError {
     HiddenTopic,
     UnsupportedPattern,
     UnsupportedAssignor,
-    Member(Unpolled),
+    Member(MemberError),
 }
 
 impl Service {
@@ -122,7 +122,7 @@ impl Service {
             && synced.protocol_type == CONSUMER
         {
             let mut is_visible = self.topic_filter(principal);
-            let assigned = consumer::places_given(&synced.assignment);
+            let assigned = consumer::assigned_partitions(&synced.assignment);
             if !assigned.iter().all(|(topic, _)| is_visible(topic)) {
                 synced.assignment = consumer::filter_assignment(&synced.assignment, is_visible);
             }
@@ -137,7 +137,7 @@ impl Service {
         group: &str,
         member: MemberName,
         generation: i32,
-    ) -> Result<Result<(), Refusal>, BrokerError> {
+    ) -> Result<Result<(), ClassicError>, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.groups.heartbeat_classic(group, member, generation).await
     }
@@ -148,7 +148,7 @@ impl Service {
         principal: &Principal,
         group: &str,
         members: Vec<MemberName>,
-    ) -> Result<Vec<Result<(), Refusal>>, BrokerError> {
+    ) -> Result<Vec<Result<(), ClassicError>>, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.groups.leave_classic(group, members).await
     }
@@ -159,7 +159,7 @@ impl Service {
         &self,
         principal: &Principal,
         heartbeat: ConsumerHeartbeat,
-    ) -> Result<Told, HeartbeatError> {
+    ) -> Result<HeartbeatResponse, HeartbeatError> {
         let ConsumerHeartbeat { member, pattern, assignor } = heartbeat;
         self.authorize(principal, Right::Consume, Resource::Group(&member.group))
             .map_err(|error| HeartbeatError::Member(error.into()))?;

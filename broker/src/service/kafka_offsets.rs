@@ -6,8 +6,10 @@ use super::Service;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::groups::classic::Refusal;
-use crate::groups::{MemberName, NewOffset, NotStored, Place, Progress, Unpolled};
+use crate::groups::classic::ClassicError;
+use crate::groups::{
+    CommittedOffset, MemberError, MemberName, NewOffset, NotStored, TopicPartition,
+};
 
 /// Why one partition of a request was left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,14 +37,14 @@ impl From<NotStored> for PartitionError {
 #[derive(Debug)]
 pub(crate) enum CommitError {
     Group(BrokerError),
-    ClassicMember(Refusal),
-    ConsumerMember(Unpolled),
+    ClassicMember(ClassicError),
+    ConsumerMember(MemberError),
 }
 
 /// The result of a commit.
 #[derive(Debug)]
 pub(crate) struct CommitOutcome {
-    pub(crate) rejected: HashMap<Place, PartitionError>,
+    pub(crate) rejected: HashMap<TopicPartition, PartitionError>,
     /// The result for all partitions that are not in `rejected`.
     pub(crate) others: Result<(), CommitError>,
 }
@@ -50,7 +52,7 @@ pub(crate) struct CommitOutcome {
 /// The committed offsets that a caller may see.
 #[derive(Debug, Default)]
 pub(crate) struct VisibleOffsets {
-    pub(crate) offsets: BTreeMap<Place, Progress>,
+    pub(crate) offsets: BTreeMap<TopicPartition, CommittedOffset>,
     /// The requested topics that the caller may not see, whether or not they exist.
     pub(crate) denied: BTreeSet<String>,
 }
@@ -116,13 +118,13 @@ impl Service {
         &self,
         principal: &Principal,
         group: &str,
-        mut places: Vec<Place>,
-    ) -> Result<HashMap<Place, PartitionError>, BrokerError> {
+        mut places: Vec<TopicPartition>,
+    ) -> Result<HashMap<TopicPartition, PartitionError>, BrokerError> {
         self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
         let named = places.iter().map(|(topic, partition)| (topic.as_str(), *partition));
         let mut rejected = self.reject_partitions(principal, named);
         places.retain(|place| !rejected.contains_key(place));
-        let subscribed = self.groups.forget(group, places).await?;
+        let subscribed = self.groups.delete_offsets(group, places).await?;
         rejected.extend(subscribed.into_iter().map(|place| (place, PartitionError::Subscribed)));
         Ok(rejected)
     }
@@ -133,7 +135,7 @@ impl Service {
         &self,
         principal: &Principal,
         places: impl Iterator<Item = (&'a str, u32)>,
-    ) -> HashMap<Place, PartitionError> {
+    ) -> HashMap<TopicPartition, PartitionError> {
         let partition_count = |topic: &str| {
             if topic.is_empty() {
                 return Err(PartitionError::UnknownPartition);

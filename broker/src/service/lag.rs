@@ -11,7 +11,7 @@ use highwater_proto::v1;
 
 use super::Service;
 use crate::cluster::{GroupId, PartitionView, SharedView};
-use crate::groups::Observed;
+use crate::groups::GroupOffsets;
 use crate::metrics::GroupLag;
 
 /// How long the computed lag is cached.
@@ -71,7 +71,7 @@ impl Position<'_> {
 }
 
 /// The positions in partitions that exist.
-fn positions(view: &SharedView, observed: Vec<Observed>) -> Vec<Position<'_>> {
+fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>> {
     let mut positions = Vec::new();
     for (group, partitions) in observed {
         for it in partitions {

@@ -10,8 +10,8 @@ mod acl_queries;
 mod admin_socket;
 mod append;
 mod ask;
-mod askers;
 mod audit;
+mod audit_queue;
 mod authenticate;
 mod authorize;
 mod authorize_admin;
@@ -21,7 +21,6 @@ mod coordinators;
 mod credit;
 mod cursor;
 mod decode;
-mod deeds;
 mod deletion;
 mod describe;
 mod epochs;
@@ -44,7 +43,6 @@ mod leadership;
 mod nearest;
 mod node_facts;
 mod ordered;
-mod passed;
 mod passwords;
 mod permissions;
 mod poll;
@@ -55,8 +53,10 @@ mod quota_admin;
 mod quotas;
 mod reauthorize;
 mod registry;
+mod request_limits;
 mod responders;
 mod restore;
+mod retention_gaps;
 mod revocation;
 mod scan;
 pub(crate) mod subscription;
@@ -79,15 +79,15 @@ use highwater_proto::batch::BatchLimits;
 use highwater_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use append::{Customs, Enqueued, TIMEOUT_MS_DEFAULT};
-pub(crate) use ask::Announced;
-pub(crate) use authenticate::READABLE;
-pub(crate) use authorize::Allowed;
+pub(crate) use append::{BatchOrigin, Enqueued, TIMEOUT_MS_DEFAULT};
+pub(crate) use ask::RegisteredInstance;
+pub(crate) use authenticate::TLS_REQUIRED;
+pub(crate) use authorize::PublishCache;
 pub(crate) use configs::{ConfigChange, ConfigResource, ListChange};
 pub(crate) use cursor::{Cursor, LogPosition, Piece};
 pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offsets_of, replication_factor};
-pub(crate) use error::{CallError, facts, may_pass};
+pub(crate) use error::{CallError, error_details, is_transient_error};
 pub use fault_hook::{FaultHook, FaultPoint};
 pub(crate) use group_reports::{Flow, GroupReport, Lag, PartitionReport};
 pub(crate) use group_session::GroupSession;
@@ -98,12 +98,12 @@ pub(crate) use leadership::Election;
 pub(crate) use ordered::Ordered;
 use passwords::Passwords;
 pub(crate) use permissions::check_rule;
-pub(crate) use poll::{Place, PollBounds, Polled};
-pub(crate) use positions::{Found, Sought};
+pub(crate) use poll::{FetchTarget, PollBounds, Polled};
+pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::in_words as quota_in_words;
-pub(crate) use responders::Line;
-pub(crate) use scan::{Page, PageBounds, Way};
+pub(crate) use responders::ResponderSession;
+pub(crate) use scan::{Page, PageBounds, ScanDirection};
 pub(crate) use tail::Tail;
 pub(crate) use throttle::{QueuePosition, Throttle};
 pub(crate) use topic_creation::NewTopic;
@@ -114,8 +114,8 @@ pub(crate) use users::INVALID_CREDENTIAL;
 pub(crate) use visible_cluster::VisibleCluster;
 
 use self::accounts::Accounts;
-use self::askers::Askers;
-use self::deeds::Audit;
+use self::audit_queue::AuditQueue;
+use self::request_limits::RequestLimits;
 use self::responders::Responders;
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
@@ -129,7 +129,7 @@ use crate::groups::Groups;
 pub(crate) use crate::groups::{holds_dead_letters, returns_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
-use crate::net::{KeyedLogThrottle, Seats};
+use crate::net::{ConnectionCounts, KeyedLogThrottle};
 pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
@@ -158,13 +158,13 @@ pub(crate) struct Service {
     topic_names: topic_lookup::TopicNames,
     lags: tokio::sync::Mutex<lag::LagCache>,
     passwords: Passwords,
-    audit: Audit,
+    audit: AuditQueue,
     accounts: Accounts,
-    seats: Arc<Seats>,
+    connection_counts: Arc<ConnectionCounts>,
     /// The OpenID Connect provider whose tokens are accepted.
     provider: Option<Provider>,
     responders: Arc<Responders>,
-    askers: Askers,
+    request_limits: RequestLimits,
     /// Limits the log lines of `auth observe`.
     observed_denials: KeyedLogThrottle,
     pub(crate) traces: Arc<Traces>,
@@ -203,29 +203,29 @@ impl Service {
             topic_names: topic_lookup::TopicNames::default(),
             lags: tokio::sync::Mutex::default(),
             passwords,
-            audit: Audit::default(),
+            audit: AuditQueue::default(),
             accounts: Accounts::default(),
-            seats: Arc::default(),
+            connection_counts: Arc::default(),
             provider: None,
             responders: Arc::default(),
-            askers: Askers::default(),
+            request_limits: RequestLimits::default(),
             observed_denials: KeyedLogThrottle::default(),
             traces,
         }
     }
 
     /// Sets the identity provider whose tokens are accepted.
-    pub(crate) fn believing(self, provider: Option<Provider>) -> Self {
+    pub(crate) fn with_provider(self, provider: Option<Provider>) -> Self {
         Self { provider, ..self }
     }
 
     /// Sets the hook through which tests inject failures.
-    pub(crate) fn refusing(self, fault_hook: Option<FaultHook>) -> Self {
+    pub(crate) fn with_fault_hook(self, fault_hook: Option<FaultHook>) -> Self {
         Self { fault_hook, ..self }
     }
 
     /// Exports spans to the configured endpoint, until shutdown.
-    pub(crate) async fn keep_traces(self: Arc<Self>, closing: watch::Receiver<bool>) {
+    pub(crate) async fn run_trace_exporter(self: Arc<Self>, closing: watch::Receiver<bool>) {
         self.traces.keep(self.node.id(), closing).await;
     }
 
@@ -243,7 +243,7 @@ impl Service {
     }
 
     /// Runs the fault hook, which only tests install.
-    pub(crate) fn check(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
+    pub(crate) fn check_fault(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
         self.fault_hook.as_ref().map_or(Ok(()), |hook| hook(point, topic))
     }
 

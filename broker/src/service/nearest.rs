@@ -11,10 +11,10 @@ use std::time::Duration;
 use highwater_proto::internal;
 
 use super::describe::DescribeFor;
-use super::{Place, Service};
+use super::{FetchTarget, Service};
 use crate::cluster::{GroupId, NodeId};
+use crate::join::join_all;
 use crate::replica::PartitionHandle;
-use crate::together::join_all;
 
 /// Interval between checks that a partition is read from the right replica.
 pub(crate) const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ impl Service {
 
     /// The nearest node for a poll, if this node leads the partition. A doubtful position stays
     /// here, because only the leader can reject it.
-    pub(super) fn nearest_to(&self, target: &Place, rack: &str) -> Option<NodeId> {
+    pub(super) fn nearest_to(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
         let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
         let is_valid = !target.needs_validation(&handle);
         self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)

@@ -10,7 +10,7 @@ use super::Service;
 use crate::access::attempts::{self, Attempt, Attempts, Method, TooManyAttempts};
 use crate::access::password_cache::PasswordCache;
 use crate::access::secrets::{self, Hash, Scram};
-use crate::access::{Access, Principal, Proof};
+use crate::access::{Access, AuthMethod, Principal};
 use crate::error::BrokerError;
 use crate::net::Connection;
 
@@ -149,7 +149,7 @@ impl Service {
         self.run_blocking("checking a password", move || {
             // The work continues if the request is cancelled, so it holds the permit.
             let _permit = permit;
-            Ok(secrets::is_password(&user.unwrap_or_default(), &password))
+            Ok(secrets::verify_password(&user.unwrap_or_default(), &password))
         })
         .await
     }
@@ -163,5 +163,5 @@ fn password_principal(access: &Access, user: &str) -> Principal {
 /// A session lasts as long as the credential that it was checked against.
 fn principal_of(user: &str, stored: Option<&ScramImage>) -> Principal {
     let stored_key = stored.map(|it| it.stored_key.clone()).unwrap_or_default();
-    Principal::proved(user, Proof::Password(stored_key))
+    Principal::authenticated(user, AuthMethod::Password(stored_key))
 }

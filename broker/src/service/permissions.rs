@@ -9,8 +9,8 @@ use highwater_proto::v1;
 
 use super::Service;
 use super::users::{invalid, qualified};
-use crate::access::rights::{self, ANY, CLUSTER, CLUSTER_NAME, GROUP, Operation, Rights, TOPIC};
-use crate::access::{Principal, Proof, Resource, Right, filter_matches};
+use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, GROUP, Operation, TOPIC};
+use crate::access::{AuthMethod, Principal, Resource, Right, filter_matches};
 use crate::error::BrokerError;
 
 /// Kafka's resource types, from TOPIC to USER, and operations, from ALL to DESCRIBE_TOKENS.
@@ -34,15 +34,15 @@ impl Service {
             return invalid("user", "name a user, or write '*' for all");
         }
         let rules = Rules { rules: rules_of(user, right)? };
-        let spoken = rights::spoken(right);
+        let spoken = rights::format_permission(right);
         if !is_withdrawn {
             node.edit_access(Edit::AddRules(rules)).await?;
-            self.note_change(principal, qualified(user), format!("may {spoken}"));
+            self.audit_change(principal, qualified(user), format!("may {spoken}"));
             return Ok(());
         }
         let was_removed = !node.edit_access(Edit::RemoveRules(rules.clone())).await?.is_empty();
         if was_removed {
-            self.note_change(principal, qualified(user), format!("may not {spoken}"));
+            self.audit_change(principal, qualified(user), format!("may not {spoken}"));
         }
         let outcome = match was_removed {
             true => format!("the rule '{spoken}' of user '{user}' was removed"),
@@ -60,7 +60,7 @@ impl Service {
     }
 
     /// Adds all of these rules, or none.
-    pub(crate) async fn add_tuples(
+    pub(crate) async fn add_acls(
         &self,
         principal: &Principal,
         rules: Vec<RightImage>,
@@ -70,12 +70,12 @@ impl Service {
         if !rules.is_empty() {
             node.edit_access(Edit::AddRules(Rules { rules: rules.clone() })).await?;
         }
-        self.note_rules(principal, &rules, "given");
+        self.audit_rules(principal, &rules, "given");
         Ok(())
     }
 
     /// Removes those of these rules that exist.
-    pub(crate) async fn remove_tuples(
+    pub(crate) async fn remove_acls(
         &self,
         principal: &Principal,
         rules: Vec<RightImage>,
@@ -98,14 +98,14 @@ impl Service {
         edit: Edit,
     ) -> Result<Vec<RightImage>, BrokerError> {
         let removed = self.authorize_access_change(principal).await?.edit_access(edit).await?;
-        self.note_rules(principal, &removed, "taken away");
+        self.audit_rules(principal, &removed, "taken away");
         Ok(removed)
     }
 
-    fn note_rules(&self, principal: &Principal, rules: &[RightImage], what: &str) {
+    fn audit_rules(&self, principal: &Principal, rules: &[RightImage], what: &str) {
         for rule in rules {
-            let change = format!("{what}: {}", rights::plain(rule));
-            self.note_change(principal, rule.principal.clone(), change);
+            let change = format!("{what}: {}", rights::format_rule(rule));
+            self.audit_change(principal, rule.principal.clone(), change);
         }
     }
 
@@ -135,16 +135,18 @@ impl Service {
                 (qualified(user), "")
             }
         };
-        let Some((word, kind)) = rights::read(right) else { return meaningless() };
-        if name == principal.qualified_name() && *principal.proof() == Proof::Socket {
+        let Some((word, kind)) = rights::read(right) else { return invalid_permission() };
+        if name == principal.qualified_name() && *principal.auth_method() == AuthMethod::AdminSocket
+        {
             let why = "the admin socket has every permission".to_owned();
             return Ok(v1::ExplainResponse { is_allowed: true, why });
         }
         let resource = resource(kind, &right.name).unwrap_or(Resource::Cluster);
         let rules = &self.node.shared_member_view()?.access.rights;
-        let (is_allowed, why) = match rules.decide(&name, host, word.needs(), resource) {
-            Ok(rule) => (true, rights::plain(rule)),
-            Err(Some(rule)) => (false, rights::plain(rule)),
+        let (is_allowed, why) = match rules.decide(&name, host, word.required_operation(), resource)
+        {
+            Ok(rule) => (true, rights::format_rule(rule)),
+            Err(Some(rule)) => (false, rights::format_rule(rule)),
             Err(None) => (false, format!("nothing allows {name} to {} {resource}", word.word())),
         };
         Ok(v1::ExplainResponse { is_allowed, why })
@@ -174,9 +176,9 @@ pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
 
 /// Validates a permission, and returns the ACL rules that it is stored as.
 pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>, BrokerError> {
-    let rules = rights::tuples(user, right);
+    let rules = rights::to_rules(user, right);
     if rules.is_empty() {
-        return meaningless();
+        return invalid_permission();
     }
     if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
         return invalid("right", "name the topic or group, or write '*' for all");
@@ -184,7 +186,7 @@ pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>,
     Ok(rules)
 }
 
-fn meaningless<T>() -> Result<T, BrokerError> {
+fn invalid_permission<T>() -> Result<T, BrokerError> {
     invalid(
         "right",
         "is not a valid combination: a topic supports see, publish, consume and admin; \
@@ -202,7 +204,7 @@ fn resource(kind: u32, name: &str) -> Option<Resource<'_>> {
 }
 
 /// A rule that still allows, from some address, an operation of `withdrawn` on all of its names.
-fn wider_rule<'a>(rules: &'a Rights, withdrawn: &[RightImage]) -> Option<&'a RightImage> {
+fn wider_rule<'a>(rules: &'a AclRules, withdrawn: &[RightImage]) -> Option<&'a RightImage> {
     withdrawn.iter().find_map(|gone| {
         // Stands for the names of a pattern: only that pattern or a wider one matches it.
         let name = match (gone.is_prefix, gone.name.as_str()) {
@@ -222,19 +224,19 @@ fn wider_rule<'a>(rules: &'a Rights, withdrawn: &[RightImage]) -> Option<&'a Rig
 }
 
 /// Describes `rule`, as a permission if it is part of one, and how to remove it.
-fn remedy(rules: &Rights, rule: &RightImage) -> String {
+fn remedy(rules: &AclRules, rule: &RightImage) -> String {
     let owner = rule.principal.trim_start_matches("User:");
-    let (in_words, _) = rights::in_words(rules.of(&rule.principal));
-    match in_words.iter().find(|right| rights::tuples(owner, right).contains(rule)) {
+    let (in_words, _) = rights::to_permissions(rules.of(&rule.principal));
+    match in_words.iter().find(|right| rights::to_rules(owner, right).contains(rule)) {
         Some(right) => format!(
             "through the rule '{}' of {}: withdraw that rule and grant narrower ones, or add a \
              deny rule",
-            rights::spoken(right),
+            rights::format_permission(right),
             rule.principal
         ),
         None => format!(
             "through the ACL '{}' of {}: remove that ACL, or add a deny rule",
-            rights::plain(rule),
+            rights::format_rule(rule),
             rule.principal
         ),
     }
@@ -248,7 +250,7 @@ mod tests {
 
     fn rules(user: &str, word: Word, kind: Kind, name: &str) -> Vec<RightImage> {
         let right = v1::Right { word: word.into(), kind: kind.into(), name: name.into() };
-        rights::tuples(user, &right)
+        rights::to_rules(user, &right)
     }
 
     #[test]
@@ -273,7 +275,7 @@ mod tests {
             ([consume("a", "*"), vec![denied]].concat(), consume("a", "pay"), None),
         ];
         for (remaining, withdrawn, expected) in cases {
-            let mut rights = Rights::default();
+            let mut rights = AclRules::default();
             remaining.into_iter().for_each(|rule| rights.add(rule));
             let found = wider_rule(&rights, &withdrawn).map(|rule| remedy(&rights, rule));
             assert_eq!(found.is_some(), expected.is_some(), "{found:?} for {withdrawn:?}");

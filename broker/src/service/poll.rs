@@ -16,8 +16,8 @@ use super::positions::{check_epoch, fence_recovered};
 use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
+use crate::join::join_all;
 use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
-use crate::together::join_all;
 
 /// Records this close to the end are in memory. Other reads may wait for the disk.
 const WARM_RECORDS: u64 = 10_000;
@@ -27,7 +27,7 @@ const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The position and size limit for reading one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct FetchTarget {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) from: i64,
@@ -39,7 +39,7 @@ pub(crate) struct Place {
     pub(crate) bytes_max: u64,
 }
 
-impl Place {
+impl FetchTarget {
     /// Whether the position is outside the readable range or from an earlier leader epoch.
     pub(super) fn needs_validation(&self, handle: &PartitionHandle) -> bool {
         let readable = handle.log_start_offset()..=handle.high_watermark();
@@ -103,13 +103,13 @@ impl Service {
     pub(crate) async fn poll(
         &self,
         principal: &Principal,
-        targets: &[Place],
+        targets: &[FetchTarget],
         bounds: PollBounds<'_>,
         position: &QueuePosition,
         can_reach: impl Fn(NodeId) -> bool,
     ) -> (Vec<Result<Polled, BrokerError>>, Throttle) {
         let deadline = self.clock.monotonic() + bounds.wait;
-        let open = |target: &Place| {
+        let open = |target: &FetchTarget| {
             self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
             let mut reading = self.open(target, bounds.rack)?;
             if !bounds.rack.is_empty() {
@@ -203,9 +203,9 @@ impl Service {
         }
     }
 
-    fn open(&self, target: &Place, rack: &str) -> Result<Reading, BrokerError> {
+    fn open(&self, target: &FetchTarget, rack: &str) -> Result<Reading, BrokerError> {
         let from_replicas = !rack.is_empty() && rack == self.own_rack();
-        self.check(FaultPoint::Read, &target.topic)?;
+        self.check_fault(FaultPoint::Read, &target.topic)?;
         let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
             Err(BrokerError::NotLeader { .. }) if from_replicas => {
                 let (_, handle) =
@@ -232,7 +232,11 @@ impl Service {
 
     /// Checks a position before any data is read, so that data in other partitions cannot end the
     /// request first. The log could otherwise grow past an invalid position unnoticed.
-    async fn validate(&self, reading: &mut Reading, target: &Place) -> Result<(), BrokerError> {
+    async fn validate(
+        &self,
+        reading: &mut Reading,
+        target: &FetchTarget,
+    ) -> Result<(), BrokerError> {
         let (handle, from) = (&reading.handle, reading.next_offset);
         if target.last_fetched_epoch >= 0 && from >= handle.log_start_offset() {
             let end = self.reached_epoch_end(handle, target.last_fetched_epoch).await?;

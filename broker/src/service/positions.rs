@@ -9,7 +9,7 @@ use crate::replica::PartitionHandle;
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sought {
+pub(crate) enum OffsetQuery {
     /// The log start offset.
     Start,
     /// The offset after the last readable record.
@@ -22,7 +22,7 @@ pub(crate) enum Sought {
 
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct FoundOffset {
     pub(crate) offset: u64,
     /// The record's timestamp, for a lookup by time.
     pub(crate) timestamp_ms: Option<i64>,
@@ -61,7 +61,8 @@ impl Service {
         topic: &str,
         partition: u32,
     ) -> Option<i64> {
-        if !self.is_allowed(principal, Right::Publish.needs(), Resource::Topic(topic)) {
+        if !self.is_allowed(principal, Right::Publish.required_operation(), Resource::Topic(topic))
+        {
             return None;
         }
         let (_, handle) = self.node.route(topic, "", partition).ok()?;
@@ -89,20 +90,20 @@ impl Service {
         principal: &Principal,
         topic: &str,
         partition: u32,
-        sought: Sought,
+        sought: OffsetQuery,
         known_epoch: i32,
-    ) -> Result<Option<Found>, BrokerError> {
+    ) -> Result<Option<FoundOffset>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Topic(topic))?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
         let leader_epoch = handle.leader_epoch();
-        let at = |offset| Some(Found { offset, timestamp_ms: None, leader_epoch });
-        let of = |(offset, time)| Found { offset, timestamp_ms: Some(time), leader_epoch };
+        let at = |offset| Some(FoundOffset { offset, timestamp_ms: None, leader_epoch });
+        let of = |(offset, time)| FoundOffset { offset, timestamp_ms: Some(time), leader_epoch };
         match sought {
-            Sought::Start => Ok(at(handle.log_start_offset())),
-            Sought::End => Ok(at(handle.end_offset().await?)),
-            Sought::Time(timestamp_ms) => Ok(handle.record_at(timestamp_ms).await?.map(of)),
-            Sought::Newest => Ok(handle.newest_record().await?.map(of)),
+            OffsetQuery::Start => Ok(at(handle.log_start_offset())),
+            OffsetQuery::End => Ok(at(handle.end_offset().await?)),
+            OffsetQuery::Time(timestamp_ms) => Ok(handle.record_at(timestamp_ms).await?.map(of)),
+            OffsetQuery::Newest => Ok(handle.newest_record().await?.map(of)),
         }
     }
 }

@@ -15,12 +15,12 @@ use prost::Message;
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
 use super::throttle::Credit;
-use super::{Customs, Service, batch_limits, reject_internal_topic};
+use super::{BatchOrigin, Service, batch_limits, reject_internal_topic};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
+use crate::join::join_all;
 use crate::net::{ByteBudget, InFlight};
-use crate::together::join_all;
 use crate::traces;
 
 /// A request's records, grouped by partition.
@@ -123,7 +123,7 @@ impl Service {
             };
             async move {
                 self.retry_until_leader(|| {
-                    self.produce_at_leader(in_flight, one.clone(), Customs::Ours)
+                    self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native)
                 })
                 .await
             }
@@ -156,7 +156,7 @@ impl Service {
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
-        origin: Customs,
+        origin: BatchOrigin,
     ) -> Result<v1::ProduceResponse, CallError> {
         let leader = match self.produce_here(in_flight, request.clone(), origin).await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
@@ -184,8 +184,8 @@ impl Service {
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let origin = match request.topic == AUDIT_TOPIC {
-            true => Customs::Brokers,
-            false => Customs::Ours,
+            true => BatchOrigin::Internal,
+            false => BatchOrigin::Native,
         };
         self.produce_here(in_flight, request, origin).await
     }
@@ -195,7 +195,7 @@ impl Service {
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
-        origin: Customs,
+        origin: BatchOrigin,
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let partition = request.partition.ok_or_else(|| BrokerError::InvalidArgument {
             field: "partition".to_owned(),

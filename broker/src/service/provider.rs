@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tokio::sync::{Notify, watch};
 
 use super::Service;
-use crate::access::tokens::{Expected, Identity, KeySet, Token, TokenError};
+use crate::access::tokens::{ExpectedClaims, Identity, KeySet, Token, TokenError};
 use crate::cluster::StartError;
 use crate::config::{Config, OidcSection};
 use crate::env::Clock;
@@ -38,7 +38,7 @@ const CACHED_MAX: usize = 10_000;
 
 /// The identity provider of `auth.oidc.*`.
 pub(crate) struct Provider {
-    expected: Expected,
+    expected: ExpectedClaims,
     source: Source,
     state: watch::Sender<State>,
     refreshes_begun: AtomicU64,
@@ -89,7 +89,7 @@ impl Provider {
                 Source::Discovery { fetcher: fetcher.with_proxy_from_env(), token_file }
             }
         };
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer,
             audience: audience.clone().unwrap_or_default(),
             audience_claim: config.oidc.audience_claim.clone(),
@@ -259,7 +259,7 @@ fn read_token(path: &Path) -> Result<HeaderValue, String> {
 
 impl Service {
     /// Keeps the identity provider's keys current, until shutdown.
-    pub(crate) async fn keep_provider(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
+    pub(crate) async fn run_key_refresher(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         let Some(provider) = &self.provider else { return };
         tokio::select! {
             () = provider.keep_refreshing() => {}

@@ -3,9 +3,9 @@
 use highwater_proto::v1;
 
 use super::Service;
-use crate::access::{Principal, Proof};
+use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
-use crate::net::Seat;
+use crate::net::ConnectionSlot;
 
 /// Formats a quota in the syntax of `broker-cli quota set`.
 pub(crate) fn in_words(quota: &v1::Quota) -> String {
@@ -23,14 +23,22 @@ pub(crate) fn in_words(quota: &v1::Quota) -> String {
 impl Service {
     /// Counts a connection against the caller's quota, and fails if that is exhausted. Anonymous
     /// callers are counted by address.
-    pub(crate) fn take_seat(&self, caller: &Principal, seat: &Seat) -> Result<(), BrokerError> {
+    pub(crate) fn take_connection_slot(
+        &self,
+        caller: &Principal,
+        seat: &ConnectionSlot,
+    ) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
         let limit = view.access.quota_of(caller.name()).map_or(0, |quota| quota.connections);
-        if limit == 0 || *caller.proof() == Proof::Socket {
+        if limit == 0 || *caller.auth_method() == AuthMethod::AdminSocket {
             return Ok(());
         }
-        let by = if *caller.proof() == Proof::Nothing { caller.host() } else { caller.name() };
-        match seat.take(by, &self.seats, limit) {
+        let by = if *caller.auth_method() == AuthMethod::Anonymous {
+            caller.host()
+        } else {
+            caller.name()
+        };
+        match seat.take(by, &self.connection_counts, limit) {
             true => Ok(()),
             false => Err(BrokerError::Overloaded {
                 what: "the number of this user's connections to a node (broker-cli quota)",

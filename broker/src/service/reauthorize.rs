@@ -18,7 +18,7 @@ impl Service {
         right: Right,
         resource: Resource<'_>,
     ) -> Result<(), BrokerError> {
-        match self.is_allowed(principal, right.needs(), resource) {
+        match self.is_allowed(principal, right.required_operation(), resource) {
             true => Ok(()),
             false => self.authorize(principal, right, resource),
         }
@@ -36,7 +36,7 @@ impl Service {
         let outcome = tokio::select! {
             biased;
             outcome = work => Ok(outcome),
-            () = self.proof_ended(principal) => Err(access_changed()),
+            () = self.access_revoked(principal) => Err(access_changed()),
         };
         self.check_credential(principal)?;
         self.reauthorize(principal, right, resource)?;

@@ -74,16 +74,21 @@ impl Drop for Capacity {
 
 /// The outcome of dispatching a request to any local instance.
 #[derive(Debug)]
-pub(super) enum Given {
+pub(super) enum Dispatch {
     To(Pending),
     /// Every instance is at capacity.
     AllBusy,
-    Nobody,
+    NoInstance,
 }
 
 impl Responders {
     /// Adds an instance, replacing any with the same ID.
-    pub(super) fn enter(self: &Arc<Self>, service: &str, id: &str, questions_max: usize) -> Line {
+    pub(super) fn enter(
+        self: &Arc<Self>,
+        service: &str,
+        id: &str,
+        questions_max: usize,
+    ) -> ResponderSession {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(questions_max));
         let questions = AtomicU64::new(1);
@@ -94,7 +99,7 @@ impl Responders {
         instances.push(Arc::clone(&responder));
         drop(services);
         self.freed(service).notify_waiters();
-        Line {
+        ResponderSession {
             responders: Arc::clone(self),
             service: service.to_owned(),
             responder,
@@ -115,10 +120,10 @@ impl Responders {
     }
 
     /// Dispatches a request to the local instance with the most free capacity.
-    pub(super) fn give(&self, question: &v1::AskRequest, time_left: Duration) -> Given {
+    pub(super) fn dispatch(&self, question: &v1::AskRequest, time_left: Duration) -> Dispatch {
         let instances = self.services.lock().get(&question.service).cloned().unwrap_or_default();
         if instances.is_empty() {
-            return Given::Nobody;
+            return Dispatch::NoInstance;
         }
         let freed = self.freed(&question.service);
         let mut by_room = instances;
@@ -128,15 +133,15 @@ impl Responders {
             let Ok(permit) = Arc::clone(&responder.room).try_acquire_owned() else { continue };
             let room = Capacity { permit: Some(permit), freed: Arc::clone(&freed) };
             if let Some(pending) = responder.take(question, time_left, room) {
-                return Given::To(pending);
+                return Dispatch::To(pending);
             }
         }
-        Given::AllBusy
+        Dispatch::AllBusy
     }
 
     /// Dispatches a request to one instance once it has capacity. Returns `None` if the instance is
     /// not connected here.
-    pub(super) async fn give_to(
+    pub(super) async fn dispatch_to(
         &self,
         id: &str,
         question: &v1::AskRequest,
@@ -218,7 +223,7 @@ impl Drop for Pending {
 /// The handle through which an instance's stream receives requests and returns replies. Dropping it
 /// removes the instance.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct ResponderSession {
     responders: Arc<Responders>,
     service: String,
     responder: Arc<Responder>,
@@ -226,7 +231,7 @@ pub(crate) struct Line {
     open: HashMap<u64, InFlightRequest>,
 }
 
-impl Line {
+impl ResponderSession {
     /// Returns the next message for the instance. Cancel safe.
     pub(crate) async fn next(&mut self) -> ServeMessage {
         loop {
@@ -272,7 +277,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for ResponderSession {
     fn drop(&mut self) {
         self.leave();
     }
@@ -311,23 +316,23 @@ mod tests {
     }
 
     fn given(responders: &Responders, value: &'static str) -> Pending {
-        match responders.give(&question(value), LEFT) {
-            Given::To(pending) => pending,
+        match responders.dispatch(&question(value), LEFT) {
+            Dispatch::To(pending) => pending,
             other => panic!("{other:?}"),
         }
     }
 
-    fn next_message(session: &mut Line) -> Option<ServeMessage> {
+    fn next_message(session: &mut ResponderSession) -> Option<ServeMessage> {
         session.next().now_or_never()
     }
 
     #[test]
     fn instance_is_limited_to_its_capacity_and_replies_free_it() {
         let responders = Arc::new(Responders::default());
-        assert!(matches!(responders.give(&question("?"), LEFT), Given::Nobody));
+        assert!(matches!(responders.dispatch(&question("?"), LEFT), Dispatch::NoInstance));
         let mut session = responders.enter("pricing", "a", 1);
         let first = given(&responders, "1");
-        assert!(matches!(responders.give(&question("2"), LEFT), Given::AllBusy));
+        assert!(matches!(responders.dispatch(&question("2"), LEFT), Dispatch::AllBusy));
         let freed = responders.freed("pricing");
         let mut waits = Box::pin(freed.notified());
         assert!(waits.as_mut().now_or_never().is_none());
@@ -341,7 +346,7 @@ mod tests {
         assert_eq!(answer.answer, reply(0, "7").answer);
         assert!(waits.now_or_never().is_some(), "the waiting request is woken");
         assert!(next_message(&mut session).is_none() && session.is_done());
-        assert!(matches!(responders.give(&question("2"), LEFT), Given::To(_)));
+        assert!(matches!(responders.dispatch(&question("2"), LEFT), Dispatch::To(_)));
     }
 
     #[test]
@@ -355,9 +360,9 @@ mod tests {
         drop(first);
         let withdrawn = v1::Withdrawn { question_id: asked.id };
         assert_eq!(next_message(&mut session), Some(ServeMessage::Withdrawn(withdrawn)));
-        assert!(matches!(responders.give(&question("2"), LEFT), Given::AllBusy));
+        assert!(matches!(responders.dispatch(&question("2"), LEFT), Dispatch::AllBusy));
         session.answered(reply(asked.id, "late"));
-        assert!(matches!(responders.give(&question("2"), LEFT), Given::To(_)));
+        assert!(matches!(responders.dispatch(&question("2"), LEFT), Dispatch::To(_)));
     }
 
     #[test]
@@ -369,7 +374,7 @@ mod tests {
         drop(session);
         assert!(taken.answer().now_or_never().unwrap().is_none());
         assert!(queued.answer().now_or_never().unwrap().is_none());
-        assert!(matches!(responders.give(&question("3"), LEFT), Given::Nobody));
+        assert!(matches!(responders.dispatch(&question("3"), LEFT), Dispatch::NoInstance));
         assert_eq!(responders.ids("pricing"), [""; 0]);
     }
 
@@ -380,9 +385,11 @@ mod tests {
         let mut new = responders.enter("pricing", "a", 1);
         drop(old);
         assert_eq!(responders.ids("pricing"), ["a"]);
-        let asked = responders.give_to("a", &question("1"), || LEFT).now_or_never().unwrap();
+        let asked = responders.dispatch_to("a", &question("1"), || LEFT).now_or_never().unwrap();
         assert!(asked.is_some() && next_message(&mut new).is_some());
-        assert!(responders.give_to("b", &question("1"), || LEFT).now_or_never().unwrap().is_none());
+        assert!(
+            responders.dispatch_to("b", &question("1"), || LEFT).now_or_never().unwrap().is_none()
+        );
     }
 
     #[test]

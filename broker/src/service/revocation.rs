@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_proto::v1::AuthState;
 
 use super::Service;
-use crate::access::{Access, Principal, Proof, Resource, Right, secrets};
+use crate::access::{Access, AuthMethod, Principal, Resource, Right, secrets};
 use crate::error::BrokerError;
 
 /// Interval between two checks of a long-running call's credentials and permissions.
@@ -17,8 +17,8 @@ impl Service {
     /// Fails, retriably, while this node's users and permissions may be too old to serve
     /// `principal`. The admin socket needs neither.
     pub(crate) fn check_confirmed(&self, principal: &Principal) -> Result<(), BrokerError> {
-        match principal.proof() {
-            Proof::Socket => Ok(()),
+        match principal.auth_method() {
+            AuthMethod::AdminSocket => Ok(()),
             _ => self.node.check_confirmed(),
         }
     }
@@ -31,17 +31,17 @@ impl Service {
         }
         let why = "the credential has been revoked or has expired".to_owned();
         let error = BrokerError::NotAuthenticated { why };
-        self.note_failed_login(principal.name(), principal.host(), principal.call(), &error);
+        self.audit_failed_login(principal.name(), principal.host(), principal.call(), &error);
         Err(error)
     }
 
     fn is_credential_valid(&self, access: &Access, principal: &Principal) -> bool {
-        match principal.proof() {
-            Proof::Nothing | Proof::Certificate | Proof::Socket => true,
-            Proof::Token(expires_at_ms) => self.clock.wall_ms() < *expires_at_ms,
-            Proof::Password(stored_key) => access.has_password(principal.name(), stored_key),
-            Proof::Key(id) => access.users.key(id).is_some_and(|(owner, key)| {
-                owner.name == principal.name() && secrets::lasts(key, self.clock.wall_ms())
+        match principal.auth_method() {
+            AuthMethod::Anonymous | AuthMethod::Certificate | AuthMethod::AdminSocket => true,
+            AuthMethod::Token(expires_at_ms) => self.clock.wall_ms() < *expires_at_ms,
+            AuthMethod::Password(stored_key) => access.has_password(principal.name(), stored_key),
+            AuthMethod::Key(id) => access.users.key(id).is_some_and(|(owner, key)| {
+                owner.name == principal.name() && secrets::is_unexpired(key, self.clock.wall_ms())
             }),
         }
     }
@@ -58,7 +58,7 @@ impl Service {
         // A call from before `auth on` was never checked.
         let needs_new_check = || {
             began.state() != AuthState::On
-                || access.rights.took_from(principal.qualified_name(), &began.rights)
+                || access.rights.has_restricted(principal.qualified_name(), &began.rights)
         };
         (Arc::ptr_eq(&access, began) || !needs_new_check())
             && self.is_credential_valid(&access, principal)
@@ -66,12 +66,12 @@ impl Service {
 
     /// Completes when a long-running call must end, because its principal has lost a credential or
     /// a permission, or this node can no longer tell. A client that calls again is checked again.
-    pub(crate) async fn proof_ended(&self, principal: &Principal) {
+    pub(crate) async fn access_revoked(&self, principal: &Principal) {
         self.access_reduced(principal, &self.access()).await;
     }
 
     /// Completes with the reason once `principal` may no longer read `topic`. Unlike
-    /// [`Self::proof_ended`] it ignores other rule changes, for clients that do not reconnect.
+    /// [`Self::access_revoked`] it ignores other rule changes, for clients that do not reconnect.
     pub(crate) async fn read_revoked(&self, principal: &Principal, topic: &str) -> BrokerError {
         loop {
             let checked_under = self.access();
@@ -87,7 +87,9 @@ impl Service {
     }
 
     async fn access_reduced(&self, principal: &Principal, since: &Arc<Access>) {
-        while *principal.proof() == Proof::Socket || self.may_continue(principal, since) {
+        while *principal.auth_method() == AuthMethod::AdminSocket
+            || self.may_continue(principal, since)
+        {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

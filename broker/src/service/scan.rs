@@ -31,11 +31,11 @@ const ASSUMED_RECORD_BYTES: u64 = 16 << 10;
 
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum ScanDirection {
     /// From the cursor's offsets, oldest first.
-    Onwards,
+    Forward,
     /// From before the cursor's offsets, newest first.
-    Back,
+    Backward,
 }
 
 /// The limits of one page.
@@ -133,7 +133,7 @@ impl Service {
         &self,
         principal: &Principal,
         cursor: &Cursor,
-        direction: Way,
+        direction: ScanDirection,
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Page, CallError> {
@@ -160,7 +160,7 @@ impl Service {
     async fn read_page(
         &self,
         cursor: &Cursor,
-        direction: Way,
+        direction: ScanDirection,
         bounds: PageBounds,
         matches: Filter<'_>,
         meter: Option<&Meter>,
@@ -168,12 +168,14 @@ impl Service {
         let budget = &self.read_limits.pages;
         let mut cursor = cursor.clone();
         let mut memory = match direction {
-            Way::Onwards => {
+            ScanDirection::Forward => {
                 self.add_new_partitions(&mut cursor)?;
                 Reservation::default()
             }
             // A step back collects the records of several reads before they reach a lane.
-            Way::Back => budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?,
+            ScanDirection::Backward => {
+                budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?
+            }
         };
         loop {
             match self.assemble(&cursor, direction, bounds, matches, meter, memory).await? {
@@ -188,7 +190,7 @@ impl Service {
     async fn assemble(
         &self,
         cursor: &Cursor,
-        direction: Way,
+        direction: ScanDirection,
         bounds: PageBounds,
         matches: Filter<'_>,
         meter: Option<&Meter>,
@@ -213,10 +215,12 @@ impl Service {
             let mut steps = stream::iter(open)
                 .map(|(index, partition, from)| async move {
                     let step = match direction {
-                        Way::Onwards => {
+                        ScanDirection::Forward => {
                             self.step_forward(cursor, partition, from, bounds, matches).await
                         }
-                        Way::Back => self.step_back(cursor, partition, from, bounds, matches).await,
+                        ScanDirection::Backward => {
+                            self.step_back(cursor, partition, from, bounds, matches).await
+                        }
                     };
                     (index, step)
                 })
@@ -258,7 +262,7 @@ impl Service {
         &self,
         topic: &str,
         lanes: &mut [Lane],
-        direction: Way,
+        direction: ScanDirection,
         bounds: PageBounds,
         memory: &mut Reservation,
     ) -> usize {
@@ -362,10 +366,10 @@ impl Lane {
     }
 
     /// Where the next page begins: at the first record that is not on this one.
-    fn resumes_at(&self, direction: Way) -> i64 {
+    fn resumes_at(&self, direction: ScanDirection) -> i64 {
         match (self.found.front(), direction) {
-            (Some(left), Way::Onwards) => left.offset,
-            (Some(left), Way::Back) => left.offset + 1,
+            (Some(left), ScanDirection::Forward) => left.offset,
+            (Some(left), ScanDirection::Backward) => left.offset + 1,
             (None, _) => self.next.offset,
         }
     }
@@ -373,7 +377,7 @@ impl Lane {
 
 /// Drops the records that would not be on a page of this size, and closes their lanes. `lanes` is
 /// ordered by partition.
-fn trim(lanes: &mut [Lane], direction: Way, records_max: usize, bytes_max: usize) {
+fn trim(lanes: &mut [Lane], direction: ScanDirection, records_max: usize, bytes_max: usize) {
     let kept = merge(lanes, direction, records_max, bytes_max);
     for lane in lanes.iter_mut().filter(|lane| !lane.found.is_empty()) {
         lane.next.offset = lane.resumes_at(direction);
@@ -391,7 +395,7 @@ fn trim(lanes: &mut [Lane], direction: Way, records_max: usize, bytes_max: usize
 /// timestamps.
 fn merge(
     lanes: &mut [Lane],
-    direction: Way,
+    direction: ScanDirection,
     records_max: usize,
     bytes_max: usize,
 ) -> Vec<(u32, v1::FetchedRecord)> {
@@ -400,8 +404,8 @@ fn merge(
         let time = |lane: &&mut Lane| lane.found.front().map_or(0, |record| record.timestamp_ms);
         let waiting = lanes.iter_mut().filter(|lane| !lane.found.is_empty());
         let first = match direction {
-            Way::Onwards => waiting.min_by_key(time),
-            Way::Back => waiting.max_by_key(time),
+            ScanDirection::Forward => waiting.min_by_key(time),
+            ScanDirection::Backward => waiting.max_by_key(time),
         };
         let Some(lane) = first else { break };
         let record_bytes = lane.found.front().map_or(0, memory_bytes);
@@ -440,28 +444,29 @@ mod tests {
     fn page_is_ordered_by_time_but_keeps_partition_order() {
         // In partition 0 a publisher's clock was wrong.
         let mut lanes = [lane(0, &[(4, 50), (5, 10), (6, 60)]), lane(1, &[(0, 20), (1, 55)])];
-        let merged = merge(&mut lanes, Way::Onwards, 4, PAGE_BYTES_MAX);
+        let merged = merge(&mut lanes, ScanDirection::Forward, 4, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(1, 0), (0, 4), (0, 5), (1, 1)]);
-        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(Way::Onwards)), [6, 9]);
+        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(ScanDirection::Forward)), [6, 9]);
     }
 
     #[test]
     fn backward_scan_resumes_before_the_last_returned_record() {
         let mut lanes = [lane(0, &[(6, 60), (5, 10)]), lane(1, &[(1, 55), (0, 20)])];
-        let merged = merge(&mut lanes, Way::Back, 2, PAGE_BYTES_MAX);
+        let merged = merge(&mut lanes, ScanDirection::Backward, 2, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(0, 6), (1, 1)]);
-        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(Way::Back)), [6, 1]);
+        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(ScanDirection::Backward)), [6, 1]);
     }
 
     #[test]
     fn a_trimmed_lane_resumes_at_its_first_dropped_record_and_takes_no_more() {
         let mut lanes = [lane(0, &[(4, 10), (5, 60)]), lane(1, &[(0, 20)])];
-        trim(&mut lanes, Way::Onwards, 9, 2 * size_of::<v1::FetchedRecord>());
+        trim(&mut lanes, ScanDirection::Forward, 9, 2 * size_of::<v1::FetchedRecord>());
         let Lane { found, next, .. } = lane(0, &[(6, 70)]);
         lanes[0].take(Step { found, looked_at: 1, next, lost: None, is_over: true });
-        let merged = merge(&mut lanes, Way::Onwards, 9, PAGE_BYTES_MAX);
+        let merged = merge(&mut lanes, ScanDirection::Forward, 9, PAGE_BYTES_MAX);
         assert_eq!(places(&merged), [(0, 4), (1, 0)]);
-        let ends = lanes.each_ref().map(|lane| (lane.resumes_at(Way::Onwards), lane.is_over));
+        let ends =
+            lanes.each_ref().map(|lane| (lane.resumes_at(ScanDirection::Forward), lane.is_over));
         assert_eq!(ends, [(5, false), (9, true)]);
     }
 }

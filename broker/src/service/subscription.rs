@@ -297,7 +297,7 @@ impl Subscription {
 
     /// Ends every partition because the node is shutting down. Clients find the new leaders by
     /// refreshing their metadata.
-    pub(crate) fn say_goodbye(&mut self) {
+    pub(crate) fn end_for_shutdown(&mut self) {
         self.end_all(|| End::ToLeader(None));
     }
 
@@ -398,7 +398,8 @@ impl Subscription {
         };
         let name = &cursor.topic.name;
         let allowed = self.service.authorize(&self.caller, Right::Consume, Resource::Topic(name));
-        if let Err(error) = allowed.and_then(|()| self.service.check(FaultPoint::Read, name)) {
+        if let Err(error) = allowed.and_then(|()| self.service.check_fault(FaultPoint::Read, name))
+        {
             return self.end(cursor_id, error.into());
         }
         let read = Read {
@@ -591,7 +592,7 @@ async fn open(
     wanted: &v1::SubscribePartition,
 ) -> Result<Cursor, BrokerError> {
     service.authorize(caller, Right::Consume, Resource::Topic(&wanted.topic))?;
-    service.check(FaultPoint::Read, &wanted.topic)?;
+    service.check_fault(FaultPoint::Read, &wanted.topic)?;
     service.topic(&wanted.topic, &wanted.topic_id, false).await?;
     let (topic, topic_id, partition) = (&wanted.topic, &wanted.topic_id, wanted.partition);
     let start = fetch::start();

@@ -17,7 +17,7 @@ use super::Service;
 use super::accounts::{Limit, SharedBucket};
 use super::reauthorize::access_changed;
 use super::token_bucket::{Demand, Grant, Ticket};
-use crate::access::{Principal, Proof};
+use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
 
 /// A batch cannot be divided, so a large one puts its user ahead of the rate. If it does so by more
@@ -218,10 +218,10 @@ impl Service {
     pub(super) fn rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
         let access = &self.node.shared_view().access;
         let quota = access.quota_of(principal.name())?;
-        let is_exempt = match principal.proof() {
-            Proof::Socket => true,
+        let is_exempt = match principal.auth_method() {
+            AuthMethod::AdminSocket => true,
             // Every client is anonymous until it logs in, so a shared limit would delay logins.
-            Proof::Nothing => access.state() == AuthState::On,
+            AuthMethod::Anonymous => access.state() == AuthState::On,
             _ => false,
         };
         let rate = match limit {
@@ -266,7 +266,7 @@ impl Service {
         let grant = tokio::select! {
             biased;
             grant = granted => grant,
-            () = self.proof_ended(principal) => return Err(access_changed()),
+            () = self.access_revoked(principal) => return Err(access_changed()),
         };
         let waited = match queued.timer {
             Some(_) => self.clock.monotonic().saturating_sub(began),

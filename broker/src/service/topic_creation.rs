@@ -51,21 +51,21 @@ impl TopicCreation<'_> {
         let NewTopic { partitions, replication_factor, config } = self.normalized(topic)?;
         let node = &self.grant.node;
         let created = node.create_topic(self.name, partitions, replication_factor, config).await?;
-        self.note_created();
+        self.audit_created();
         Ok(created)
     }
 
-    fn note_created(&self) {
+    fn audit_created(&self) {
         if self.grant.is_cluster_wide {
             let topic = Resource::Topic(self.name).to_string();
-            self.service.note_change(self.principal, topic, "created".to_owned());
+            self.service.audit_change(self.principal, topic, "created".to_owned());
         }
     }
 
     /// Validates the name and the configuration, and fills in the default partition count.
     fn normalized(&self, mut topic: NewTopic) -> Result<NewTopic, BrokerError> {
         reject_internal_topic(self.name)?;
-        topic_config::check_and_settle(&mut topic.config)?;
+        topic_config::check_and_normalize(&mut topic.config)?;
         if topic.partitions == 0 {
             topic.partitions = self.service.config.topics.default_partitions;
         }
@@ -108,7 +108,7 @@ impl Service {
         }
         let creation = self.begin_topic_creation(principal, name).await?;
         let topic = self.create_with_defaults(&creation.grant.node, name).await?;
-        creation.note_created();
+        creation.audit_created();
         Ok(topic)
     }
 

@@ -72,7 +72,7 @@ impl Service {
         let delete = internal::DeleteTopic { name: name.to_owned(), id };
         grant.node.propose_metadata(cluster::command(Command::DeleteTopic(delete))).await?;
         if grant.is_cluster_wide {
-            self.note_change(principal, Resource::Topic(name).to_string(), "deleted".to_owned());
+            self.audit_change(principal, Resource::Topic(name).to_string(), "deleted".to_owned());
         }
         Ok(())
     }

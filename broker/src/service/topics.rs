@@ -150,7 +150,7 @@ impl Service {
         let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
         reject_internal_topic(name)?;
         let topic = self.node.topic(name, "")?;
-        topic_config::check_and_settle(set)?;
+        topic_config::check_and_normalize(set)?;
         topic_config::check_names(unset)?;
         if let Some(both) = unset.iter().find(|key| set.contains_key(*key)) {
             return Err(BrokerError::InvalidArgument {
@@ -182,7 +182,7 @@ impl Service {
         if partitions > 0 {
             node.add_partitions(&name, partitions).await?;
         }
-        self.note_change(principal, Resource::Topic(&name).to_string(), change);
+        self.audit_change(principal, Resource::Topic(&name).to_string(), change);
         Ok(())
     }
 }

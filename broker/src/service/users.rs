@@ -77,7 +77,7 @@ impl Service {
             );
         }
         node.edit_access(Edit::SetState(state.into())).await?;
-        self.note_change(principal, Resource::Cluster.to_string(), format!("auth {word}"));
+        self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {word}"));
         Ok(())
     }
 
@@ -107,7 +107,7 @@ impl Service {
         };
         let mut scram = Vec::new();
         if has_password {
-            let hash = move || Ok(secrets::keep(&password));
+            let hash = move || Ok(secrets::hash_password(&password));
             scram = self.run_blocking("hashing a password", hash).await?;
         }
         let user = qualified(&name);
@@ -115,8 +115,8 @@ impl Service {
         let mut changes = Vec::new();
         changes.extend(is_new.then(|| "added".to_owned()));
         changes.extend(has_password.then(|| "new password".to_owned()));
-        changes.extend(rights.iter().map(|it| format!("may {}", rights::spoken(it))));
-        self.note_change(principal, user, changes.join(", "));
+        changes.extend(rights.iter().map(|it| format!("may {}", rights::format_permission(it))));
+        self.audit_change(principal, user, changes.join(", "));
         Ok(())
     }
 
@@ -138,7 +138,7 @@ impl Service {
         let must_exist = self.access().knows_user(name);
         let alter = AlterScram { name: name.to_owned(), set, deleted_bits, must_exist };
         node.edit_access(Edit::AlterScram(alter)).await?;
-        self.note_change(principal, qualified(name), change.to_owned());
+        self.audit_change(principal, qualified(name), change.to_owned());
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
         node.edit_access(Edit::RemoveUser(name.to_owned())).await?;
-        self.note_change(principal, qualified(name), "removed".to_owned());
+        self.audit_change(principal, qualified(name), "removed".to_owned());
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl Service {
         let (key, stored) = secrets::new_key(now_ms, expires_at_ms);
         let id = stored.id.clone();
         node.edit_access(Edit::AddKey(AddKey { user: user.to_owned(), key: Some(stored) })).await?;
-        self.note_change(principal, qualified(user), format!("new key {id}"));
+        self.audit_change(principal, qualified(user), format!("new key {id}"));
         Ok(v1::CreateKeyResponse { id, key })
     }
 
@@ -183,7 +183,7 @@ impl Service {
         let node = self.authorize_access_change(principal).await?;
         let revoke = RevokeKey { user: user.to_owned(), id: id.to_owned() };
         node.edit_access(Edit::RevokeKey(revoke)).await?;
-        self.note_change(principal, qualified(user), format!("key {id} revoked"));
+        self.audit_change(principal, qualified(user), format!("key {id} revoked"));
         Ok(())
     }
 
@@ -235,7 +235,7 @@ impl Service {
 
 fn describe(access: &Access, name: &str) -> v1::User {
     let stored = access.users.get(name);
-    let (rights, other_rights) = rights::in_words(access.rights.of(&qualified(name)));
+    let (rights, other_rights) = rights::to_permissions(access.rights.of(&qualified(name)));
     let key = |key: &KeyImage| v1::ApiKey {
         id: key.id.clone(),
         created_at_ms: key.created_at_ms,

@@ -75,7 +75,7 @@ impl VisibleCluster<'_> {
                 Some(loads) => loads.get(&node.id).copied().unwrap_or_default(),
                 None => Load {
                     leaders: self.view.led_by(node.id),
-                    replicas: self.view.topics.share_of(node.id).replicas,
+                    replicas: self.view.topics.counts_of(node.id).replicas,
                 },
             };
             v1::Node {

@@ -20,13 +20,13 @@ use super::ask::{ASK, ask};
 use super::body::declared_bytes;
 use super::caller::{Caller, PathParams};
 use super::cloud_events::{self, Records};
+use super::http_error::HttpError;
 use super::json;
 use super::parameters::Parameters;
-use super::places::{self, Place};
-use super::refusal::HttpError;
+use super::positions::{self, StartPosition};
 use super::route::{get, post};
 use super::shapes::{PageShape, PublishedShape, RecordShape, ResetShape};
-use crate::service::{Cursor, PageBounds, Way};
+use crate::service::{Cursor, PageBounds, ScanDirection};
 
 const EVENTS: &str = "/v1/topics/{topic}/events";
 /// A group's committed offsets in a topic.
@@ -109,7 +109,7 @@ async fn commit(
     let done: CommitRequest = serde_json::from_slice(&body.bytes).map_err(|error| {
         HttpError::invalid("body", format!("expected {{\"group\": ..., \"next\": ...}}: {error}"))
     })?;
-    let cursor = places::cursor(&topic, &done.next);
+    let cursor = positions::cursor(&topic, &done.next);
     let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
     web.service.commit_cursor(&caller.principal, &done.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -134,9 +134,9 @@ async fn read(
     let parameters = Parameters::read(query(&head.uri), &STREAM_PARAMETERS)?;
     let last = head.headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let cursor = match last {
-        None => web.cursor(&caller, &topic, &parameters, places::end()).await?,
+        None => web.cursor(&caller, &topic, &parameters, positions::end()).await?,
         Some(last) => {
-            let cursor = last.to_str().ok().and_then(|last| places::cursor(&topic, last));
+            let cursor = last.to_str().ok().and_then(|last| positions::cursor(&topic, last));
             cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
@@ -172,7 +172,7 @@ async fn page(
         ));
     }
     let wait = time(parameters, "wait")?.unwrap_or_default();
-    let cursor = web.cursor(caller, topic, parameters, places::start()).await?;
+    let cursor = web.cursor(caller, topic, parameters, positions::start()).await?;
     let bounds = PageBounds {
         records_max,
         step: u32::try_from(records_max).unwrap_or(u32::MAX),
@@ -180,19 +180,22 @@ async fn page(
         time_max: WAIT_MAX,
     };
     let (service, principal) = (&web.service, &caller.principal);
-    let mut page = service.page(principal, &cursor, Way::Onwards, bounds, &|_| true).await?;
+    let mut page =
+        service.page(principal, &cursor, ScanDirection::Forward, bounds, &|_| true).await?;
     let is_empty = page.records.is_empty() && page.lost.is_empty();
     if is_empty
         && !wait.is_zero()
         && service.wait_for_records(principal, &page.cursor, wait).await?
     {
-        page = service.page(principal, &page.cursor, Way::Onwards, bounds, &|_| true).await?;
+        page = service
+            .page(principal, &page.cursor, ScanDirection::Forward, bounds, &|_| true)
+            .await?;
     }
     let events = page.records.iter().map(|(at, record)| RecordShape::new(topic, *at, record));
     let lost = page.lost.iter().map(|&(partition, from, to)| ResetShape { partition, from, to });
     let shape = PageShape {
         events: events.collect(),
-        next: places::show(&page.cursor),
+        next: positions::show(&page.cursor),
         reset: lost.collect(),
     };
     // The text replaces the records, and is usually less than twice their size.
@@ -231,25 +234,25 @@ impl Web {
         let now_ms = self.service.clock.wall_ms();
         let group = parameters.text("group");
         let place = match parameters.text("from") {
-            Some(from) => places::place(topic, from, now_ms)?,
+            Some(from) => positions::place(topic, from, now_ms)?,
             // Without committed offsets, a group starts at the beginning so that it misses nothing.
-            None if group.is_some() => Place::At(places::start()),
-            None => Place::At(default),
+            None if group.is_some() => StartPosition::At(positions::start()),
+            None => StartPosition::At(default),
         };
         match (place, group) {
-            (Place::At(position), Some(group)) => Ok(self
+            (StartPosition::At(position), Some(group)) => Ok(self
                 .service
                 .cursor_of_group(&caller.principal, group, topic, partition, position)
                 .await?),
-            (Place::At(position), None) => {
+            (StartPosition::At(position), None) => {
                 Ok(self.service.cursor(&caller.principal, topic, partition, position).await?)
             }
-            (Place::Cursor(cursor), _)
+            (StartPosition::Cursor(cursor), _)
                 if partition.is_none_or(|it| cursor.next.keys().eq([&it])) =>
             {
                 Ok(cursor)
             }
-            (Place::Cursor(_), _) => {
+            (StartPosition::Cursor(_), _) => {
                 Err(HttpError::invalid("partition", "does not match the cursor in 'from'"))
             }
         }

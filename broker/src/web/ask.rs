@@ -16,8 +16,8 @@ use super::Web;
 use super::api::{query, time};
 use super::body::declared_bytes;
 use super::caller::{Caller, PathParams};
+use super::http_error::HttpError;
 use super::parameters::Parameters;
-use super::refusal::HttpError;
 use super::shapes::{ReplyShape, SilentShape};
 use super::streams::written;
 

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Web;
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 use crate::error::BrokerError;
 
 /// The body size limit: the largest batch, plus room for its encoding.

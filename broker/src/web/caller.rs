@@ -9,7 +9,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 
 use super::Web;
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
@@ -35,7 +35,7 @@ impl FromRequestParts<Arc<Web>> for Caller {
         let principal = web.service.identify_on(connection, shown, "HTTP").await?;
         // Reject anonymous callers even where the response would be empty: browsers prompt for
         // credentials only after a 401.
-        web.service.check_proven(&principal)?;
+        web.service.check_authenticated(&principal)?;
         web.service.throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
         Ok(Self { principal, in_flight })

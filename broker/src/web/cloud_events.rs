@@ -14,7 +14,7 @@ use highwater_proto::v1;
 use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 
 /// The prefix of all media types of the structured and batched modes.
 const STRUCTURED: &str = "application/cloudevents";

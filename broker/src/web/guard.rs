@@ -16,7 +16,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use super::Web;
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 
 /// The security headers on every response. Pages load resources and scripts only from this origin.
 const HEADERS: [(HeaderName, &str); 7] = [

@@ -10,10 +10,10 @@ mod caller;
 mod cloud_events;
 mod console;
 mod guard;
+mod http_error;
 mod json;
 mod parameters;
-mod places;
-mod refusal;
+mod positions;
 mod route;
 mod serve;
 mod shapes;
@@ -32,7 +32,7 @@ use crate::service::Service;
 use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
-pub(crate) use serve::{HEAD_MAX, serve_http1};
+pub(crate) use serve::{HEADER_TIMEOUT, serve_http1};
 use topic_locks::TopicLocks;
 
 /// The limit on open event streams per node.
@@ -88,8 +88,8 @@ fn router(web: Arc<Web>) -> Router {
     Router::new()
         .merge(api::routes())
         .merge(console::routes())
-        .fallback(boxed(refusal::unknown_path))
-        .method_not_allowed_fallback(boxed(refusal::unknown_method))
+        .fallback(boxed(http_error::unknown_path))
+        .method_not_allowed_fallback(boxed(http_error::unknown_method))
         .layer(middleware::from_fn_with_state(Arc::clone(&web), guard::guard))
         .with_state(web)
 }

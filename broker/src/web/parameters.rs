@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 
 /// The parameters of a request, by name.
 #[derive(Debug, Default)]

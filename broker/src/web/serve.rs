@@ -15,14 +15,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-use crate::net::{Connection, Opening, Socket, run_http};
+use crate::net::{Connection, ProtocolStart, Socket, run_http};
 
 /// How HTTP/1.1 connections are opened, and rejected at the connection limit.
-pub(super) const HTTP1: Opening = Opening {
+pub(super) const HTTP1: ProtocolStart = ProtocolStart {
     protocol: b"http/1.1",
     // The shortest possible request line.
     greeting_bytes: b"GET / HTTP/1.1\r\n".len(),
-    farewell: || {
+    rejection: || {
         let why = "the broker has as many connections as limits.connections allows\n";
         let length = why.len();
         format!("HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{why}").into_bytes()
@@ -30,7 +30,7 @@ pub(super) const HTTP1: Opening = Opening {
 };
 
 /// The timeout for receiving a request's headers. It is also the idle timeout between requests.
-pub(crate) const HEAD_MAX: Duration = Duration::from_secs(30);
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size limit of a request's headers, and of the read buffer.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a client may read nothing before it is disconnected. An unsent response keeps log data
@@ -52,7 +52,7 @@ pub(crate) fn serve_http1(
         router.clone().oneshot(request.map(Body::new))
     };
     let mut http = Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_MAX).max_buf_size(HEAD_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let socket = TokioIo::new(WriteTimeoutSocket::new(socket));
     run_http(http.serve_connection(socket, service_fn(answer)), closing)
 }

@@ -13,9 +13,9 @@ use highwater_proto::v1;
 
 use super::Web;
 use super::caller::Caller;
+use super::http_error::HttpError;
 use super::json;
-use super::places::show;
-use super::refusal::HttpError;
+use super::positions::show;
 use super::shapes::{RecordShape, ResetShape};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
@@ -66,7 +66,7 @@ impl Web {
     ) -> Result<Response, HttpError> {
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         self.stream_until(events, async move {
-            service.proof_ended(&principal).await;
+            service.access_revoked(&principal).await;
             None
         })
     }

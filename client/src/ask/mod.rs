@@ -65,7 +65,7 @@ use crate::connections::{BrokerWait, GuardedChannel, ask_service};
 use crate::env::bounded;
 use crate::error::{Refusal, reason};
 use crate::event::trace_headers;
-use crate::metadata::{NodeOrder, within};
+use crate::metadata::{NodeOrder, with_timeout};
 use crate::record::Header;
 
 pub use answers::Answers;
@@ -238,7 +238,7 @@ impl Service {
             for address in shared.metadata.candidates(NodeOrder::Sticky) {
                 let left = deadline.saturating_duration_since(shared.env.now());
                 let channel = shared.connections.channel(&address).map_err(AskError::Refused)?;
-                let refusal = match within(left + GRACE, call(channel, left)).await {
+                let refusal = match with_timeout(left + GRACE, call(channel, left)).await {
                     Ok(answer) => {
                         shared.metadata.record_reachability(&address, true);
                         return Ok(answer);

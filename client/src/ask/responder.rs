@@ -113,7 +113,7 @@ impl Service {
         Fut: Future<Output = Result<Payload, ServiceError>> + Send + 'static,
     {
         let shared = &self.client.shared;
-        let id = format!("{:032x}", shared.env.unique());
+        let id = format!("{:032x}", shared.env.random_id());
         let is_answering = Arc::new(AtomicBool::new(true));
         let task = ResponderTask {
             client: self.client.clone(),
@@ -301,7 +301,7 @@ impl ResponderTask {
 
     async fn open_at(&self, address: Arc<str>) -> Result<ServeStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let slot = connections.slot(&address, Traffic::Rest)?;
+        let slot = connections.slot(&address, Traffic::Other)?;
         let (outgoing, receiver) = mpsc::unbounded_channel();
         let init = v1::ServeInit {
             client: Some(connections.client_info()),

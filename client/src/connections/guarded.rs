@@ -18,9 +18,9 @@ use tonic::transport::Channel;
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::breaker::{BreakerState, CallOutcome, CircuitBreaker, Permit};
+use crate::credentials::AuthHeader;
 use crate::env::Env;
 use crate::error::reason;
-use crate::proof::AuthHeader;
 
 /// A request extension: how long the request asks the broker to wait. This time does not count
 /// towards a slow call.

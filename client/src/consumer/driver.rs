@@ -28,7 +28,7 @@ use crate::client::Client;
 use crate::config::Backoff;
 use crate::consumer::Settings;
 use crate::consumer::cursor::Cursor;
-use crate::consumer::queue::{Account, Chunk, Command, Item, ReadState, ReadStates, Seek};
+use crate::consumer::queue::{ByteBudget, Chunk, Command, Item, ReadState, ReadStates, Seek};
 use crate::consumer::stream::{Stream, StreamEvent};
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::metadata::{Leader, TopicView};
@@ -118,7 +118,7 @@ pub(crate) struct Driver {
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
     refresher: Refresher,
     validations: Validations,
-    account: Arc<Account>,
+    account: Arc<ByteBudget>,
     read_states: ReadStates,
     items: mpsc::UnboundedSender<Item>,
     commands: mpsc::UnboundedReceiver<Command>,
@@ -134,7 +134,7 @@ const AUTH_FAILURES_MAX: u32 = 6;
 
 /// The driver's side of a subscription's channels and shared state.
 pub(crate) struct DriverChannels {
-    pub(crate) account: Arc<Account>,
+    pub(crate) account: Arc<ByteBudget>,
     pub(crate) read_states: ReadStates,
     pub(crate) items: mpsc::UnboundedSender<Item>,
     pub(crate) commands: mpsc::UnboundedReceiver<Command>,

@@ -24,7 +24,7 @@ use crate::types::Start;
 
 use driver::{Driver, DriverChannels};
 pub use events::{EventBatch, Events};
-use queue::{Account, Command};
+use queue::{ByteBudget, Command};
 
 /// The minimum stall and heartbeat timeout. With zero, the driver would report stalls or reconnect
 /// in a busy loop.
@@ -192,7 +192,7 @@ impl ConsumerBuilder {
         let shared = client.shared.clone();
         let (items_tx, items) = mpsc::unbounded_channel();
         let (commands_tx, commands) = mpsc::unbounded_channel();
-        let account = Arc::new(Account::new());
+        let account = Arc::new(ByteBudget::new());
         let read_states = queue::ReadStates::default();
         let (account_for_driver, read_states_for_driver) = (account.clone(), read_states.clone());
         let ends = DriverChannels {
@@ -213,7 +213,7 @@ pub(crate) struct Reading {
     pub(crate) events: Events,
     pub(crate) commands: mpsc::UnboundedSender<Command>,
     pub(crate) read_states: queue::ReadStates,
-    pub(crate) account: Arc<Account>,
+    pub(crate) account: Arc<ByteBudget>,
 }
 
 impl Settings {

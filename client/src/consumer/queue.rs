@@ -43,7 +43,7 @@ pub(crate) struct Chunk {
 #[derive(Debug)]
 pub(crate) struct BufferedBytes {
     pub(crate) bytes: u64,
-    account: Arc<Account>,
+    account: Arc<ByteBudget>,
 }
 
 impl Drop for BufferedBytes {
@@ -54,7 +54,7 @@ impl Drop for BufferedBytes {
 
 /// Tracks the buffered bytes, and the bytes released since the driver last checked.
 #[derive(Debug)]
-pub(crate) struct Account {
+pub(crate) struct ByteBudget {
     held: AtomicU64,
     released: AtomicU64,
     /// The number of released bytes at which the driver is woken.
@@ -62,7 +62,7 @@ pub(crate) struct Account {
     pub(crate) wake: Notify,
 }
 
-impl Account {
+impl ByteBudget {
     pub(crate) fn new() -> Self {
         Self {
             held: AtomicU64::new(0),
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn driver_is_woken_only_when_enough_bytes_are_released() {
-        let account = Arc::new(Account::new());
+        let account = Arc::new(ByteBudget::new());
         let (one, two) = (account.hold(60), account.hold(60));
         assert_eq!(account.poll_buffered(100), 120);
         drop(one);

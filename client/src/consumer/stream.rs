@@ -13,7 +13,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::last_word::StreamEndGuard;
+use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
 
 /// An event on a stream.
@@ -85,7 +85,7 @@ async fn forward_responses(
 ) -> Refusal {
     let connections = &client.shared.connections;
     let timeout = connections.connect_timeout();
-    let slot = match connections.slot(address, Traffic::Rest) {
+    let slot = match connections.slot(address, Traffic::Other) {
         Ok(slot) => slot,
         Err(refusal) => return refusal,
     };

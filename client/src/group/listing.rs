@@ -16,7 +16,7 @@ use super::types::GroupListing;
 use crate::admin::Admin;
 use crate::connections::group_service;
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::within;
+use crate::metadata::with_timeout;
 use crate::types::{ClusterInfo, NodeDescription, numbered};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -142,7 +142,7 @@ impl Admin {
             }
             let address: Arc<str> = Arc::from(node.address.as_str());
             let mut service = group_service(self.client.shared.connections.channel(&address)?);
-            within(timeout, async {
+            with_timeout(timeout, async {
                 let response = service.list(v1::GroupServiceListRequest {}).await?;
                 let coverage = response.metadata().get(COVERAGE_KEY);
                 let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));

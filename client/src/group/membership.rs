@@ -17,7 +17,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::tracker::Tracker;
 use crate::breaker::BreakerState;
-use crate::consumer::queue::{Account, Command, ReadState, ReadStates, Seek};
+use crate::consumer::queue::{ByteBudget, Command, ReadState, ReadStates, Seek};
 use crate::env::NEVER;
 use crate::error::ConsumeError;
 use crate::types::Start;
@@ -152,7 +152,7 @@ pub(crate) struct Membership {
     is_session_notified: AtomicBool,
     commands: mpsc::UnboundedSender<Command>,
     read_states: ReadStates,
-    account: Arc<Account>,
+    account: Arc<ByteBudget>,
     /// The partitions are reported as paused while this breaker is not closed.
     breaker: OnceLock<watch::Receiver<BreakerState>>,
     /// Notifies the session of offsets to commit or partitions to release.
@@ -203,7 +203,7 @@ impl Membership {
         unacked_events_max: usize,
         commands: mpsc::UnboundedSender<Command>,
         read_states: ReadStates,
-        account: Arc<Account>,
+        account: Arc<ByteBudget>,
     ) -> Self {
         let (state, is_session_notified, breaker, changed) = Default::default();
         let run = Run {

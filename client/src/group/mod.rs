@@ -171,7 +171,7 @@ impl GroupConsumerBuilder {
         if self.progress_timeout >= NEVER {
             membership.extend(NEVER);
         }
-        let draw = || env.below(u32::MAX);
+        let draw = || env.random_below(u32::MAX);
         let settings = GroupSettings {
             group,
             topic: topic.clone(),

@@ -159,7 +159,7 @@ impl Session {
     pub(super) async fn run(mut self) {
         let mut backoff = Backoff::default();
         loop {
-            let lost = match self.find().await {
+            let lost = match self.connect_to_coordinator().await {
                 Ok(mut stream) => {
                     backoff.succeeded();
                     match self.drive_stream(&mut stream).await {
@@ -267,7 +267,7 @@ impl Session {
     }
 
     /// Opens a stream to the coordinator.
-    async fn find(&mut self) -> Result<JoinStream, StreamEnd> {
+    async fn connect_to_coordinator(&mut self) -> Result<JoinStream, StreamEnd> {
         let mut candidates = self.client.shared.metadata.candidates(NodeOrder::Sticky);
         if let Some(hint) = self.hint.take() {
             candidates.retain(|address| *address != hint);
@@ -316,7 +316,7 @@ impl Session {
 
     async fn open(&mut self, address: &Arc<str>) -> Result<JoinStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let slot = connections.slot(address, Traffic::Rest)?;
+        let slot = connections.slot(address, Traffic::Other)?;
         let mut service = group_service(slot.channel.clone());
         let (requests, outbound) = mpsc::unbounded_channel();
         let millis = |duration: Duration| u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);

@@ -102,7 +102,7 @@ impl Ticket {
     }
 
     /// Ends the span when the event's outcome is known.
-    pub(crate) fn follow(&self, span: Publishing) {
+    pub(crate) fn attach_span(&self, span: Publishing) {
         self.completion.spans.add(self.index, span);
         // The outcome may already be known.
         self.completion.end_spans();

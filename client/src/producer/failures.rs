@@ -25,7 +25,7 @@ struct Log {
 
 impl Failures {
     /// Records a failure.
-    pub(crate) fn note(&self, error: &SendError) {
+    pub(crate) fn record(&self, error: &SendError) {
         let mut log = self.0.lock();
         log.count += 1;
         // While no reader has seen the last kept failure, a later one cannot be any reader's first.
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     fn note(failures: &Failures, bytes: usize) {
-        failures.note(&SendError::TooLarge { bytes, bytes_max: 0 });
+        failures.record(&SendError::TooLarge { bytes, bytes_max: 0 });
     }
 
     fn after(failures: &Failures, seen: &mut u64) -> Option<usize> {

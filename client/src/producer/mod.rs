@@ -1,11 +1,11 @@
 //! Publishing: a [`Producer`] accepts events, and a [`Ticket`] resolves when its event is
 //! acknowledged.
 
+mod accumulator;
 mod completion;
 mod driver;
 mod failures;
-mod gather;
-mod lives;
+mod incarnations;
 mod partition;
 mod settings;
 mod shared;
@@ -23,7 +23,7 @@ use crate::record::{Acks, Compression, Record};
 use crate::spans::Publishing;
 
 pub use completion::Ticket;
-use lives::Incarnations;
+use incarnations::Incarnations;
 use settings::Settings;
 
 /// The smallest batch size limit. Less would put every record in its own batch.
@@ -247,13 +247,16 @@ impl Producer {
             shared.reserve(cost).await?;
             shared.admit(&record, cost)
         };
-        Self::follow(span, admitted.await)
+        Self::attach_span(span, admitted.await)
     }
 
     /// Ends the span when the ticket resolves, or now if the event was rejected.
-    fn follow(span: Publishing, admitted: Result<Ticket, SendError>) -> Result<Ticket, SendError> {
+    fn attach_span(
+        span: Publishing,
+        admitted: Result<Ticket, SendError>,
+    ) -> Result<Ticket, SendError> {
         match &admitted {
-            Ok(ticket) => ticket.follow(span),
+            Ok(ticket) => ticket.attach_span(span),
             Err(error) => span.end(Err(error)),
         }
         admitted
@@ -266,7 +269,7 @@ impl Producer {
     pub async fn publish<E: event::Event>(&self, event: &E) -> Result<Ticket, SendError> {
         let (settings, env) = (self.handle.0.settings(), &self.handle.0.client().shared.env);
         let mut attributes =
-            event::Attributes::new(format!("{:032x}", env.unique()), &settings.source);
+            event::Attributes::new(format!("{:032x}", env.random_id()), &settings.source);
         attributes.time_ms = Some(env.wall_ms());
         attributes.trace = event::TraceContext::current();
         let record = Record::of(event, &attributes)?;
@@ -292,7 +295,7 @@ impl Producer {
         let shared = self.handle.0.current();
         let cost = shared.cost_of(&record);
         let admitted = shared.try_reserve(cost).and_then(|()| shared.admit(&record, cost));
-        Self::follow(span, admitted)
+        Self::attach_span(span, admitted)
     }
 
     /// Waits until every event queued so far is acknowledged or has failed.

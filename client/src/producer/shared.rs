@@ -17,9 +17,9 @@ use tonic::Code;
 use crate::client::Client;
 use crate::error::{Refusal, SendError, reason};
 use crate::metadata::TopicView;
+use crate::producer::accumulator::{Lane, Limits, QueuedBatch, RECORD_OVERHEAD_BYTES, Take};
 use crate::producer::completion::{Completion, Outcome, Ticket};
 use crate::producer::failures::Failures;
-use crate::producer::gather::{Lane, Limits, QueuedBatch, RECORD_OVERHEAD_BYTES, Take};
 use crate::producer::settings::Settings;
 use crate::record::Record;
 use crate::topic;
@@ -63,7 +63,7 @@ impl Shared {
     pub(crate) fn new(client: Client, settings: Settings, failures: Arc<Failures>) -> Self {
         let budget = settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         let batch_bytes_max = settings.batch_bytes_max;
-        let keyless = client.shared.env.below(u32::MAX);
+        let keyless = client.shared.env.random_below(u32::MAX);
         Self {
             client,
             wake: Notify::new(),
@@ -345,7 +345,7 @@ impl Shared {
     /// Resolves a batch's tickets and releases its bytes.
     pub(crate) fn resolve(&self, id: u64, completion: &Completion, cost: usize, outcome: Outcome) {
         if let Err(error) = &outcome {
-            self.failures.note(error);
+            self.failures.record(error);
         }
         // Release the bytes before waking the tickets, and wake them before unregistering the
         // batch.
@@ -399,7 +399,7 @@ impl Shared {
         for completion in left.into_values() {
             let refusal = stopped.clone();
             let error = SendError::Refused { refusal, may_have_been_written: true };
-            self.failures.note(&error);
+            self.failures.record(&error);
             completion.complete(Err(error));
         }
     }
@@ -472,7 +472,7 @@ mod tests {
         let completion = Arc::new(Completion::default());
         let shared = producer.handle.0.current();
         shared.unresolved.lock().insert(u64::MAX, Arc::clone(&completion));
-        shared.failures.note(&SendError::Closed);
+        shared.failures.record(&SendError::Closed);
         completion.complete(Err(SendError::Closed));
         soon("flushing", producer.flush()).await.unwrap_err();
         // `boxed` also checks that the future is `Send`.

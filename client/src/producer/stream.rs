@@ -12,7 +12,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::last_word::StreamEndGuard;
+use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
 
 /// An event on a stream.

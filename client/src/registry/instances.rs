@@ -34,7 +34,7 @@ pub struct Instances {
 impl Instances {
     pub(super) async fn begin(client: Client, service: String) -> Result<Self, AdminError> {
         let shared = &client.shared;
-        let next_index = shared.env.below(u32::MAX) as usize;
+        let next_index = shared.env.random_below(u32::MAX) as usize;
         let mut watcher = Watcher {
             client: client.clone(),
             service: service.clone(),
@@ -177,7 +177,7 @@ impl Watcher {
     }
 
     async fn open_at(&self, address: Arc<str>) -> Result<OpenWatch, Refusal> {
-        let slot = self.client.shared.connections.slot(&address, Traffic::Rest)?;
+        let slot = self.client.shared.connections.slot(&address, Traffic::Other)?;
         let request = v1::RegistryServiceWatchRequest { service: self.service.clone() };
         let response = registry_service(slot.channel.clone()).watch(request).await;
         let mut stream = response.map_err(|status| Refusal::from_status(&status))?.into_inner();

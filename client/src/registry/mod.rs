@@ -76,7 +76,7 @@ impl Registry {
         let NewInstance { address, attributes, lease } = instance;
         let instance = v1::ServiceInstance {
             service: service.into(),
-            id: format!("{:032x}", self.client.shared.env.unique()),
+            id: format!("{:032x}", self.client.shared.env.random_id()),
             address,
             attributes,
             // 0 would mean the default. The broker rejects a lease that is too short or too long.

@@ -12,9 +12,9 @@ use tower::{Service, ServiceExt};
 use tracing::Instrument;
 
 use super::Outcome;
+use super::attribution::{FailureAttribution, TrackedEvent};
 use super::handler::Context;
 use super::lanes::{Job, KeyedExecutor};
-use super::witness::{FailureAttribution, TrackedEvent};
 use crate::breaker::CallOutcome;
 use crate::event::{self, Cause};
 use crate::record::Event;

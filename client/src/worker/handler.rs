@@ -89,7 +89,7 @@ impl<S: Send + Sync + 'static> Routes<S> {
 
     /// Returns whether the event has a handler, or must be dead-lettered because its envelope is
     /// unreadable.
-    pub(super) fn handle(&self, event: &Event) -> bool {
+    pub(super) fn accepts(&self, event: &Event) -> bool {
         match event.attribute(TYPE) {
             Some(name) => self.handlers.contains_key(&*name),
             None => event.envelope_error().is_some(),

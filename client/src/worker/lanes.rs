@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::attempt::{Attempts, catch_panic};
+use super::attribution::FailureAttribution;
 use super::dead_letter::{DeadLetterError, is_for_another_group, send_to_dead_letter};
 use super::handler::{HandlerService, Routes};
 use super::inbox::{EventId, Inbox};
-use super::witness::FailureAttribution;
 use super::{Outcome, WorkerError, WorkerStats};
 use crate::breaker::{BreakerState, CircuitBreaker};
 use crate::client::Client;
@@ -155,7 +155,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     /// Starts handling an event, or queues it in its key's lane.
     pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery, permit: OwnedSemaphorePermit) {
-        if !self.routes.handle(&delivery) || is_for_another_group(&delivery, &self.group) {
+        if !self.routes.accepts(&delivery) || is_for_another_group(&delivery, &self.group) {
             self.stats.lock().skipped += 1;
             delivery.ack();
             return;

@@ -45,12 +45,12 @@
 //!   completes, and [`Worker::run_until`] returns the error.
 
 mod attempt;
+mod attribution;
 mod dead_letter;
 mod handler;
 mod inbox;
 mod lanes;
 mod outcome;
-mod witness;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -81,9 +81,9 @@ pub use handler::{Context, HandlerService};
 pub use inbox::{EventId, Inbox, MemoryInbox};
 pub use outcome::Outcome;
 
+use attribution::FailureAttribution;
 use handler::{Router, Routes};
 use lanes::{EXTENSION, ExitGuard, KeyedExecutor, Phase};
-use witness::FailureAttribution;
 
 /// Customizes the worker's group members.
 type Membership = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;

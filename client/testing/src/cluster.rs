@@ -18,7 +18,7 @@ use crate::env::{TestClock, soon, until};
 use crate::faults::Faults;
 use crate::node::Node;
 use crate::ports::free_address;
-use crate::refusals::{Refusal, Refusals};
+use crate::refusals::{InjectedErrors, Refusal};
 
 /// Raft tick intervals: short for fast elections, but longer in a cluster so that heartbeats arrive
 /// in time on a busy machine.
@@ -67,7 +67,7 @@ impl ClusterBuilder {
             .build()
             .expect("cannot create a runtime");
         let clock = Arc::new(TestClock::default());
-        let refusals = Arc::new(Refusals::default());
+        let refusals = Arc::new(InjectedErrors::default());
         // Seed addresses must be chosen before any broker starts. A single broker needs none.
         let seeds: Vec<String> = match self.nodes {
             1 => Vec::new(),
@@ -118,7 +118,7 @@ impl ClusterBuilder {
 pub struct Cluster {
     nodes: Vec<Node>,
     clock: Arc<TestClock>,
-    refusals: Arc<Refusals>,
+    refusals: Arc<InjectedErrors>,
     /// Number of events that `expect_published` has returned, by event type.
     expected: Mutex<BTreeMap<String, usize>>,
     /// Runs the proxies between clients and brokers.
@@ -353,18 +353,18 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub fn inject_error(&self, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.refusals.refuse(call, topic, refusal, None);
+        self.refusals.inject(call, topic, refusal, None);
     }
 
     /// Like [`Cluster::inject_error`], but fails only the next `times` calls. A published batch
     /// counts as one call regardless of its size, and so does a commit.
     pub fn inject_errors(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.refusals.refuse(call, topic, refusal, Some(times));
+        self.refusals.inject(call, topic, refusal, Some(times));
     }
 
     /// Removes all injected errors.
     pub fn clear_errors(&self) {
-        self.refusals.allow();
+        self.refusals.clear();
     }
 
     /// Former name of [`Cluster::inject_error`].
@@ -466,7 +466,7 @@ impl Cluster {
     /// `docker compose down -v`.
     pub async fn start_empty(&self) {
         join_all(self.nodes.iter().map(Node::kill)).await;
-        self.nodes.iter().for_each(Node::lose_data);
+        self.nodes.iter().for_each(Node::delete_data);
         join_all(self.nodes.iter().map(Node::start)).await;
         join_all(self.nodes.iter().map(Node::wait_ready)).await;
     }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::disk::NoSyncDisk;
 use crate::env::{TestClock, soon};
 use crate::faults::{self, Faults};
-use crate::refusals::Refusals;
+use crate::refusals::InjectedErrors;
 
 /// A running broker. It has its own runtime, so shutting that down simulates a process kill.
 struct Process {
@@ -33,7 +33,7 @@ impl Drop for Process {
 pub(crate) struct Node {
     config: Config,
     clock: Arc<TestClock>,
-    refusals: Arc<Refusals>,
+    refusals: Arc<InjectedErrors>,
     process: tokio::sync::Mutex<Option<Process>>,
     /// Where the broker listens for clients, while it runs.
     listening: watch::Sender<Option<SocketAddr>>,
@@ -55,7 +55,7 @@ impl Node {
         mut config: Config,
         dir: TempDir,
         clock: Arc<TestClock>,
-        refusals: Arc<Refusals>,
+        refusals: Arc<InjectedErrors>,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
         let (listening, seen) = watch::channel(None);
@@ -83,7 +83,7 @@ impl Node {
         let options = BrokerOptions {
             clock: self.clock.clone(),
             disk,
-            screen: Some(Arc::clone(&self.refusals).screen()),
+            screen: Some(Arc::clone(&self.refusals).hook()),
             ..BrokerOptions::default()
         };
         let starting =
@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// Deletes the broker's data. The broker must not be running.
-    pub(crate) fn lose_data(&self) {
+    pub(crate) fn delete_data(&self) {
         let entries = std::fs::read_dir(self.dir.path()).expect("cannot list the data directory");
         for entry in entries.flatten() {
             let path = entry.path();

@@ -50,12 +50,12 @@ struct Rule {
 
 /// The injected errors, shared by all brokers of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(crate) struct InjectedErrors {
     rules: Mutex<BTreeMap<(FaultPoint, String), Rule>>,
 }
 
-impl Refusals {
-    pub(crate) fn refuse(
+impl InjectedErrors {
+    pub(crate) fn inject(
         &self,
         call: FaultPoint,
         topic: &str,
@@ -65,7 +65,7 @@ impl Refusals {
         self.rules.lock().insert((call, topic.to_owned()), Rule { refusal, times });
     }
 
-    pub(crate) fn allow(&self) {
+    pub(crate) fn clear(&self) {
         self.rules.lock().clear();
     }
 
@@ -81,7 +81,7 @@ impl Refusals {
     }
 
     /// Returns a broker hook that applies these rules.
-    pub(crate) fn screen(self: Arc<Self>) -> FaultHook {
+    pub(crate) fn hook(self: Arc<Self>) -> FaultHook {
         Arc::new(move |call, topic| self.check(call, topic))
     }
 }

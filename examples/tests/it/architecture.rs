@@ -298,29 +298,29 @@ fn crate_directions(name: &str, manifest: &str) -> Vec<String> {
     problems
 }
 
-pub(crate) fn none(problems: Vec<String>) {
+pub(crate) fn assert_no_problems(problems: Vec<String>) {
     assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
 }
 
 #[test]
 fn every_source_file_has_a_module_comment() {
-    none(files(&[".rs"]).iter().filter_map(opening_comment).collect());
+    assert_no_problems(files(&[".rs"]).iter().filter_map(opening_comment).collect());
 }
 
 #[test]
 fn nothing_unfinished_is_left_behind() {
-    none(files(&[".rs"]).iter().flat_map(leftovers).collect());
+    assert_no_problems(files(&[".rs"]).iter().flat_map(leftovers).collect());
 }
 
 #[test]
 fn unsafe_code_lives_in_two_files() {
-    none(files(&[".rs"]).iter().flat_map(unsafe_elsewhere).collect());
+    assert_no_problems(files(&[".rs"]).iter().flat_map(unsafe_elsewhere).collect());
 }
 
 #[test]
 fn source_files_stay_within_the_line_limit() {
     let files = files(&[".rs"]);
-    none(files.iter().filter_map(too_long).collect());
+    assert_no_problems(files.iter().filter_map(too_long).collect());
     for (path, _) in LONG_FILES {
         assert!(
             files.iter().any(|file| file.path == *path),
@@ -331,12 +331,12 @@ fn source_files_stay_within_the_line_limit() {
 
 #[test]
 fn broker_layers_depend_only_on_lower_layers() {
-    none(files(&[".rs"]).iter().flat_map(broker_layers).collect());
+    assert_no_problems(files(&[".rs"]).iter().flat_map(broker_layers).collect());
 }
 
 #[test]
 fn storage_uses_no_runtime_or_network() {
-    none(files(&[".rs"]).iter().flat_map(storage_imports).collect());
+    assert_no_problems(files(&[".rs"]).iter().flat_map(storage_imports).collect());
 }
 
 #[test]
@@ -346,7 +346,9 @@ fn crates_depend_in_one_direction() {
         .filter_map(|file| Some((file.path.strip_suffix("/Cargo.toml")?.to_owned(), file.text)))
         .collect();
     assert!(manifests.len() >= WORKSPACE_DEPENDENCIES.len(), "found only {:?}", manifests.keys());
-    none(manifests.iter().flat_map(|(name, text)| crate_directions(name, text)).collect());
+    assert_no_problems(
+        manifests.iter().flat_map(|(name, text)| crate_directions(name, text)).collect(),
+    );
 }
 
 /// Each rule must be able to fail.

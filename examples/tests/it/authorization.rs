@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::architecture::{File, before_tests, code, files, is_test_file, none};
+use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
 
 /// The methods that decide. Only `service/` may call them.
 const CHECKS: &[&str] = &[
@@ -39,7 +39,6 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     (
         "they only reject or end a request",
         &[
-            "check_fault",
             "check_confirmed",
             "check_authenticated",
             "must_authenticate",
@@ -179,7 +178,7 @@ fn violations(sources: &[File], unchecked: &[&str]) -> Vec<String> {
 #[test]
 fn handlers_reach_data_only_with_a_checked_principal() {
     let unchecked: Vec<&str> = UNCHECKED.iter().flat_map(|(_, names)| *names).copied().collect();
-    none(violations(&files(&[".rs"]), &unchecked));
+    assert_no_problems(violations(&files(&[".rs"]), &unchecked));
 }
 
 #[test]

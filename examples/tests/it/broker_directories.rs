@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::architecture::{File, before_tests, code, files, is_test_file, none};
+use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
 
 /// Each directory of `broker/src`, and the other directories that it may import from. A file such
 /// as `config.rs` belongs to the directory of the same name.
@@ -63,7 +63,7 @@ fn violations(file: &File) -> Vec<String> {
 #[test]
 fn every_directory_is_listed_and_imports_only_what_it_may() {
     let files = files(&[".rs"]);
-    none(files.iter().flat_map(violations).collect());
+    assert_no_problems(files.iter().flat_map(violations).collect());
     let existing: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| Some(file.path.strip_prefix("broker/src/")?.split_once('/')?.0))

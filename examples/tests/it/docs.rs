@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::architecture::{File, files, none, root};
+use crate::architecture::{File, assert_no_problems, files, root};
 
 /// Returns the text without code blocks and inline code, which cannot contain links.
 fn without_code(text: &str) -> String {
@@ -171,7 +171,9 @@ fn path_exists(path: &str) -> bool {
 fn every_link_leads_to_a_file_and_to_a_heading_that_exist() {
     let pages = files(&[".md"]);
     assert!(pages.iter().any(|page| !targets(&page.text).is_empty()), "no links were found");
-    none(pages.iter().flat_map(|page| broken_links(page, &pages, path_exists)).collect());
+    assert_no_problems(
+        pages.iter().flat_map(|page| broken_links(page, &pages, path_exists)).collect(),
+    );
 }
 
 #[test]
@@ -179,19 +181,19 @@ fn pages_referenced_from_code_exist() {
     let code = files(&[".rs", ".toml", ".py", ".proto", ".yml"]);
     // The examples below refer to pages that do not exist.
     let code = code.iter().filter(|file| !file.path.ends_with("tests/it/docs.rs"));
-    none(code.flat_map(|file| missing_pages(file, path_exists)).collect());
+    assert_no_problems(code.flat_map(|file| missing_pages(file, path_exists)).collect());
 }
 
 #[test]
 fn the_tests_in_the_table_of_faults_exist() {
     let pages = files(&["internals.md"]);
     let [page] = &pages[..] else { panic!("docs/internals.md has the table of faults") };
-    none(missing_tests(page, &files(&[".rs"])));
+    assert_no_problems(missing_tests(page, &files(&[".rs"])));
 }
 
 #[test]
 fn every_page_is_linked() {
-    none(unlinked(&files(&[".md"]), &files(&[".md", ".rs", ".toml"])));
+    assert_no_problems(unlinked(&files(&[".md"]), &files(&[".md", ".rs", ".toml"])));
 }
 
 /// Each rule must be able to fail.

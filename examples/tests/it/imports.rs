@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::architecture::{File, files, none};
+use crate::architecture::{File, assert_no_problems, files};
 
 /// The crates to check.
 const CRATES: [&str; 4] = ["broker", "client", "storage", "bench"];
@@ -156,7 +156,7 @@ fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
 #[test]
 fn modules_import_in_one_direction() {
     let files = files(&[".rs"]);
-    none(CRATES.iter().flat_map(|name| cycles(&sources(&files, name))).collect());
+    assert_no_problems(CRATES.iter().flat_map(|name| cycles(&sources(&files, name))).collect());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! The check is a heuristic: it finds string searches in values with the usual names of messages.
 
-use crate::architecture::{File, before_tests, code, files, is_test_file, none};
+use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
 
 const MESSAGES: [&str; 6] = ["message", "message()", "what", "why", "to_string()", "detail"];
 const SEARCHES: [&str; 7] =
@@ -31,7 +31,7 @@ fn violations(file: &File) -> Vec<String> {
 
 #[test]
 fn no_code_branches_on_message_text() {
-    none(files(&[".rs"]).iter().flat_map(violations).collect());
+    assert_no_problems(files(&[".rs"]).iter().flat_map(violations).collect());
 }
 
 #[test]

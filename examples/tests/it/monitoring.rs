@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::architecture::{File, files, none};
+use crate::architecture::{File, assert_no_problems, files};
 
 /// Series that Prometheus itself provides.
 const BUILT_IN_SERIES: [&str; 2] = ["up", "ALERTS"];
@@ -131,7 +131,7 @@ fn rules_and_dashboards_query_existing_series() {
         let missing = named.difference(&known);
         problems.extend(missing.map(|name| format!("{path}: {name} is not in docs/metrics.md")));
     }
-    none(problems);
+    assert_no_problems(problems);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn each_alert_has_a_runbook_entry() {
             problems.push(format!("docs/operations.md has no such heading: {action}"));
         }
     }
-    none(problems);
+    assert_no_problems(problems);
 }
 
 #[test]

@@ -307,7 +307,7 @@ impl JournaledDisk {
         drop(journal);
         let settled = self.sync_in_place(other).and_then(|()| {
             self.shared.check()?;
-            self.shared.watch(Half::begin(file, generation))
+            self.shared.record_failure(Half::begin(file, generation))
         });
         if settled.is_ok() {
             // No files are added until the half is live again.
@@ -327,7 +327,7 @@ impl JournaledDisk {
         }
         // Removed files need no sync.
         let files: Vec<_> = self.shared.names.lock()[half].values().flatten().cloned().collect();
-        files.iter().try_for_each(|file| self.shared.watch(file.sync()))
+        files.iter().try_for_each(|file| self.shared.record_failure(file.sync()))
     }
 
     /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
@@ -412,19 +412,19 @@ impl JournaledDisk {
             // Later records are cheaper to sync in blocks that were already written.
             half.file.fill(end, grown - end);
         }
-        self.name(live, half.id.generation, files);
+        self.register_files(live, half.id.generation, files);
         if record::write(&*half.file, half.position, half.id.salt, half.sequence, pieces).is_err() {
             // The next record overwrites any partial write.
             return Ok(false);
         }
-        self.shared.watch(half.file.sync())?;
+        self.shared.record_failure(half.file.sync())?;
         half.position = end;
         half.sequence += 1;
         Ok(true)
     }
 
     /// Registers `files` as having bytes in a half.
-    fn name(&self, half: usize, generation: u64, files: &[&Unsynced]) {
+    fn register_files(&self, half: usize, generation: u64, files: &[&Unsynced]) {
         let is_new = |file: &&&Unsynced| {
             file.registered_in.swap(generation, Ordering::Relaxed) != generation
         };
@@ -451,7 +451,7 @@ impl JournaledDisk {
 
 impl Shared {
     /// Passes a sync's result through, and records the first failure.
-    fn watch<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
+    fn record_failure<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
         outcome.inspect_err(|error| {
             // A file that was removed in the meantime needs no sync.
             if error.kind() != io::ErrorKind::NotFound {
@@ -580,11 +580,11 @@ impl Disk for JournaledDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.shared.watch(self.inner.sync_dir(dir))
+        self.shared.record_failure(self.inner.sync_dir(dir))
     }
 
     fn sync_tree(&self, root: &Path) -> io::Result<bool> {
-        self.shared.watch(self.inner.sync_tree(root))
+        self.shared.record_failure(self.inner.sync_tree(root))
     }
 
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
@@ -596,7 +596,7 @@ impl Disk for JournaledDisk {
         let unsynced: Vec<&Unsynced> = files.iter().filter_map(|file| file.unsynced()).collect();
         let taken: Vec<PendingSync> =
             unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
-        let outcome = self.shared.watch(self.inner.sync_many(files, dirs));
+        let outcome = self.shared.record_failure(self.inner.sync_many(files, dirs));
         // The kernel reports an error only once. If another thread got it, this sync proves
         // nothing.
         let outcome = outcome.and_then(|()| self.shared.check());
@@ -679,7 +679,7 @@ impl DiskFile for JournaledFile {
 
     fn sync(&self) -> io::Result<()> {
         let taken = self.unsynced.as_ref().map(|unsynced| (unsynced, unsynced.take(true)));
-        let outcome = self.shared.watch(self.inner.sync());
+        let outcome = self.shared.record_failure(self.inner.sync());
         if let Some((unsynced, taken)) = taken {
             self.shared
                 .buffers

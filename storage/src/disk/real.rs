@@ -78,7 +78,7 @@ struct SyncfsAnchor {
 impl SyncfsAnchor {
     /// Makes everything on the file system durable.
     fn sync(&self) -> io::Result<()> {
-        self.sync_latch.watch(|| Ok(retry_on_intr(|| rustix::fs::syncfs(&self.dir))?))
+        self.sync_latch.run(|| Ok(retry_on_intr(|| rustix::fs::syncfs(&self.dir))?))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
@@ -96,7 +96,7 @@ impl SyncfsAnchor {
 struct SyncLatch(Mutex<bool>);
 
 impl SyncLatch {
-    fn watch(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn run(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mut has_failed = self.0.lock();
         if *has_failed {
             return Err(io::Error::other("an earlier sync of this descriptor failed"));
@@ -377,7 +377,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.sync_latch.watch(|| self.file.sync_data())
+        self.sync_latch.run(|| self.file.sync_data())
     }
 
     fn start_sync(&self, offset: u64, bytes: u64) {
@@ -532,7 +532,7 @@ mod tests {
         let (resume, resumed) = std::sync::mpsc::channel();
         std::thread::scope(|scope| {
             let first = scope.spawn(move || {
-                sync_latch.watch(|| {
+                sync_latch.run(|| {
                     // The kernel has reported the error to this thread only, which is slow to
                     // return it.
                     has_failed.send(()).unwrap();
@@ -545,7 +545,7 @@ mod tests {
             resume.send(()).unwrap();
             assert!(first.join().unwrap().is_err());
         });
-        assert!(sync_latch.watch(|| Ok(())).is_err(), "later syncs must fail too");
+        assert!(sync_latch.run(|| Ok(())).is_err(), "later syncs must fail too");
     }
 
     #[test]

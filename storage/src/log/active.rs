@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::frame::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::options::LogOptions;
-use super::scan::Points;
+use super::scan::SparseIndex;
 use super::segment::{self, CreateFailure, Segment};
 use super::spare::Spare;
 use crate::disk::{Disk, DiskFile};
@@ -18,7 +18,7 @@ const FILL_FROM_BYTES: u64 = if cfg!(test) { 300 } else { 16 << 10 };
 
 /// The segment that receives appends.
 #[derive(Debug)]
-pub(super) struct Active {
+pub(super) struct ActiveSegment {
     pub(super) segment: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
     /// Where the next frame goes.
@@ -30,7 +30,7 @@ pub(super) struct Active {
     pub(super) since_ms: Option<i64>,
 }
 
-impl Active {
+impl ActiveSegment {
     pub(super) fn create(
         disk: &dyn Disk,
         dir: &Path,
@@ -62,7 +62,7 @@ impl Active {
         header: SegmentHeader,
         options: &LogOptions,
     ) -> Self {
-        let opened = Some((Arc::clone(&file), Points::default()));
+        let opened = Some((Arc::clone(&file), SparseIndex::default()));
         Self {
             segment: Arc::new(Segment::new(path, header, opened)),
             file,

@@ -31,7 +31,7 @@ pub use writer::{CompactedWriter, StagedCompaction};
 use super::frame::{DecodedSegmentHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::open_sealed::OpenSealed;
 use super::options::LogOptions;
-use super::scan::{Found, Points, SparsePoint};
+use super::scan::{ScannedFrame, SparseIndex, SparsePoint};
 use super::segment::{Cursor, Segment};
 use super::types::{LogStart, StoredEntry};
 use crate::disk::Disk;
@@ -197,7 +197,7 @@ impl Compacted {
             let new = State { version: state.version + 1, manifest: Some(manifest), segments };
             std::mem::replace(&mut *state, Arc::new(new))
         };
-        shared.open.forget(old.segments.iter());
+        shared.open.unregister(old.segments.iter());
         for segment in &old.segments {
             segment.retire();
             // Best effort: the manifest no longer lists the file, so `open` removes it.
@@ -323,7 +323,7 @@ impl CompactedReader {
         let bytes = usize::try_from(bytes_max.min(info.bytes - from)).unwrap_or(usize::MAX);
         match segment.file(&*self.shared.disk) {
             Ok(file) => {
-                self.shared.open.note(segment);
+                self.shared.open.register(segment);
                 file.read(from, bytes).map(Some).io_context("read", &segment.path)
             }
             Err(_) if segment.is_retired() => Ok(None),
@@ -418,10 +418,10 @@ impl CompactedReader {
         &self,
         info: &'a CompactedSegment,
         segment: &'a Arc<Segment>,
-        seek: impl Fn(&Points) -> Option<u64>,
+        seek: impl Fn(&SparseIndex) -> Option<u64>,
     ) -> Result<Walk<'a>, StorageError> {
         let file = segment.file(&*self.shared.disk)?;
-        self.shared.open.note(segment);
+        self.shared.open.register(segment);
         let begin = SEGMENT_HEADER_BYTES as u64;
         let at = |position| {
             let cursor = Cursor::new(Arc::clone(&file), segment.identity(), position, info.bytes);
@@ -446,7 +446,7 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Returns the next frame, or `None` at the end. An invalid frame is corruption, because the
     /// whole file had been durable.
-    fn next(&mut self) -> Result<Option<Found>, StorageError> {
+    fn next(&mut self) -> Result<Option<ScannedFrame>, StorageError> {
         if self.cursor.position() == self.info.bytes {
             return Ok(None);
         }
@@ -456,7 +456,7 @@ impl Walk<'_> {
         found.map(Some).ok_or_else(|| StorageError::corrupt(path, self.info.first_index, detail()))
     }
 
-    fn verified(&self, found: Found) -> Result<StoredEntry, StorageError> {
+    fn verified(&self, found: ScannedFrame) -> Result<StoredEntry, StorageError> {
         let meta = found.header.meta;
         if !found.payload_is_intact() {
             let detail = "wrong payload checksum";
@@ -466,9 +466,9 @@ impl Walk<'_> {
     }
 
     /// Builds the sparse index from the frames.
-    fn points(mut self) -> Result<Points, StorageError> {
+    fn points(mut self) -> Result<SparseIndex, StorageError> {
         let interval = LogOptions::default().index_interval_bytes;
-        let mut points = Points::default();
+        let mut points = SparseIndex::default();
         let mut max_timestamp_before_ms = i64::MIN;
         while let Some(found) = self.next()? {
             let meta = &found.header.meta;

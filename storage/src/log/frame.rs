@@ -54,19 +54,19 @@ pub(super) fn padding(payload_len: usize) -> &'static [u8] {
 
 /// The checksum of a frame's payload. The frame version determines the algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PayloadSum {
+pub(super) enum PayloadChecksum {
     /// Version 1, no longer written.
     Crc32(u32),
     /// Version 2. Record batches carry a CRC-32C, so the writer may already know it.
     Crc32c(u32),
 }
 
-impl PayloadSum {
+impl PayloadChecksum {
     pub(super) fn of(parts: &[&[u8]]) -> Self {
         Self::Crc32c(parts.iter().fold(0, |sum, part| crc32c::crc32c_append(sum, part)))
     }
 
-    pub(super) fn is_of(self, payload: &[u8]) -> bool {
+    pub(super) fn matches(self, payload: &[u8]) -> bool {
         match self {
             Self::Crc32(sum) => crc32(payload) == sum,
             Self::Crc32c(sum) => crc32c::crc32c(payload) == sum,
@@ -102,7 +102,7 @@ pub(super) struct FrameHeader {
     pub(super) meta: EntryMeta,
     pub(super) base_offset: u64,
     pub(super) payload_len: u32,
-    pub(super) payload_sum: PayloadSum,
+    pub(super) payload_sum: PayloadChecksum,
     /// Everything up to this index was durable on this node when the frame was written.
     pub(super) durable_index: u64,
 }
@@ -136,14 +136,14 @@ impl FrameHeader {
     /// has an unknown format. Every format keeps magic, version, identity and checksum in place.
     pub(super) fn unknown_version(bytes: &[u8], identity: u64) -> Option<u32> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
-        let is_known = PayloadSum::decode(bytes[4], 0).is_some();
+        let is_known = PayloadChecksum::decode(bytes[4], 0).is_some();
         (is_valid_header(bytes, identity) && !is_known).then(|| u32::from(bytes[4]))
     }
 
     /// The header in `bytes`, if it is a valid one of the segment with `identity`.
     pub(super) fn decode(bytes: &[u8], identity: u64) -> Option<Self> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
-        let payload_sum = PayloadSum::decode(bytes[4], u32_at(bytes, 72))?;
+        let payload_sum = PayloadChecksum::decode(bytes[4], u32_at(bytes, 72))?;
         is_valid_header(bytes, identity).then(|| Self {
             identity,
             meta: EntryMeta {
@@ -308,7 +308,7 @@ mod tests {
             },
             base_offset: 40,
             payload_len: 5,
-            payload_sum: PayloadSum::of(&[b"hel", b"lo"]),
+            payload_sum: PayloadChecksum::of(&[b"hel", b"lo"]),
             durable_index: 6,
         }
     }
@@ -332,7 +332,7 @@ mod tests {
     #[test]
     fn headers_match_golden_bytes() {
         assert_eq!(hex(&frame().encode()), GOLDEN_FRAME);
-        let payload_sum = PayloadSum::Crc32(crc32fast::hash(b"hello"));
+        let payload_sum = PayloadChecksum::Crc32(crc32fast::hash(b"hello"));
         assert_eq!(hex(&FrameHeader { payload_sum, ..frame() }.encode()), GOLDEN_FRAME_1);
         assert_eq!(hex(&segment().encode()), GOLDEN_SEGMENT);
     }
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn headers_decode_to_what_was_encoded() {
-        let first = FrameHeader { payload_sum: PayloadSum::Crc32(7), ..frame() };
+        let first = FrameHeader { payload_sum: PayloadChecksum::Crc32(7), ..frame() };
         for frame in [frame(), first] {
             assert_eq!(FrameHeader::decode(&frame.encode(), frame.identity), Some(frame));
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Log;
 use super::frame::{
-    DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, PayloadSum, SEGMENT_HEADER_BYTES,
+    DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, PayloadChecksum, SEGMENT_HEADER_BYTES,
     SegmentHeader, padding,
 };
 use super::index;
@@ -91,7 +91,7 @@ fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
         },
         base_offset: input.number(),
         payload_len: 0,
-        payload_sum: PayloadSum::Crc32c(0),
+        payload_sum: PayloadChecksum::Crc32c(0),
         durable_index: input.number(),
     };
     let header = SegmentHeader {
@@ -141,9 +141,9 @@ fn write_piece(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_
     let payload = input.bytes(usize::from(what >> 4) * 8);
     next.payload_len = u32::try_from(payload.len()).unwrap_or(0);
     next.payload_sum = match what & 15 {
-        9 => PayloadSum::Crc32c(!crc32c::crc32c(payload)),
-        11 => PayloadSum::Crc32(crc32fast::hash(payload)),
-        _ => PayloadSum::of(&[payload]),
+        9 => PayloadChecksum::Crc32c(!crc32c::crc32c(payload)),
+        11 => PayloadChecksum::Crc32(crc32fast::hash(payload)),
+        _ => PayloadChecksum::of(&[payload]),
     };
     if what & 15 == 10 {
         // A bogus length.

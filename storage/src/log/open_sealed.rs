@@ -25,7 +25,7 @@ impl OpenSealed {
     }
 
     /// Registers an open segment, and closes the oldest if the limit is exceeded.
-    pub(super) fn note(&self, segment: &Arc<Segment>) {
+    pub(super) fn register(&self, segment: &Arc<Segment>) {
         let mut open = self.segments.lock();
         open.retain(|other| !Arc::ptr_eq(other, segment));
         open.push_back(Arc::clone(segment));
@@ -37,7 +37,7 @@ impl OpenSealed {
     }
 
     /// Unregisters segments; the caller retires them.
-    pub(super) fn forget<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) {
+    pub(super) fn unregister<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) {
         let gone: HashSet<*const Segment> = segments.map(Arc::as_ptr).collect();
         self.segments.lock().retain(|segment| !gone.contains(&Arc::as_ptr(segment)));
     }

@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 
 use super::frame::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use super::index;
-use super::scan::{Found, Points};
+use super::scan::{ScannedFrame, SparseIndex};
 use super::segment::{self, Cursor};
 use super::state::{SegmentEntry, Shared};
 use super::types::{EntryMeta, Epoch, LogStart, SegmentInfo, StoredEntry};
@@ -242,7 +242,11 @@ impl LogReader {
     }
 
     /// The frame of entry `index`, which is in `entry`; its payload is not checked.
-    pub(super) fn frame_at(&self, entry: &SegmentEntry, index: u64) -> Result<Found, StorageError> {
+    pub(super) fn frame_at(
+        &self,
+        entry: &SegmentEntry,
+        index: u64,
+    ) -> Result<ScannedFrame, StorageError> {
         let mut walk = self.walk(entry, |points| points.before_index(index))?;
         loop {
             let found = walk.next()?.ok_or_else(|| walk.missing(index))?;
@@ -263,7 +267,7 @@ impl LogReader {
     pub(super) fn walk<'a>(
         &self,
         entry: &'a SegmentEntry,
-        seek: impl Fn(&Points) -> Option<u64>,
+        seek: impl Fn(&SparseIndex) -> Option<u64>,
     ) -> Result<Walk<'a>, StorageError> {
         let file = self.file_of(entry)?;
         let points = match entry.segment.points() {
@@ -293,7 +297,7 @@ impl LogReader {
         &self,
         entry: &SegmentEntry,
         file: &Arc<dyn DiskFile>,
-    ) -> Result<Arc<RwLock<Points>>, StorageError> {
+    ) -> Result<Arc<RwLock<SparseIndex>>, StorageError> {
         let segment = &entry.segment;
         self.shared.note_open_sealed(segment);
         let from_file = index::read(&*self.shared.disk, &segment.index_path(), &segment.header)
@@ -354,7 +358,7 @@ impl Budget {
         Self { left: bytes_max, first: true }
     }
 
-    fn admits(&mut self, found: &Found) -> bool {
+    fn admits(&mut self, found: &ScannedFrame) -> bool {
         let bytes = u64::from(found.header.payload_len);
         let admitted = self.first || bytes <= self.left;
         self.first = false;
@@ -373,7 +377,7 @@ pub(super) struct Walk<'a> {
 
 impl Walk<'_> {
     /// Returns the next frame, or `None` if it is missing or invalid.
-    pub(super) fn next(&mut self) -> Result<Option<Found>, StorageError> {
+    pub(super) fn next(&mut self) -> Result<Option<ScannedFrame>, StorageError> {
         let found = match self.cursor.next() {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             other => other.io_context("read", &self.entry.segment.path)?,
@@ -387,7 +391,7 @@ impl Walk<'_> {
     }
 
     /// Verifies a frame's payload checksum and returns its entry.
-    pub(super) fn verified(&self, found: Found) -> Result<StoredEntry, StorageError> {
+    pub(super) fn verified(&self, found: ScannedFrame) -> Result<StoredEntry, StorageError> {
         if !found.payload_is_intact() {
             return Err(StorageError::corrupt(
                 &self.entry.segment.path,

@@ -24,9 +24,9 @@ use super::scan::Scan;
 use super::segment::{self, Cursor, Segment, parse_file_name};
 use super::spare::is_spare;
 use super::state::State;
-use super::summary::{self, Sealed};
+use super::summary::{self, SegmentSummary};
 use super::types::{DurableFloor, LogStart, RecoveryReport};
-use super::{Active, Log, start_file};
+use super::{ActiveSegment, Log, start_file};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
@@ -171,7 +171,7 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageEr
     for (sequence, (first_index, path)) in files.split_off(&begins_at.unwrap_or(0)) {
         let known = sealed.remove(&sequence);
         all.push(match known.filter(|known| known.header.start.first_index == first_index) {
-            Some(Sealed { header, scan }) => {
+            Some(SegmentSummary { header, scan }) => {
                 let (header, summary) = (Some(header), Some(scan));
                 Candidate { path, sequence, first_index, file: None, header, summary }
             }
@@ -532,7 +532,7 @@ impl<'a> Recovery<'a> {
         broken: Option<TornTail>,
         log_identity: u64,
         sequence: u64,
-    ) -> Result<(State, Active), StorageError> {
+    ) -> Result<(State, ActiveSegment), StorageError> {
         let start = self.end();
         let mut cut = None;
         if let Some(TornTail { index }) = broken {
@@ -550,7 +550,7 @@ impl<'a> Recovery<'a> {
                 resets,
                 recycled: false,
             };
-            let active = Active::create(self.disk, self.dir, header, self.options)
+            let active = ActiveSegment::create(self.disk, self.dir, header, self.options)
                 .map_err(|failure| failure.error)?;
             active.file.sync().io_context("sync", &active.segment.path)?;
             self.disk.sync_dir(self.dir).io_context("sync directory", self.dir)?;
@@ -581,14 +581,14 @@ impl<'a> Recovery<'a> {
     }
 
     /// Reopens the last segment for appending.
-    fn activate(&self, whole: &IntactSegment<'_>) -> Result<Active, StorageError> {
+    fn activate(&self, whole: &IntactSegment<'_>) -> Result<ActiveSegment, StorageError> {
         let path = whole.candidate.path.clone();
         let position = whole.scan.info.bytes;
         // Map it at full capacity, since it will grow.
         let file =
             self.disk.open(&path, segment::capacity(self.options)).io_context("open", &path)?;
         let opened = Some((Arc::clone(&file), whole.scan.points.clone()));
-        Ok(Active {
+        Ok(ActiveSegment {
             segment: Arc::new(Segment::new(path, whole.header, opened)),
             filled_to: if whole.header.recycled { file.len() } else { 0 },
             file,

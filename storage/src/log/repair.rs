@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::frame::{
-    DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, PayloadSum, SEGMENT_HEADER_BYTES,
+    DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, PayloadChecksum, SEGMENT_HEADER_BYTES,
     SegmentHeader, frame_bytes, padding, segment_identity,
 };
 use super::options::LogOptions;
-use super::scan::Found;
+use super::scan::ScannedFrame;
 use super::segment::{self, Cursor, parse_file_name};
 use super::types::{DurableFloor, LogStart, StoredEntry};
 use super::{index, recovery, start_file, summary};
@@ -454,7 +454,7 @@ impl Repair {
 }
 
 impl Rebuild {
-    fn append_frame(&mut self, found: &Found) -> Result<(), StorageError> {
+    fn append_frame(&mut self, found: &ScannedFrame) -> Result<(), StorageError> {
         self.append(&found.header, &found.payload)
     }
 
@@ -467,7 +467,7 @@ impl Rebuild {
             meta: entry.meta,
             base_offset: entry.base_offset,
             payload_len,
-            payload_sum: PayloadSum::of(&[&entry.payload]),
+            payload_sum: PayloadChecksum::of(&[&entry.payload]),
             // A lower bound is always safe.
             durable_index: self.header.durable_index,
         };
@@ -497,7 +497,7 @@ fn next_intact(
     file: &Arc<dyn DiskFile>,
     rebuild: &Rebuild,
     limit: u64,
-) -> std::io::Result<Option<Found>> {
+) -> std::io::Result<Option<ScannedFrame>> {
     let identity = rebuild.header.identity();
     let mut position = rebuild.source_position;
     while position + FRAME_HEADER_BYTES as u64 <= file.len() {

@@ -8,13 +8,13 @@ use super::types::{Epoch, LogStart, SegmentInfo, StoredEntry};
 
 /// A frame read from a segment.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct ScannedFrame {
     pub(super) position: u64,
     pub(super) header: FrameHeader,
     pub(super) payload: Bytes,
 }
 
-impl Found {
+impl ScannedFrame {
     pub(super) fn end_position(&self) -> u64 {
         self.position + self.header.frame_bytes()
     }
@@ -25,7 +25,7 @@ impl Found {
     }
 
     pub(super) fn payload_is_intact(&self) -> bool {
-        self.header.payload_sum.is_of(&self.payload)
+        self.header.payload_sum.matches(&self.payload)
     }
 }
 
@@ -41,11 +41,11 @@ pub(super) struct SparsePoint {
 
 /// The sparse index. Invariant: all fields ascend from point to point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Points {
+pub(super) struct SparseIndex {
     pub(super) points: Vec<SparsePoint>,
 }
 
-impl Points {
+impl SparseIndex {
     /// Adds `point` unless the last one is less than `interval` bytes away.
     pub(super) fn note(&mut self, interval: u32, position: u64, point: SparsePoint) {
         let far = self
@@ -89,7 +89,7 @@ pub(super) struct Scan {
     pub(super) info: SegmentInfo,
     pub(super) last_term: u64,
     pub(super) epochs: Vec<Epoch>,
-    pub(super) points: Points,
+    pub(super) points: SparseIndex,
     pub(super) frames: u64,
     /// The highest durable index recorded in these frames or implied by their index file, or 0.
     pub(super) claim: u64,
@@ -113,7 +113,7 @@ impl Scan {
             },
             last_term: start.prev_term,
             epochs: Vec::new(),
-            points: Points::default(),
+            points: SparseIndex::default(),
             frames: 0,
             claim: 0,
             first_append_time_ms: None,
@@ -122,7 +122,7 @@ impl Scan {
 
     /// Adds the next frame. Returns false, and changes nothing, if it does not continue the
     /// segment.
-    pub(super) fn push(&mut self, found: &Found, interval: u32) -> bool {
+    pub(super) fn push(&mut self, found: &ScannedFrame, interval: u32) -> bool {
         let meta = &found.header.meta;
         let follows = meta.index == self.info.end_index
             && found.header.base_offset == self.info.end_offset
@@ -154,7 +154,7 @@ impl Scan {
         true
     }
 
-    fn point(&self, found: &Found) -> SparsePoint {
+    fn point(&self, found: &ScannedFrame) -> SparsePoint {
         SparsePoint {
             position: found.position,
             index: found.header.meta.index,

@@ -11,7 +11,7 @@ use super::frame::{
     FRAME_HEADER_BYTES, FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader, frame_bytes,
 };
 use super::options::LogOptions;
-use super::scan::{Found, Points, Scan};
+use super::scan::{Scan, ScannedFrame, SparseIndex};
 use crate::disk::{Disk, DiskFile, InUse};
 use crate::error::{IoContext, StorageError};
 
@@ -30,7 +30,7 @@ pub(super) struct Segment {
     pub(super) header: SegmentHeader,
     handle: Mutex<Handle>,
     /// The sparse index; loaded with the file, dropped with it.
-    points: RwLock<Option<Arc<RwLock<Points>>>>,
+    points: RwLock<Option<Arc<RwLock<SparseIndex>>>>,
 }
 
 /// A segment's lazily opened file.
@@ -57,7 +57,7 @@ impl Segment {
     pub(super) fn new(
         path: PathBuf,
         header: SegmentHeader,
-        opened: Option<(Arc<dyn DiskFile>, Points)>,
+        opened: Option<(Arc<dyn DiskFile>, SparseIndex)>,
     ) -> Self {
         let (file, points) = opened.unzip();
         let points = points.map(|points| Arc::new(RwLock::new(points)));
@@ -102,11 +102,11 @@ impl Segment {
     }
 
     /// The sparse index, if it is in memory.
-    pub(super) fn points(&self) -> Option<Arc<RwLock<Points>>> {
+    pub(super) fn points(&self) -> Option<Arc<RwLock<SparseIndex>>> {
         self.points.read().clone()
     }
 
-    pub(super) fn set_points(&self, points: Points) -> Arc<RwLock<Points>> {
+    pub(super) fn set_points(&self, points: SparseIndex) -> Arc<RwLock<SparseIndex>> {
         let points = Arc::new(RwLock::new(points));
         *self.points.write() = Some(Arc::clone(&points));
         points
@@ -253,7 +253,7 @@ impl Cursor {
 
     /// Returns the next frame, or `None` at the end or at an invalid or incomplete frame. The
     /// payload is not verified.
-    pub(super) fn next(&mut self) -> io::Result<Option<Found>> {
+    pub(super) fn next(&mut self) -> io::Result<Option<ScannedFrame>> {
         let header_end = self.position + FRAME_HEADER_BYTES as u64;
         if header_end > self.end {
             return Ok(None);
@@ -267,7 +267,7 @@ impl Cursor {
             return Ok(None);
         }
         let payload = self.slice(header_end, header_end + u64::from(header.payload_len))?;
-        let found = Found { position: self.position, header, payload };
+        let found = ScannedFrame { position: self.position, header, payload };
         self.position = frame_end;
         Ok(Some(found))
     }

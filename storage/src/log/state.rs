@@ -88,12 +88,12 @@ impl Shared {
 
     /// Remembers that a sealed segment is open.
     pub(super) fn note_open_sealed(&self, segment: &Arc<Segment>) {
-        self.open_sealed.note(segment);
+        self.open_sealed.register(segment);
     }
 
     /// Unregisters dropped segments; the caller retires them.
     fn forget(&self, segments: &[SegmentEntry]) {
-        self.open_sealed.forget(segments.iter().map(|entry| &entry.segment));
+        self.open_sealed.unregister(segments.iter().map(|entry| &entry.segment));
     }
 }
 
@@ -101,7 +101,7 @@ impl Drop for Shared {
     fn drop(&mut self) {
         // No reader is left, so free these slots for other logs.
         let segments = &self.state.get_mut().segments;
-        self.open_sealed.forget(segments.iter().map(|entry| &entry.segment));
+        self.open_sealed.unregister(segments.iter().map(|entry| &entry.segment));
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) fn is_due(missing: usize, sealed: usize) -> bool {
 
 /// What is known of a sealed segment without opening its file.
 #[derive(Clone, Debug)]
-pub(super) struct Sealed {
+pub(super) struct SegmentSummary {
     pub(super) header: SegmentHeader,
     /// Without its sparse index.
     pub(super) scan: Scan,
@@ -45,10 +45,10 @@ pub(super) struct Sealed {
 pub(super) fn write(
     disk: &dyn Disk,
     dir: &Path,
-    sealed: impl Iterator<Item = Sealed>,
+    sealed: impl Iterator<Item = SegmentSummary>,
 ) -> Result<(), StorageError> {
     let mut words = Vec::new();
-    for Sealed { header, scan } in sealed {
+    for SegmentSummary { header, scan } in sealed {
         let fixed: [u64; WORDS_HEADER] = [
             header.log_identity,
             header.sequence,
@@ -65,13 +65,13 @@ pub(super) fn write(
 }
 
 /// Reads the summary, keyed by sequence. Returns an empty map on any error.
-pub(super) fn read(disk: &dyn Disk, dir: &Path) -> BTreeMap<u64, Sealed> {
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> BTreeMap<u64, SegmentSummary> {
     let body = read_small_file(disk, &dir.join(FILE), MAGIC, VERSION);
     let Ok(Some((_, body))) = body else { return BTreeMap::new() };
     decode(&words_of(&body)).unwrap_or_default()
 }
 
-fn decode(mut words: &[u64]) -> Option<BTreeMap<u64, Sealed>> {
+fn decode(mut words: &[u64]) -> Option<BTreeMap<u64, SegmentSummary>> {
     let mut all = BTreeMap::new();
     while !words.is_empty() {
         let (fixed, rest) = words.split_first_chunk::<WORDS_HEADER>()?;
@@ -85,7 +85,7 @@ fn decode(mut words: &[u64]) -> Option<BTreeMap<u64, Sealed>> {
             recycled: fixed[6] & 2 != 0,
         };
         let (scan, _) = take_scan(&mut words, &header)?;
-        all.insert(header.sequence, Sealed { header, scan });
+        all.insert(header.sequence, SegmentSummary { header, scan });
     }
     Some(all)
 }

@@ -48,7 +48,7 @@ impl Access {
         let change = self.plan(edit)?;
         let mut next = self.clone();
         next.apply(&change);
-        if next.state() == AuthState::On && !next.rights.has_master() {
+        if next.state() == AuthState::On && !next.rights.has_administrator() {
             if change.state() == AuthState::On {
                 return reject(
                     "state",
@@ -57,7 +57,7 @@ impl Access {
                 );
             }
             // A cluster created with `auth.initial = "on"` has no administrator at first.
-            if self.rights.has_master() {
+            if self.rights.has_administrator() {
                 return reject(
                     "user",
                     "no other user has 'admin' on the cluster: give it to another user first",
@@ -143,7 +143,7 @@ impl Access {
         let Some(key) = add.key.as_ref().filter(|key| self.users.key(&key.id).is_none()) else {
             return reject("key", "the generated key ID is already in use; try again");
         };
-        user.keys.retain(|old| secrets::lasts(old, key.created_at_ms));
+        user.keys.retain(|old| secrets::is_unexpired(old, key.created_at_ms));
         if user.keys.len() >= KEYS_MAX {
             return reject("user", format!("already has {KEYS_MAX} keys; revoke one first"));
         }

@@ -8,7 +8,7 @@ use highwater_proto::v1::AuthState;
 
 use super::Access;
 use crate::access::rights::{GROUP, Operation, TOPIC};
-use crate::access::{Principal, Proof, Resource};
+use crate::access::{AuthMethod, Principal, Resource};
 
 /// Why an [`Authorization`] no longer holds.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,12 +23,12 @@ pub(crate) fn authorization(
     operation: Operation,
     resource: Resource<'_>,
 ) -> Option<Authorization> {
-    let (user, credential) = match principal.proof() {
-        Proof::Socket => return None,
-        Proof::Nothing => ("", None),
-        Proof::Certificate | Proof::Token(_) => (principal.name(), None),
-        Proof::Key(id) => (principal.name(), Some(Credential::KeyId(id.to_string()))),
-        Proof::Password(key) => (principal.name(), Some(Credential::StoredKey(key.clone()))),
+    let (user, credential) = match principal.auth_method() {
+        AuthMethod::AdminSocket => return None,
+        AuthMethod::Anonymous => ("", None),
+        AuthMethod::Certificate | AuthMethod::Token(_) => (principal.name(), None),
+        AuthMethod::Key(id) => (principal.name(), Some(Credential::KeyId(id.to_string()))),
+        AuthMethod::Password(key) => (principal.name(), Some(Credential::StoredKey(key.clone()))),
     };
     Some(Authorization {
         user: user.to_owned(),

@@ -4,7 +4,7 @@ use highwater_proto::v1;
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::instances::LOOK_PAUSE;
+use crate::cluster::instances::POLL_INTERVAL;
 
 const MS: Duration = Duration::from_millis(1);
 const LEASE: Duration = Duration::from_secs(10);
@@ -43,11 +43,11 @@ impl Leader {
     fn pass(&mut self, time: Duration, registry: &Registry) -> Vec<String> {
         let until = self.clock + time;
         loop {
-            let over = self.leases.over(self.epoch, self.clock, registry);
+            let over = self.leases.expired(self.epoch, self.clock, registry);
             if self.clock >= until || !over.is_empty() {
                 return over.into_iter().map(|lease| lease.id).collect();
             }
-            self.clock = (self.clock + LOOK_PAUSE).min(until);
+            self.clock = (self.clock + POLL_INTERVAL).min(until);
         }
     }
 
@@ -66,7 +66,7 @@ fn unrenewed_lease_expires_after_its_duration() {
     assert_eq!(leader.pass(MS, &registry), ["1"]);
     // An expired lease cannot be renewed, even before its removal is committed.
     assert!(!leader.renew(&registry, 1));
-    assert_eq!(leader.leases.over(3, leader.clock, &registry)[0].granted_index, 1);
+    assert_eq!(leader.leases.expired(3, leader.clock, &registry)[0].granted_index, 1);
 }
 
 #[test]
@@ -147,7 +147,7 @@ proptest! {
                     for (id, (start, looked)) in (1u64..).zip(since) {
                         match over.contains(&id.to_string()) {
                             true => prop_assert!(leader.clock - start >= LEASE),
-                            false => prop_assert!(looked < LEASE + LOOK_PAUSE),
+                            false => prop_assert!(looked < LEASE + POLL_INTERVAL),
                         }
                     }
                     // Restart all leases, as if the instances had registered again.

@@ -86,7 +86,7 @@ fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
     let moved = to_move.take(room).filter_map(|partition| {
         let holders: Vec<NodeId> = partition.destined().collect();
         // With too few nodes the partition waits, and `GetHealth` reports it.
-        let to = placement::without_strangers(&facts.placeable, &mut loads, &holders)?;
+        let to = placement::replace_ineligible(&facts.placeable, &mut loads, &holders)?;
         let (group, reassignments) = (partition.group, partition.reassignments);
         Some(Action::Move { group, reassignments, to })
     });

@@ -93,7 +93,7 @@ mod tests {
     use super::super::{MetadataMachine, REQUEST_EXPIRED};
     use super::*;
     use crate::access::rights::{self, Operation};
-    use crate::access::{Principal, Proof, Resource, authorization};
+    use crate::access::{AuthMethod, Principal, Resource, authorization};
     use crate::cluster::command;
     use crate::replica::StateMachine;
 
@@ -103,7 +103,7 @@ mod tests {
 
     fn admin_rules(user: &str) -> Rules {
         let (word, kind) = (v1::RightWord::Admin.into(), v1::ResourceKind::Cluster.into());
-        Rules { rules: rights::tuples(user, &v1::Right { word, kind, name: String::new() }) }
+        Rules { rules: rights::to_rules(user, &v1::Right { word, kind, name: String::new() }) }
     }
 
     fn add_key() -> Command {
@@ -133,21 +133,21 @@ mod tests {
     fn a_command_is_rejected_once_its_credential_or_permission_is_gone() {
         let mut machine = enforcing();
         apply(&mut machine, 6, add_key());
-        let by = |proof: Proof, topic: &str| {
-            let ada = Principal::proved("ada", proof);
+        let by = |proof: AuthMethod, topic: &str| {
+            let ada = Principal::authenticated("ada", proof);
             let authorization = authorization(&ada, Operation::CREATE, Resource::Topic(topic));
             MetadataCommand { authorization, ..command(create(topic, topic, &[1])) }
         };
-        let key = || Proof::Key("k".into());
+        let key = || AuthMethod::Key("k".into());
         assert_eq!(reason(&mut machine, &by(key(), "a")), "");
         apply(&mut machine, 7, revoke_key());
-        for proof in [key(), Proof::Password("old".into()), Proof::Nothing] {
+        for proof in [key(), AuthMethod::Password("old".into()), AuthMethod::Anonymous] {
             assert_eq!(reason(&mut machine, &by(proof, "b")), "NOT_AUTHENTICATED");
         }
-        assert_eq!(reason(&mut machine, &by(Proof::Certificate, "c")), "");
+        assert_eq!(reason(&mut machine, &by(AuthMethod::Certificate, "c")), "");
         apply(&mut machine, 7, edit(Edit::RemoveRules(admin_rules("ada"))));
-        assert_eq!(reason(&mut machine, &by(Proof::Certificate, "d")), "NOT_ALLOWED");
-        assert_eq!(reason(&mut machine, &by(Proof::Socket, "e")), "");
+        assert_eq!(reason(&mut machine, &by(AuthMethod::Certificate, "d")), "NOT_ALLOWED");
+        assert_eq!(reason(&mut machine, &by(AuthMethod::AdminSocket, "e")), "");
         let created: Vec<_> = machine.state.topics.values().map(|it| it.name.as_str()).collect();
         assert_eq!(created, ["a", "c", "e"]);
     }

@@ -321,8 +321,8 @@ impl Subject for Clients {
         let derived =
             |state: &Metadata| (state.topics.moving().collect::<Vec<_>>(), state.registry.len());
         assert_eq!(derived(&self.state), derived(&state), "an image restores something else");
-        self.state.topics.assert_in_step();
-        state.topics.assert_in_step();
+        self.state.topics.assert_consistent();
+        state.topics.assert_consistent();
         self.check_ids(&state);
         if outcome.reason.is_empty() {
             check_retry(&state, index, &command);

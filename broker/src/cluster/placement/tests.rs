@@ -91,10 +91,10 @@ fn draining_node_is_replaced_from_an_unused_rack() {
     let mut staying = racks(&["x", "y", "x", "z"]);
     staying.racks.remove(&2);
     let mut loads = empty(&staying);
-    assert_eq!(without_strangers(&staying, &mut loads, &[2, 1]), Some(vec![4, 1]));
-    assert_eq!(without_strangers(&staying, &mut loads, &[1, 3, 4, 2]), None, "there is no other");
+    assert_eq!(replace_ineligible(&staying, &mut loads, &[2, 1]), Some(vec![4, 1]));
+    assert_eq!(replace_ineligible(&staying, &mut loads, &[1, 3, 4, 2]), None, "there is no other");
     staying.alive.remove(&4);
-    assert_eq!(without_strangers(&staying, &mut loads, &[2, 1]), Some(vec![3, 1]), "4 is dead");
+    assert_eq!(replace_ineligible(&staying, &mut loads, &[2, 1]), Some(vec![3, 1]), "4 is dead");
 }
 
 fn plan(nodes: &Nodes, placed: &[&[NodeId]]) -> (Vec<Planned<usize>>, Vec<Vec<NodeId>>) {

@@ -13,7 +13,7 @@ use crate::cluster::commands::command;
 use crate::cluster::majority::list;
 use crate::cluster::metadata::RECOVERY_LEVEL;
 use crate::cluster::node::Node;
-use crate::cluster::repair::Stuck;
+use crate::cluster::repair::RepairError;
 use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 
@@ -75,7 +75,7 @@ impl Node {
             metadata_index: metadata.applied_index,
         };
         let node = self.clone();
-        let held = self.off_thread(move || node.inner.membership.joined.hold(joined)).await;
+        let held = self.off_thread(move || node.inner.membership.joined.save(joined)).await;
         held.map_err(|error| BrokerError::Internal(error.to_string()))?;
         let recover = RecoverMetadata { node_id: self.id(), id_floor, highest_node_id };
         self.propose_metadata(command(Command::RecoverMetadata(recover))).await.map(drop)
@@ -132,7 +132,9 @@ impl Node {
         let removed = metadata.topics.partitions().flat_map(|partition| &partition.removed);
         self.inner.fences.note_removed(removed.copied());
         self.save_fences().await.map_err(|error| error.to_string())?;
-        self.hold_metadata_replica(joined, abandoned).await?;
-        self.begin_metadata_anew().await.map_err(|(Stuck::ForNow(why) | Stuck::ForGood(why))| why)
+        self.save_metadata_replica(joined, abandoned).await?;
+        self.install_new_metadata_replica()
+            .await
+            .map_err(|(RepairError::Transient(why) | RepairError::Permanent(why))| why)
     }
 }

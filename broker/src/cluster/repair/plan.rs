@@ -33,17 +33,17 @@ pub(super) enum Action {
 
 /// Why a repair failed.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::cluster) enum Stuck {
+pub(in crate::cluster) enum RepairError {
     /// A retry may succeed.
-    ForNow(String),
+    Transient(String),
     /// No retry can succeed.
-    ForGood(String),
+    Permanent(String),
 }
 
 /// Why a node could not supply the missing entries.
-pub(super) enum Miss {
+pub(super) enum FetchFailure {
     /// The request failed. The error includes the node's address.
-    NoAnswer(String),
+    RequestFailed(String),
     /// Its log starts after the start of the gap.
     Dropped { first_index: u64 },
     /// Its log does not reach the gap yet.
@@ -70,53 +70,55 @@ pub(super) fn plan(facts: &Facts<'_>) -> Vec<Action> {
 }
 
 /// Returns the other `holders` whose addresses are known.
-pub(super) fn whom_to_ask(
+pub(super) fn repair_sources(
     own: NodeId,
     holders: &[NodeId],
     addresses: BTreeMap<NodeId, String>,
-) -> Result<Vec<(NodeId, String)>, Stuck> {
+) -> Result<Vec<(NodeId, String)>, RepairError> {
     if holders.iter().all(|node| *node == own) {
-        return Err(Stuck::ForGood("no other node holds a replica of it".into()));
+        return Err(RepairError::Permanent("no other node holds a replica of it".into()));
     }
     Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
 }
 
 /// Classifies a round in which no node filled the gap. It is permanent only if all of them have
 /// dropped the entries.
-pub(super) fn after_misses(misses: &[(NodeId, Miss)]) -> Stuck {
-    let in_words = |(node, miss): &(NodeId, Miss)| match miss {
-        Miss::NoAnswer(error) => error.clone(),
-        Miss::Dropped { first_index } => format!("node {node} keeps entries from {first_index} on"),
-        Miss::Behind => format!("node {node} has none of them"),
-        Miss::Rejected(error) => format!("node {node}: {error}"),
+pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
+    let in_words = |(node, miss): &(NodeId, FetchFailure)| match miss {
+        FetchFailure::RequestFailed(error) => error.clone(),
+        FetchFailure::Dropped { first_index } => {
+            format!("node {node} keeps entries from {first_index} on")
+        }
+        FetchFailure::Behind => format!("node {node} has none of them"),
+        FetchFailure::Rejected(error) => format!("node {node}: {error}"),
     };
     let why = misses.iter().map(in_words).collect::<Vec<_>>().join("; ");
-    let all_dropped = misses.iter().all(|(_, miss)| matches!(miss, Miss::Dropped { .. }));
+    let all_dropped = misses.iter().all(|(_, miss)| matches!(miss, FetchFailure::Dropped { .. }));
     match all_dropped && !misses.is_empty() {
-        true => Stuck::ForGood(why),
-        false => Stuck::ForNow(why),
+        true => RepairError::Permanent(why),
+        false => RepairError::Transient(why),
     }
 }
 
 /// Classifies a failure to scan the log for corruption.
-pub(super) fn after_failed_start(error: &ReplicaError) -> Stuck {
+pub(super) fn after_failed_start(error: &ReplicaError) -> RepairError {
     match error {
         ReplicaError::Storage(error @ StorageError::Corrupt { .. }) => {
-            Stuck::ForGood(error.to_string())
+            RepairError::Permanent(error.to_string())
         }
-        error => Stuck::ForNow(error.to_string()),
+        error => RepairError::Transient(error.to_string()),
     }
 }
 
 /// Classifies a failure to open a repaired replica. `Ok` leaves it out of service without a
 /// replacement.
-pub(super) fn after_failed_reopening(error: &ReplicaError) -> Result<(), Stuck> {
+pub(super) fn after_failed_reopening(error: &ReplicaError) -> Result<(), RepairError> {
     match error {
         // Not corruption, so a new replica would fail too: a failing disk, or a file from a newer
         // release.
         ReplicaError::Storage(error) if !error.is_corrupt() => Ok(()),
         // The small files next to the log cannot be rebuilt from entries.
-        error => Err(Stuck::ForGood(error.to_string())),
+        error => Err(RepairError::Permanent(error.to_string())),
     }
 }
 
@@ -161,35 +163,35 @@ mod tests {
     fn repair_uses_other_replicas_and_fails_permanently_without_any() {
         let asked = |holders: &[NodeId]| {
             let addresses = (1..=3).map(|node| (node, format!("host{node}"))).collect();
-            whom_to_ask(1, holders, addresses)
+            repair_sources(1, holders, addresses)
         };
         assert_eq!(asked(&[3, 1]), Ok(vec![(3, "host3".to_owned())]));
         assert_eq!(asked(&[1, 9]), Ok(vec![]), "its address may become known");
-        assert!(matches!(asked(&[1]), Err(Stuck::ForGood(_))));
+        assert!(matches!(asked(&[1]), Err(RepairError::Permanent(_))));
     }
 
     #[test]
     fn a_gap_is_given_up_only_when_all_have_dropped_its_entries() {
-        let dropped = |node| (node, Miss::Dropped { first_index: 90 });
+        let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
         let both = "node 2 keeps entries from 90 on; node 3 keeps entries from 90 on";
-        assert_eq!(after_misses(&[dropped(2), dropped(3)]), Stuck::ForGood(both.into()));
+        assert_eq!(after_misses(&[dropped(2), dropped(3)]), RepairError::Permanent(both.into()));
         for (miss, why) in [
-            (Miss::NoAnswer("host3 is unreachable".into()), "host3 is unreachable"),
-            (Miss::Behind, "node 3 has none of them"),
-            (Miss::Rejected("another term".into()), "node 3: another term"),
+            (FetchFailure::RequestFailed("host3 is unreachable".into()), "host3 is unreachable"),
+            (FetchFailure::Behind, "node 3 has none of them"),
+            (FetchFailure::Rejected("another term".into()), "node 3: another term"),
         ] {
             let why = format!("node 2 keeps entries from 90 on; {why}");
-            assert_eq!(after_misses(&[dropped(2), (3, miss)]), Stuck::ForNow(why));
+            assert_eq!(after_misses(&[dropped(2), (3, miss)]), RepairError::Transient(why));
         }
-        assert!(matches!(after_misses(&[]), Stuck::ForNow(_)), "no source was available");
+        assert!(matches!(after_misses(&[]), RepairError::Transient(_)), "no source was available");
     }
 
     #[test]
     fn a_replica_is_replaced_for_damage_and_not_for_a_disk_that_fails() {
-        assert!(matches!(after_failed_start(&corrupt()), Stuck::ForGood(_)));
-        assert!(matches!(after_failed_reopening(&corrupt()), Err(Stuck::ForGood(_))));
+        assert!(matches!(after_failed_start(&corrupt()), RepairError::Permanent(_)));
+        assert!(matches!(after_failed_reopening(&corrupt()), Err(RepairError::Permanent(_))));
         for kind in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
-            assert!(matches!(after_failed_start(&failing(kind)), Stuck::ForNow(_)));
+            assert!(matches!(after_failed_start(&failing(kind)), RepairError::Transient(_)));
             assert_eq!(after_failed_reopening(&failing(kind)), Ok(()));
         }
     }

@@ -7,18 +7,18 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
 
-use super::super::engine::Place;
+use super::super::engine::TopicPartition;
 
 /// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";
 
 /// Returns a subscription's topics; empty if it cannot be decoded.
-pub(crate) fn topics_wanted(subscription: &Bytes) -> Vec<String> {
-    topics_named(subscription).unwrap_or_default()
+pub(crate) fn subscribed_topics(subscription: &Bytes) -> Vec<String> {
+    decode_topics(subscription).unwrap_or_default()
 }
 
 /// Returns a subscription's topics; `None` if it cannot be decoded.
-pub(super) fn topics_named(subscription: &Bytes) -> Option<Vec<String>> {
+pub(super) fn decode_topics(subscription: &Bytes) -> Option<Vec<String>> {
     let mut rest = subscription.clone();
     read_version(&mut rest).and_then(|()| list(&mut rest, text))
 }
@@ -37,7 +37,7 @@ pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
 
 /// Encodes a subscription again, with only the topics that `keep` accepts and no other fields.
 pub(crate) fn filter_subscription(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
-    let Some(mut topics) = topics_named(encoded) else { return Bytes::new() };
+    let Some(mut topics) = decode_topics(encoded) else { return Bytes::new() };
     topics.retain(|topic| keep(topic));
     subscription(topics.iter())
 }
@@ -48,11 +48,11 @@ pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> b
         // A member has no assignment during a rebalance.
         return Bytes::new();
     }
-    assignment(places_given(encoded).iter().filter(|(topic, _)| keep(topic)))
+    assignment(assigned_partitions(encoded).iter().filter(|(topic, _)| keep(topic)))
 }
 
 /// Decodes the partitions of an assignment.
-pub(crate) fn places_given(assignment: &Bytes) -> Vec<Place> {
+pub(crate) fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
     let mut rest = assignment.clone();
     let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
     let places = |(topic, partitions): (String, Vec<u32>)| {
@@ -72,7 +72,7 @@ pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>
 }
 
 /// Encodes an assignment.
-pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a Place>) -> Bytes {
+pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
     let mut by_topic: LiteMap<&str, Vec<u32>> = LiteMap::new();
     for (topic, partition) in places {
         by_topic.entry(topic).or_default().push(*partition);
@@ -137,11 +137,11 @@ mod tests {
     #[test]
     fn subscriptions_and_assignments_round_trip() {
         let topics = ["orders".to_owned(), "payments".to_owned()];
-        assert_eq!(topics_wanted(&subscription(topics.iter())), topics);
+        assert_eq!(subscribed_topics(&subscription(topics.iter())), topics);
         let places =
             [("orders".to_owned(), 0), ("orders".to_owned(), 2), ("payments".to_owned(), 1)];
-        assert_eq!(places_given(&assignment(places.iter())), places);
-        assert_eq!(places_given(&assignment([].iter())), []);
+        assert_eq!(assigned_partitions(&assignment(places.iter())), places);
+        assert_eq!(assigned_partitions(&assignment([].iter())), []);
     }
 
     #[test]
@@ -157,14 +157,14 @@ mod tests {
 
         let places = [("a".to_owned(), 0), ("b".to_owned(), 1)];
         let filtered = filter_assignment(&assignment(places.iter()), |topic| topic == "b");
-        assert_eq!(places_given(&filtered), places[1..]);
+        assert_eq!(assigned_partitions(&filtered), places[1..]);
     }
 
     #[test]
     fn undecodable_bytes_yield_no_topics() {
         for bytes in [&b""[..], b"\0", b"\0\0\x7f\xff\xff\xff", b"\0\0\0\0\0\x01\x7f\xffx"] {
             let bytes = Bytes::from_static(bytes);
-            assert!(topics_wanted(&bytes).is_empty() && places_given(&bytes).is_empty());
+            assert!(subscribed_topics(&bytes).is_empty() && assigned_partitions(&bytes).is_empty());
         }
     }
 }

@@ -66,12 +66,12 @@ pub(crate) struct Synced {
 pub(crate) enum Reply {
     Joined(Joined),
     Synced(Synced),
-    Refused(Refusal),
+    Refused(ClassicError),
 }
 
 /// An error of the classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum ClassicError {
     /// `MEMBER_ID_REQUIRED`: rejoin with this id.
     NeedsId(String),
     UnknownMember,
@@ -85,7 +85,7 @@ pub(crate) enum Refusal {
 
 /// The sender of a request: its member id and optional static id.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Speaker<'a> {
+pub(crate) struct MemberIdentity<'a> {
     pub(crate) member_id: &'a str,
     pub(crate) instance_id: Option<&'a str>,
 }
@@ -123,7 +123,7 @@ impl<W> Member<W> {
 
 /// A classic group. `W` identifies a pending request.
 #[derive(Debug)]
-pub(crate) struct Classic<W> {
+pub(crate) struct ClassicGroup<W> {
     phase: Phase,
     generation: i32,
     protocol_type: String,
@@ -139,7 +139,7 @@ pub(crate) struct Classic<W> {
     replies: Vec<(W, Reply)>,
 }
 
-impl<W> Default for Classic<W> {
+impl<W> Default for ClassicGroup<W> {
     fn default() -> Self {
         Self {
             phase: Phase::Empty,
@@ -176,7 +176,7 @@ pub(crate) struct ClassicMember {
     pub(crate) assignment: Bytes,
 }
 
-impl<W> Classic<W> {
+impl<W> ClassicGroup<W> {
     /// Whether the group has no members, not even pending ones.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.awaited.is_empty()
@@ -185,7 +185,7 @@ impl<W> Classic<W> {
     /// Whether a member subscribes to `topic`, or has a subscription that cannot be decoded.
     pub(crate) fn may_read(&self, topic: &str) -> bool {
         self.members.values().any(|member| {
-            let named = consumer::topics_named(&member.metadata(&self.protocol));
+            let named = consumer::decode_topics(&member.metadata(&self.protocol));
             named.is_none_or(|topics| topics.iter().any(|it| it == topic))
         })
     }
@@ -232,13 +232,13 @@ impl<W> Classic<W> {
     ) -> bool {
         match self.admit(now, &request, members_max) {
             Err(refusal) => {
-                let has_room = refusal != Refusal::GroupFull;
+                let has_room = refusal != ClassicError::GroupFull;
                 self.replies.push((waiting, Reply::Refused(refusal)));
                 return has_room;
             }
             Ok(Admission::Replaces(old)) => self.replace(now, &old, request, waiting),
-            Ok(Admission::Comes(id)) => self.add(now, id, request, gather, waiting),
-            Ok(Admission::Returns(id)) => self.rejoin(now, &id, request, waiting),
+            Ok(Admission::New(id)) => self.add(now, id, request, gather, waiting),
+            Ok(Admission::Rejoin(id)) => self.rejoin(now, &id, request, waiting),
         }
         true
     }
@@ -248,37 +248,37 @@ impl<W> Classic<W> {
         now: Duration,
         request: &JoinRequest,
         members_max: usize,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<Admission, ClassicError> {
         let is_complete = !request.protocol_type.is_empty() && !request.protocols.is_empty();
         let known = request.instance_id.as_ref().and_then(|it| self.holder_of(it));
         // A replacement need not share a protocol with the member that it replaces.
         let leaves_out = known.as_deref().unwrap_or(&request.member_id);
         if !is_complete || !self.has_common_protocol(request, leaves_out) {
-            return Err(Refusal::InconsistentProtocol);
+            return Err(ClassicError::InconsistentProtocol);
         }
         let id = &request.member_id;
         match (&request.instance_id, known) {
             (Some(_), Some(holder)) if id.is_empty() => return Ok(Admission::Replaces(holder)),
-            (Some(_), Some(holder)) if holder != *id => return Err(Refusal::FencedInstance),
+            (Some(_), Some(holder)) if holder != *id => return Err(ClassicError::FencedInstance),
             _ => {}
         }
         if self.members.contains_key(id) {
-            return Ok(Admission::Returns(id.clone()));
+            return Ok(Admission::Rejoin(id.clone()));
         }
         if !id.is_empty() && self.awaited.remove(id).is_none() {
-            return Err(Refusal::UnknownMember);
+            return Err(ClassicError::UnknownMember);
         }
         if self.members.len() + self.awaited.len() >= members_max {
-            return Err(Refusal::GroupFull);
+            return Err(ClassicError::GroupFull);
         }
         if !id.is_empty() {
-            return Ok(Admission::Comes(id.clone()));
+            return Ok(Admission::New(id.clone()));
         }
         if request.needs_id_first && request.instance_id.is_none() {
             self.awaited.insert(request.new_id.clone(), now + request.session_timeout);
-            return Err(Refusal::NeedsId(request.new_id.clone()));
+            return Err(ClassicError::NeedsId(request.new_id.clone()));
         }
-        Ok(Admission::Comes(request.new_id.clone()))
+        Ok(Admission::New(request.new_id.clone()))
     }
 
     /// Returns the id of the member with this static id.
@@ -336,7 +336,7 @@ impl<W> Classic<W> {
     fn replace(&mut self, now: Duration, old: &str, request: JoinRequest, waiting: W) {
         let Some(mut member) = self.members.remove(old) else { return };
         for waiting in member.joining.take().into_iter().chain(member.syncing.take()) {
-            self.replies.push((waiting, Reply::Refused(Refusal::FencedInstance)));
+            self.replies.push((waiting, Reply::Refused(ClassicError::FencedInstance)));
         }
         let id = request.new_id.clone();
         let before = member.metadata(&self.protocol);
@@ -346,7 +346,7 @@ impl<W> Classic<W> {
         // Compare only topics: other metadata, such as owned partitions, always changes after a
         // restart.
         let topics = |metadata: &Bytes| match self.protocol_type == consumer::CONSUMER {
-            true => consumer::topics_named(metadata).map(|it| it.into_iter().collect()),
+            true => consumer::decode_topics(metadata).map(|it| it.into_iter().collect()),
             false => None::<BTreeSet<String>>,
         };
         let wants_the_same = topics(&before) == topics(&member.metadata(&self.protocol));
@@ -388,7 +388,7 @@ impl<W> Classic<W> {
             return self.replies.push((waiting, Reply::Joined(joined)));
         }
         if let Some(before) = member.joining.replace(waiting) {
-            self.replies.push((before, Reply::Refused(Refusal::RebalanceInProgress)));
+            self.replies.push((before, Reply::Refused(ClassicError::RebalanceInProgress)));
         }
         self.rebalance(now);
         self.complete(now);
@@ -401,7 +401,7 @@ impl<W> Classic<W> {
         }
         for (_, member) in &mut self.members {
             if let Some(waiting) = member.syncing.take() {
-                self.replies.push((waiting, Reply::Refused(Refusal::RebalanceInProgress)));
+                self.replies.push((waiting, Reply::Refused(ClassicError::RebalanceInProgress)));
             }
         }
         let timeout = self.members.values().map(|member| member.request.rebalance_timeout).max();
@@ -492,19 +492,27 @@ impl<W> Classic<W> {
     }
 
     /// Checks the sender's membership and, if given, its generation.
-    fn check(&self, sender: Speaker<'_>, generation: Option<i32>) -> Result<(), Refusal> {
+    fn check(
+        &self,
+        sender: MemberIdentity<'_>,
+        generation: Option<i32>,
+    ) -> Result<(), ClassicError> {
         if let Some(instance) = sender.instance_id {
             match self.holder_of(instance) {
-                None => return Err(Refusal::UnknownMember),
-                Some(holder) if holder != sender.member_id => return Err(Refusal::FencedInstance),
+                None => return Err(ClassicError::UnknownMember),
+                Some(holder) if holder != sender.member_id => {
+                    return Err(ClassicError::FencedInstance);
+                }
                 Some(_) => {}
             }
         }
         if !self.members.contains_key(sender.member_id) {
-            return Err(Refusal::UnknownMember);
+            return Err(ClassicError::UnknownMember);
         }
         match generation {
-            Some(generation) if generation != self.generation => Err(Refusal::IllegalGeneration),
+            Some(generation) if generation != self.generation => {
+                Err(ClassicError::IllegalGeneration)
+            }
             _ => Ok(()),
         }
     }
@@ -513,7 +521,7 @@ impl<W> Classic<W> {
     pub(crate) fn sync(
         &mut self,
         now: Duration,
-        sender: Speaker<'_>,
+        sender: MemberIdentity<'_>,
         generation: i32,
         protocol: Option<(&str, &str)>,
         assignments: Vec<(String, Bytes)>,
@@ -525,19 +533,19 @@ impl<W> Classic<W> {
         };
         let refusal = match self.check(sender, Some(generation)) {
             Err(refusal) => Some(refusal),
-            Ok(()) if protocol.is_some_and(is_other) => Some(Refusal::InconsistentProtocol),
-            Ok(()) if self.phase == Phase::Preparing => Some(Refusal::RebalanceInProgress),
+            Ok(()) if protocol.is_some_and(is_other) => Some(ClassicError::InconsistentProtocol),
+            Ok(()) if self.phase == Phase::Preparing => Some(ClassicError::RebalanceInProgress),
             Ok(()) => None,
         };
         let id = sender.member_id;
         let (true, Some(member)) = (refusal.is_none(), self.members.get_mut(id)) else {
-            let refusal = refusal.unwrap_or(Refusal::UnknownMember);
+            let refusal = refusal.unwrap_or(ClassicError::UnknownMember);
             return self.replies.push((waiting, Reply::Refused(refusal)));
         };
         member.session_ends = now + member.request.session_timeout;
         member.has_synced = true;
         if let Some(before) = member.syncing.replace(waiting) {
-            self.replies.push((before, Reply::Refused(Refusal::RebalanceInProgress)));
+            self.replies.push((before, Reply::Refused(ClassicError::RebalanceInProgress)));
         }
         if self.phase == Phase::Completing && self.leader_id == id {
             for (id, assignment) in assignments {
@@ -569,21 +577,25 @@ impl<W> Classic<W> {
     pub(crate) fn heartbeat(
         &mut self,
         now: Duration,
-        sender: Speaker<'_>,
+        sender: MemberIdentity<'_>,
         generation: i32,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ClassicError> {
         self.check(sender, Some(generation))?;
         if let Some(member) = self.members.get_mut(sender.member_id) {
             member.session_ends = now + member.request.session_timeout;
         }
         match self.phase {
-            Phase::Preparing => Err(Refusal::RebalanceInProgress),
+            Phase::Preparing => Err(ClassicError::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
     /// Handles `LeaveGroup`. A static member can be removed by its static id alone.
-    pub(crate) fn leave(&mut self, now: Duration, sender: Speaker<'_>) -> Result<(), Refusal> {
+    pub(crate) fn leave(
+        &mut self,
+        now: Duration,
+        sender: MemberIdentity<'_>,
+    ) -> Result<(), ClassicError> {
         if self.awaited.remove(sender.member_id).is_some() {
             self.complete(now);
             return Ok(());
@@ -603,7 +615,7 @@ impl<W> Classic<W> {
     fn remove(&mut self, now: Duration, id: &str) {
         let Some(member) = self.members.remove(id) else { return };
         for waiting in member.joining.into_iter().chain(member.syncing) {
-            self.replies.push((waiting, Reply::Refused(Refusal::UnknownMember)));
+            self.replies.push((waiting, Reply::Refused(ClassicError::UnknownMember)));
         }
         if self.members.is_empty() && self.gathers_until.is_none() {
             self.begin_generation(now);
@@ -617,19 +629,19 @@ impl<W> Classic<W> {
     pub(crate) fn may_commit(
         &mut self,
         now: Duration,
-        sender: Speaker<'_>,
+        sender: MemberIdentity<'_>,
         generation: i32,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ClassicError> {
         if generation < 0 && sender.member_id.is_empty() {
             // An admin tool, or a consumer with manually assigned partitions.
-            return if self.members.is_empty() { Ok(()) } else { Err(Refusal::UnknownMember) };
+            return if self.members.is_empty() { Ok(()) } else { Err(ClassicError::UnknownMember) };
         }
         self.check(sender, Some(generation))?;
         if let Some(member) = self.members.get_mut(sender.member_id) {
             member.session_ends = now + member.request.session_timeout;
         }
         match self.phase {
-            Phase::Completing => Err(Refusal::RebalanceInProgress),
+            Phase::Completing => Err(ClassicError::RebalanceInProgress),
             _ => Ok(()),
         }
     }
@@ -681,9 +693,9 @@ impl<W> Classic<W> {
 /// How an accepted join request relates to the group.
 enum Admission {
     /// A new member, with its id.
-    Comes(String),
+    New(String),
     /// An existing member that rejoins.
-    Returns(String),
+    Rejoin(String),
     /// A new process that replaces the static member with this id.
     Replaces(String),
 }

@@ -10,7 +10,7 @@ const GATHER: Duration = Duration::from_secs(3);
 /// A group whose pending requests are identified by numbers.
 #[derive(Default)]
 struct Harness {
-    group: Classic<u32>,
+    group: ClassicGroup<u32>,
     now: Duration,
     replies: BTreeMap<u32, Reply>,
 }
@@ -35,13 +35,13 @@ impl Harness {
 
     fn sync(&mut self, waiting: u32, id: &str, generation: i32, given: &[(&str, &'static [u8])]) {
         let given = given.iter().map(|(id, it)| ((*id).to_owned(), Bytes::from_static(it)));
-        let speaker = Speaker { member_id: id, instance_id: None };
+        let speaker = MemberIdentity { member_id: id, instance_id: None };
         self.group.sync(self.now, speaker, generation, None, given.collect(), waiting);
         self.gather();
     }
 
-    fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), Refusal> {
-        let speaker = Speaker { member_id: id, instance_id: None };
+    fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ClassicError> {
+        let speaker = MemberIdentity { member_id: id, instance_id: None };
         self.group.heartbeat(self.now, speaker, generation)
     }
 
@@ -94,14 +94,18 @@ fn generation_starts_when_all_join_and_new_member_triggers_rebalance() {
     assert_eq!(harness.heartbeat("a", 1), Ok(()));
     harness.join(5, Harness::request("", "c"));
     for _ in 0..2 {
-        assert_eq!(harness.heartbeat("a", 1), Err(Refusal::RebalanceInProgress), "until it joins");
+        assert_eq!(
+            harness.heartbeat("a", 1),
+            Err(ClassicError::RebalanceInProgress),
+            "until it joins"
+        );
     }
     harness.join(6, Harness::request("a", ""));
     assert!(harness.replies.is_empty(), "'b' is missing");
     harness.join(7, Harness::request("b", ""));
     assert_eq!(harness.joined(6).members.len(), 3);
     assert_eq!((harness.joined(5).generation, harness.joined(7).generation), (2, 2));
-    assert_eq!(harness.heartbeat("b", 1), Err(Refusal::IllegalGeneration));
+    assert_eq!(harness.heartbeat("b", 1), Err(ClassicError::IllegalGeneration));
 }
 
 #[test]
@@ -111,11 +115,11 @@ fn member_that_misses_rebalance_timeout_is_removed() {
     for _ in 0..11 {
         // 'b' sends heartbeats, but does not rejoin.
         harness.pass(SECOND * 5);
-        assert_eq!(harness.heartbeat("b", 1), Err(Refusal::RebalanceInProgress));
+        assert_eq!(harness.heartbeat("b", 1), Err(ClassicError::RebalanceInProgress));
     }
     harness.pass(SECOND * 5);
     assert_eq!(harness.joined(5).members.len(), 1);
-    assert_eq!(harness.heartbeat("b", 1), Err(Refusal::UnknownMember));
+    assert_eq!(harness.heartbeat("b", 1), Err(ClassicError::UnknownMember));
 }
 
 #[test]
@@ -131,12 +135,12 @@ fn new_member_gets_member_id_required_if_supported() {
     let mut harness = Harness::two();
     let request = JoinRequest { needs_id_first: true, ..Harness::request("", "c") };
     harness.join(5, request.clone());
-    assert_eq!(harness.replies.remove(&5), Some(Reply::Refused(Refusal::NeedsId("c".into()))));
+    assert_eq!(harness.replies.remove(&5), Some(Reply::Refused(ClassicError::NeedsId("c".into()))));
     assert_eq!(harness.heartbeat("a", 1), Ok(()), "the new member has not joined yet");
     harness.join(6, JoinRequest { member_id: "c".into(), ..request });
-    assert_eq!(harness.heartbeat("a", 1), Err(Refusal::RebalanceInProgress));
+    assert_eq!(harness.heartbeat("a", 1), Err(ClassicError::RebalanceInProgress));
     harness.join(7, Harness::request("ghost", ""));
-    assert_eq!(harness.replies.remove(&7), Some(Reply::Refused(Refusal::UnknownMember)));
+    assert_eq!(harness.replies.remove(&7), Some(Reply::Refused(ClassicError::UnknownMember)));
 }
 
 #[test]
@@ -146,7 +150,7 @@ fn a_static_member_that_restarts_gets_what_it_had_and_fences_its_predecessor() {
     harness.join(1, with(Harness::request("", "a")));
     harness.pass(GATHER);
     harness.joined(1);
-    let speaker = Speaker { member_id: "a", instance_id: Some("one") };
+    let speaker = MemberIdentity { member_id: "a", instance_id: Some("one") };
     harness.group.sync(harness.now, speaker, 1, None, vec![("a".into(), "all".into())], 2);
     harness.gather();
     assert_eq!(harness.assignment(2), "all");
@@ -154,8 +158,8 @@ fn a_static_member_that_restarts_gets_what_it_had_and_fences_its_predecessor() {
     let joined = harness.joined(3);
     assert_eq!((joined.generation, joined.member_id.as_str()), (1, "a2"), "no rebalance");
     assert_ne!(joined.leader_id, "a2", "an old client would compute a new assignment");
-    assert_eq!(harness.group.heartbeat(harness.now, speaker, 1), Err(Refusal::FencedInstance));
-    let speaker = Speaker { member_id: "a2", instance_id: Some("one") };
+    assert_eq!(harness.group.heartbeat(harness.now, speaker, 1), Err(ClassicError::FencedInstance));
+    let speaker = MemberIdentity { member_id: "a2", instance_id: Some("one") };
     harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 4);
     harness.gather();
     assert_eq!(harness.assignment(4), "all");
@@ -175,7 +179,7 @@ fn a_static_member_that_restarts_causes_a_rebalance_only_if_it_wants_other_topic
     let mut harness = Harness::default();
     harness.join(1, saying("orders", b"two partitions in generation 7"));
     harness.pass(GATHER);
-    let speaker = Speaker { member_id: "orders", instance_id: Some("one") };
+    let speaker = MemberIdentity { member_id: "orders", instance_id: Some("one") };
     assert_eq!(harness.joined(1).generation, 1);
     harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 2);
     harness.gather();
@@ -197,7 +201,7 @@ fn members_must_share_an_assignment_protocol() {
     };
     for (waiting, request) in [(5, other("consumer", "sticky")), (6, other("connect", "range"))] {
         harness.join(waiting, request);
-        let refused = Some(Reply::Refused(Refusal::InconsistentProtocol));
+        let refused = Some(Reply::Refused(ClassicError::InconsistentProtocol));
         assert_eq!(harness.replies.remove(&waiting), refused);
     }
 }
@@ -206,21 +210,21 @@ fn members_must_share_an_assignment_protocol() {
 fn commit_needs_current_generation_or_empty_group() {
     let mut harness = Harness::two();
     let commit = |harness: &mut Harness, member_id, generation| {
-        let speaker = Speaker { member_id, instance_id: None };
+        let speaker = MemberIdentity { member_id, instance_id: None };
         harness.group.may_commit(harness.now, speaker, generation)
     };
     assert_eq!(commit(&mut harness, "a", 1), Ok(()));
-    assert_eq!(commit(&mut harness, "a", 0), Err(Refusal::IllegalGeneration));
-    assert_eq!(commit(&mut harness, "", -1), Err(Refusal::UnknownMember));
+    assert_eq!(commit(&mut harness, "a", 0), Err(ClassicError::IllegalGeneration));
+    assert_eq!(commit(&mut harness, "", -1), Err(ClassicError::UnknownMember));
     harness.join(5, Harness::request("", "c"));
     assert_eq!(commit(&mut harness, "a", 1), Ok(()), "before it joins again it stores what it did");
     for id in ["a", "b", "c"] {
-        let speaker = Speaker { member_id: id, instance_id: None };
+        let speaker = MemberIdentity { member_id: id, instance_id: None };
         harness.group.leave(harness.now, speaker).unwrap();
     }
     assert_eq!(harness.group.phase(), Phase::Empty);
     assert_eq!(commit(&mut harness, "", -1), Ok(()));
-    assert_eq!(commit(&mut harness, "a", 2), Err(Refusal::UnknownMember));
+    assert_eq!(commit(&mut harness, "a", 2), Err(ClassicError::UnknownMember));
 }
 
 #[test]
@@ -234,7 +238,7 @@ fn leader_that_never_syncs_is_removed() {
         harness.pass(SECOND * 5);
         let _ = harness.heartbeat("a", 1);
     }
-    assert_eq!(harness.replies.remove(&3), Some(Reply::Refused(Refusal::RebalanceInProgress)));
+    assert_eq!(harness.replies.remove(&3), Some(Reply::Refused(ClassicError::RebalanceInProgress)));
     harness.join(4, Harness::request("b", ""));
     assert_eq!(harness.joined(4).leader_id, "b");
 }

@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
-use super::Place;
+use super::TopicPartition;
 
 /// Returns the target owner of each subscribed partition. `owned` returns the current owner, which
 /// must subscribe to its topic.
 pub(super) fn target<'a>(
-    places: &BTreeSet<Place>,
+    places: &BTreeSet<TopicPartition>,
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
-    owned: impl Fn(&Place) -> Option<&'a str>,
-) -> BTreeMap<Place, String> {
-    let mut held: LiteMap<&str, BTreeSet<&Place>> =
+    owned: impl Fn(&TopicPartition) -> Option<&'a str>,
+) -> BTreeMap<TopicPartition, String> {
+    let mut held: LiteMap<&str, BTreeSet<&TopicPartition>> =
         members.keys().map(|id| (*id, BTreeSet::new())).collect();
     let mut free = Vec::new();
     for place in places {
@@ -28,7 +28,8 @@ pub(super) fn target<'a>(
             None => free.push(place),
         }
     }
-    let reads = |id: &str, place: &Place| members.get(id).is_some_and(|it| it.contains(&place.0));
+    let reads =
+        |id: &str, place: &TopicPartition| members.get(id).is_some_and(|it| it.contains(&place.0));
     for place in free {
         let least = held.iter_mut().filter(|(id, _)| reads(id, place));
         // Ties go to the first member, so the result is deterministic.
@@ -52,10 +53,10 @@ pub(super) fn target<'a>(
 /// Finds the move from the most to the least loaded member, among pairs between which a partition
 /// can move.
 fn next_move<'a, 'p>(
-    held: &LiteMap<&'a str, BTreeSet<&'p Place>>,
-    reads: &impl Fn(&str, &Place) -> bool,
-) -> Option<(&'a str, &'p Place, &'a str)> {
-    let mut by_count: Vec<(&&str, &BTreeSet<&Place>)> = held.iter().collect();
+    held: &LiteMap<&'a str, BTreeSet<&'p TopicPartition>>,
+    reads: &impl Fn(&str, &TopicPartition) -> bool,
+) -> Option<(&'a str, &'p TopicPartition, &'a str)> {
+    let mut by_count: Vec<(&&str, &BTreeSet<&TopicPartition>)> = held.iter().collect();
     by_count.sort_by_key(|(id, has)| (has.len(), **id));
     for (from, has) in by_count.iter().rev() {
         for (to, has_less) in &by_count {

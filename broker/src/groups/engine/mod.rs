@@ -19,7 +19,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 
 /// A topic name and partition number.
-pub(crate) type Place = (String, u32);
+pub(crate) type TopicPartition = (String, u32);
 
 /// A topic that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(crate) struct JoinSpec {
 /// A partition with the epoch at which it was assigned. Members include the epoch in every request
 /// about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Owned {
+pub(crate) struct OwnedPartition {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) epoch: u64,
@@ -76,13 +76,13 @@ pub(crate) struct Ownership {
 
 /// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Gone {
+pub(crate) enum RemovalReason {
     /// It left.
     Left,
     /// Its session expired.
-    Silent,
+    SessionExpired,
     /// Its progress timeout expired.
-    Stuck,
+    ProgressTimedOut,
     /// Another process joined with its static id.
     Replaced,
 }
@@ -93,9 +93,9 @@ pub(crate) struct Effects {
     /// Members or ownership changed, so the group must be stored before any member is notified.
     pub(crate) must_store: bool,
     /// Members whose partitions changed.
-    pub(crate) tell: BTreeSet<String>,
+    pub(crate) notify: BTreeSet<String>,
     /// Members that were removed.
-    pub(crate) gone: Vec<(String, Gone)>,
+    pub(crate) gone: Vec<(String, RemovalReason)>,
 }
 
 /// A consumer group whose partitions the coordinator assigns.
@@ -108,7 +108,7 @@ pub(crate) struct Group {
     /// Increases whenever a partition gets a new owner.
     pub(crate) epoch: u64,
     pub(crate) members: LiteMap<String, Member>,
-    pub(crate) owners: BTreeMap<Place, Ownership>,
+    pub(crate) owners: BTreeMap<TopicPartition, Ownership>,
     /// The subscribed topics that exist, by name.
     topics: LiteMap<String, Topic>,
     /// Whether `set_topics` has been called. Until then a restored group keeps its assignment.
@@ -158,7 +158,7 @@ impl Group {
         self.members.insert(id.clone(), member);
         // It may have been removed since effects were last taken.
         self.effects.gone.retain(|(gone, _)| *gone != id);
-        self.effects.tell.insert(id);
+        self.effects.notify.insert(id);
         self.is_unbalanced = true;
     }
 
@@ -181,7 +181,7 @@ impl Group {
             return;
         };
         self.members.remove(&old);
-        self.effects.gone.push((old.clone(), Gone::Replaced));
+        self.effects.gone.push((old.clone(), RemovalReason::Replaced));
         self.effects.must_store = true;
         let epoch = self.new_epoch();
         for owner in self.owners.values_mut().filter(|owner| owner.member_id == old) {
@@ -191,7 +191,7 @@ impl Group {
     }
 
     /// Renews a member's deadlines after a request. Returns false if it is not a member.
-    pub(crate) fn heard(
+    pub(crate) fn renew_deadlines(
         &mut self,
         now: Duration,
         member_id: &str,
@@ -209,13 +209,13 @@ impl Group {
 
     /// Releases a member's partitions. Ignores those that it does not own at the given epoch, since
     /// the message may be stale.
-    pub(crate) fn release(&mut self, member_id: &str, partitions: &[Owned]) {
+    pub(crate) fn release(&mut self, member_id: &str, partitions: &[OwnedPartition]) {
         let before = self.owners.len();
         for owned in partitions {
             if self.owns(member_id, owned) {
                 self.owners.remove(&(owned.topic.clone(), owned.partition));
                 self.effects.must_store = true;
-                self.effects.tell.insert(member_id.to_owned());
+                self.effects.notify.insert(member_id.to_owned());
             }
         }
         self.is_unbalanced |= self.owners.len() != before;
@@ -223,7 +223,7 @@ impl Group {
 
     /// Gives a partition to its owner again, at a new epoch. The owner restarts at the committed
     /// offset, and its commits in flight are fenced.
-    pub(crate) fn renew_ownership(&mut self, place: &Place) {
+    pub(crate) fn renew_ownership(&mut self, place: &TopicPartition) {
         if !self.owners.contains_key(place) {
             return;
         }
@@ -231,29 +231,29 @@ impl Group {
         if let Some(owner) = self.owners.get_mut(place) {
             owner.epoch = epoch;
             self.effects.must_store = true;
-            self.effects.tell.insert(owner.member_id.clone());
+            self.effects.notify.insert(owner.member_id.clone());
         }
     }
 
     /// Whether a member owns a partition at this epoch. Otherwise its requests about it are fenced.
-    pub(crate) fn owns(&self, member_id: &str, owned: &Owned) -> bool {
+    pub(crate) fn owns(&self, member_id: &str, owned: &OwnedPartition) -> bool {
         let owner = self.owners.get(&(owned.topic.clone(), owned.partition));
         owner.is_some_and(|owner| owner.member_id == member_id && owner.epoch == owned.epoch)
     }
 
     /// Removes a member at its own request.
     pub(crate) fn leave(&mut self, member_id: &str) {
-        self.remove(member_id, Gone::Left);
+        self.remove(member_id, RemovalReason::Left);
         self.is_unbalanced = true;
     }
 
-    fn remove(&mut self, member_id: &str, why: Gone) {
+    fn remove(&mut self, member_id: &str, why: RemovalReason) {
         if self.members.remove(member_id).is_none() {
             return;
         }
         self.owners.retain(|_, owner| owner.member_id != member_id);
         self.effects.must_store = true;
-        self.effects.tell.remove(member_id);
+        self.effects.notify.remove(member_id);
         self.effects.gone.push((member_id.to_owned(), why));
     }
 
@@ -263,9 +263,9 @@ impl Group {
         let mut over = Vec::new();
         for (id, member) in &self.members {
             if member.session_ends <= now {
-                over.push((id.clone(), Gone::Silent));
+                over.push((id.clone(), RemovalReason::SessionExpired));
             } else if member.progress_due <= now && self.owns_any(id) {
-                over.push((id.clone(), Gone::Stuck));
+                over.push((id.clone(), RemovalReason::ProgressTimedOut));
             }
         }
         if over.is_empty() {
@@ -327,7 +327,7 @@ impl Group {
                 == self.topics.get(name).map(|topic| &topic.id);
             if !is_same {
                 effects.must_store = true;
-                effects.tell.insert(owner.member_id.clone());
+                effects.notify.insert(owner.member_id.clone());
             }
             is_same
         });
@@ -354,7 +354,7 @@ impl Group {
     }
 
     /// Returns every partition to assign.
-    pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = TopicPartition> + '_ {
         let of = |(name, topic): (&String, &Topic)| {
             let name = name.clone();
             (0..topic.partitions).map(move |partition| (name.clone(), partition))
@@ -368,28 +368,29 @@ impl Group {
         if !std::mem::take(&mut self.is_unbalanced) || !self.knows_topics {
             return;
         }
-        let places: BTreeSet<Place> = self.places().collect();
+        let places: BTreeSet<TopicPartition> = self.partitions().collect();
         let before = self.owners.len();
         self.owners.retain(|place, owner| {
             let reads = |member: &Member| member.spec.topics.contains(&place.0);
             let stays =
                 places.contains(place) && self.members.get(&owner.member_id).is_some_and(reads);
             if !stays {
-                self.effects.tell.insert(owner.member_id.clone());
+                self.effects.notify.insert(owner.member_id.clone());
             }
             stays
         });
         self.effects.must_store |= self.owners.len() != before;
         let members: LiteMap<&str, &BTreeSet<String>> =
             self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).collect();
-        let owned = |place: &Place| self.owners.get(place).map(|owner| owner.member_id.as_str());
+        let owned =
+            |place: &TopicPartition| self.owners.get(place).map(|owner| owner.member_id.as_str());
         for (place, to) in assign::target(&places, &members, owned) {
             match self.owners.get_mut(&place) {
                 Some(owner) => {
                     let is_wanted_back = owner.member_id != to;
                     if owner.is_wanted_back != is_wanted_back {
                         owner.is_wanted_back = is_wanted_back;
-                        self.effects.tell.insert(owner.member_id.clone());
+                        self.effects.notify.insert(owner.member_id.clone());
                     }
                 }
                 None => {
@@ -397,11 +398,11 @@ impl Group {
                     let owner = Ownership { member_id: to.clone(), epoch, is_wanted_back: false };
                     self.owners.insert(place, owner);
                     self.effects.must_store = true;
-                    self.effects.tell.insert(to);
+                    self.effects.notify.insert(to);
                 }
             }
         }
-        self.effects.tell.retain(|id| self.members.contains_key(id));
+        self.effects.notify.retain(|id| self.members.contains_key(id));
     }
 
     /// Whether no partition is being revoked.
@@ -410,7 +411,10 @@ impl Group {
     }
 
     /// Returns a member's partitions.
-    pub(crate) fn owned_by(&self, member_id: &str) -> impl Iterator<Item = (&Place, &Ownership)> {
+    pub(crate) fn owned_by(
+        &self,
+        member_id: &str,
+    ) -> impl Iterator<Item = (&TopicPartition, &Ownership)> {
         self.owners.iter().filter(move |(_, owner)| owner.member_id == member_id)
     }
 
@@ -419,12 +423,12 @@ impl Group {
         now: Duration,
         epoch: u64,
         topics: LiteMap<String, Topic>,
-        members: impl IntoIterator<Item = (JoinSpec, Vec<Owned>)>,
+        members: impl IntoIterator<Item = (JoinSpec, Vec<OwnedPartition>)>,
     ) -> Self {
         let mut group = Self { epoch, topics, ..Self::default() };
         for (spec, owned) in members {
             let id = spec.member_id.clone();
-            for Owned { topic, partition, epoch } in owned {
+            for OwnedPartition { topic, partition, epoch } in owned {
                 let owner = Ownership { member_id: id.clone(), epoch, is_wanted_back: false };
                 group.epoch = group.epoch.max(epoch);
                 group.owners.insert((topic, partition), owner);

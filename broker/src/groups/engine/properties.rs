@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::{Group, JoinSpec, Owned, Place, Topic};
+use super::{Group, JoinSpec, OwnedPartition, Topic, TopicPartition};
 
 const SESSION: Duration = Duration::from_secs(10);
 const TOPIC: &str = "orders";
@@ -18,12 +18,12 @@ const TOPIC: &str = "orders";
 #[derive(Default)]
 struct Client {
     /// The partitions that it reads, with epochs.
-    reads: BTreeMap<Place, u64>,
-    wanted_back: BTreeSet<Place>,
+    reads: BTreeMap<TopicPartition, u64>,
+    wanted_back: BTreeSet<TopicPartition>,
     /// Released partitions, with epochs. An assignment that still lists them is stale.
-    released: BTreeMap<Place, u64>,
+    released: BTreeMap<TopicPartition, u64>,
     /// Assignments that it has not processed yet.
-    inbox: VecDeque<Vec<(Owned, bool)>>,
+    inbox: VecDeque<Vec<(OwnedPartition, bool)>>,
     /// When it stops reading without another response.
     lease_ends: Duration,
     is_frozen: bool,
@@ -62,10 +62,10 @@ impl World {
                 client.inbox.clear();
             }
         }
-        for id in effects.tell {
+        for id in effects.notify {
             let owned = self.group.owned_by(&id).map(|(place, owner)| {
                 let (topic, partition) = place.clone();
-                (Owned { topic, partition, epoch: owner.epoch }, owner.is_wanted_back)
+                (OwnedPartition { topic, partition, epoch: owner.epoch }, owner.is_wanted_back)
             });
             let owned = owned.collect();
             if let Some(client) = self.clients.get_mut(&id) {
@@ -110,7 +110,7 @@ impl World {
         if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
-        if self.group.heard(self.now, id, true, Duration::ZERO) {
+        if self.group.renew_deadlines(self.now, id, true, Duration::ZERO) {
             client.lease_ends = self.now + SESSION;
         }
     }
@@ -122,8 +122,8 @@ impl World {
             return;
         }
         if let Some(owned) = client.inbox.pop_front() {
-            let place = |owned: &Owned| (owned.topic.clone(), owned.partition);
-            let is_news = |(it, _): &&(Owned, bool)| {
+            let place = |owned: &OwnedPartition| (owned.topic.clone(), owned.partition);
+            let is_news = |(it, _): &&(OwnedPartition, bool)| {
                 client.released.get(&place(it)).is_none_or(|released| it.epoch > *released)
             };
             let (owned, unheard): (Vec<_>, Vec<_>) =
@@ -132,7 +132,7 @@ impl World {
                 owned.iter().filter(|(_, wanted)| *wanted).map(|(it, _)| place(it)).collect();
             client.reads = owned.iter().map(|(it, _)| (place(it), it.epoch)).collect();
             if !unheard.is_empty() {
-                let unheard: Vec<Owned> = unheard.into_iter().map(|(it, _)| it).collect();
+                let unheard: Vec<OwnedPartition> = unheard.into_iter().map(|(it, _)| it).collect();
                 self.group.release(id, &unheard);
                 self.settle();
             }
@@ -152,7 +152,7 @@ impl World {
         if !is_heard {
             return self.fail_over();
         }
-        let owned = Owned { topic: place.0, partition: place.1, epoch };
+        let owned = OwnedPartition { topic: place.0, partition: place.1, epoch };
         self.group.release(id, &[owned]);
         self.settle();
     }
@@ -163,7 +163,7 @@ impl World {
         let members = group.members.values().map(|member| {
             let owned = group.owned_by(&member.spec.member_id).map(|(place, owner)| {
                 let (topic, partition) = place.clone();
-                Owned { topic, partition, epoch: owner.epoch }
+                OwnedPartition { topic, partition, epoch: owner.epoch }
             });
             (member.spec.clone(), owned.collect())
         });
@@ -187,7 +187,7 @@ impl World {
 
     /// Checks that no two members read the same partition of the same topic.
     fn check(&self) {
-        let mut readers: BTreeMap<(&Place, usize), &str> = BTreeMap::new();
+        let mut readers: BTreeMap<(&TopicPartition, usize), &str> = BTreeMap::new();
         for (id, client) in &self.clients {
             if client.is_frozen || client.lease_ends <= self.now {
                 continue;
@@ -298,7 +298,7 @@ proptest! {
         let (least, most) = (counts.clone().min().unwrap(), counts.max().unwrap());
         prop_assert!(most - least <= 1, "{} to {}", least, most);
         for (id, client) in world.clients.iter().filter(|(id, _)| group.members.contains_key(*id)) {
-            let owned: BTreeMap<Place, u64> =
+            let owned: BTreeMap<TopicPartition, u64> =
                 group.owned_by(id).map(|(place, owner)| (place.clone(), owner.epoch)).collect();
             prop_assert_eq!(&client.reads, &owned);
         }
@@ -313,7 +313,7 @@ proptest! {
             world.join(&format!("m{member:02}"));
         }
         world.converge();
-        let owners = |world: &World| -> BTreeMap<Place, String> {
+        let owners = |world: &World| -> BTreeMap<TopicPartition, String> {
             let owners = world.group.owners.iter();
             owners.map(|(place, owner)| (place.clone(), owner.member_id.clone())).collect()
         };

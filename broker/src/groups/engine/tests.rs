@@ -30,7 +30,7 @@ fn group(members: &[&str]) -> Group {
         group.join(Duration::ZERO, spec(id, ""));
         set_partitions(&mut group, 4);
     }
-    let wanted: Vec<(String, Owned)> = wanted_back(&mut group);
+    let wanted: Vec<(String, OwnedPartition)> = wanted_back(&mut group);
     for (id, owned) in wanted {
         group.release(&id, &[owned]);
     }
@@ -38,13 +38,13 @@ fn group(members: &[&str]) -> Group {
     group
 }
 
-fn wanted_back(group: &mut Group) -> Vec<(String, Owned)> {
+fn wanted_back(group: &mut Group) -> Vec<(String, OwnedPartition)> {
     group.balance();
     let wanted = group.owners.iter().filter(|(_, owner)| owner.is_wanted_back);
     wanted
         .map(|((topic, partition), owner)| {
             let (topic, partition, epoch) = (topic.clone(), *partition, owner.epoch);
-            (owner.member_id.clone(), Owned { topic, partition, epoch })
+            (owner.member_id.clone(), OwnedPartition { topic, partition, epoch })
         })
         .collect()
 }
@@ -72,10 +72,10 @@ fn a_newcomer_gets_a_partition_only_when_its_owner_has_released_it() {
 #[test]
 fn former_owner_is_fenced() {
     let mut group = group(&["a"]);
-    let old: Vec<Owned> = (0..4)
+    let old: Vec<OwnedPartition> = (0..4)
         .map(|partition| {
             let epoch = group.owners[&("orders".to_owned(), partition)].epoch;
-            Owned { topic: "orders".into(), partition, epoch }
+            OwnedPartition { topic: "orders".into(), partition, epoch }
         })
         .collect();
     assert!(old.iter().all(|owned| group.owns("a", owned)));
@@ -93,12 +93,12 @@ fn former_owner_is_fenced() {
 fn silent_member_is_removed_exactly_at_session_timeout() {
     let mut group = group(&["a", "b"]);
     assert_eq!(group.next_deadline(), Some(SECOND * 10));
-    group.heard(SECOND * 9, "b", false, Duration::ZERO);
+    group.renew_deadlines(SECOND * 9, "b", false, Duration::ZERO);
     group.tick(SECOND * 10 - Duration::from_millis(1));
     assert_eq!(group.take_effects(), Effects::default());
     group.tick(SECOND * 10);
     let effects = group.take_effects();
-    assert_eq!(effects.gone, [("a".to_owned(), Gone::Silent)]);
+    assert_eq!(effects.gone, [("a".to_owned(), RemovalReason::SessionExpired)]);
     assert!(effects.must_store);
     assert_eq!(owned(&mut group, "b"), [0, 1, 2, 3]);
 }
@@ -106,14 +106,14 @@ fn silent_member_is_removed_exactly_at_session_timeout() {
 #[test]
 fn a_slow_member_stays_while_it_extends_its_deadline_and_goes_when_it_is_stuck() {
     let mut group = group(&["a"]);
-    group.heard(SECOND * 55, "a", false, SECOND * 100);
+    group.renew_deadlines(SECOND * 55, "a", false, SECOND * 100);
     for second in 56..155 {
-        group.heard(SECOND * second, "a", false, Duration::ZERO);
+        group.renew_deadlines(SECOND * second, "a", false, Duration::ZERO);
         group.tick(SECOND * second);
     }
     assert_eq!(group.take_effects().gone, []);
     group.tick(SECOND * 155);
-    assert_eq!(group.take_effects().gone, [("a".to_owned(), Gone::Stuck)]);
+    assert_eq!(group.take_effects().gone, [("a".to_owned(), RemovalReason::ProgressTimedOut)]);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_member_without_partitions_need_not_show_progress() {
     set_partitions(&mut group, 0);
     group.take_effects();
     for second in 1..1_000 {
-        group.heard(SECOND * second, "a", false, Duration::ZERO);
+        group.renew_deadlines(SECOND * second, "a", false, Duration::ZERO);
         group.tick(SECOND * second);
     }
     assert_eq!(group.take_effects().gone, []);
@@ -139,8 +139,8 @@ fn a_static_member_that_restarts_keeps_its_partitions_and_fences_its_old_process
     let old = wanted_epoch(&mut group, "a1");
     group.join(SECOND, spec("a2", "a"));
     let effects = group.take_effects();
-    assert_eq!(effects.gone, [("a1".to_owned(), Gone::Replaced)]);
-    assert_eq!(effects.tell, BTreeSet::from(["a2".to_owned()]), "no other member is notified");
+    assert_eq!(effects.gone, [("a1".to_owned(), RemovalReason::Replaced)]);
+    assert_eq!(effects.notify, BTreeSet::from(["a2".to_owned()]), "no other member is notified");
     assert_eq!(owned(&mut group, "a2"), before);
     assert!(wanted_epoch(&mut group, "a2") > old);
     assert!(group.was_replaced(&spec("a1", "a")), "it may not evict its successor");
@@ -168,7 +168,7 @@ fn a_deleted_topic_takes_its_partitions_with_it() {
     let mut group = group(&["a"]);
     group.set_topics(|_| None, usize::MAX);
     let effects = group.take_effects();
-    assert!(effects.must_store && effects.tell.contains("a"));
+    assert!(effects.must_store && effects.notify.contains("a"));
     assert_eq!(owned(&mut group, "a"), [0; 0]);
 }
 
@@ -193,11 +193,12 @@ fn recreated_topic_is_assigned_at_a_new_epoch() {
     let before = wanted_epoch(&mut group, "a");
     group.set_topics(|_| topic("2", 4), usize::MAX);
     let effects = group.take_effects();
-    assert!(effects.must_store && effects.tell.contains("a"));
+    assert!(effects.must_store && effects.notify.contains("a"));
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
     assert!(group.owned_by("a").all(|(_, owner)| owner.epoch > before), "another topic");
     // Also if it was recreated while no coordinator was running.
-    let members = [(spec("a", ""), vec![Owned { topic: "orders".into(), partition: 0, epoch: 9 }])];
+    let members =
+        [(spec("a", ""), vec![OwnedPartition { topic: "orders".into(), partition: 0, epoch: 9 }])];
     let known = topic("2", 4).map(|topic| ("orders".to_owned(), topic));
     let mut group = Group::restore(Duration::ZERO, 9, known.into_iter().collect(), members);
     group.set_topics(|_| topic("3", 4), usize::MAX);

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use super::super::classic::{Refusal, Reply, Speaker};
+use super::super::classic::{ClassicError, MemberIdentity, Reply};
 use super::super::commands::{ClassicCall, MemberName, NotStored};
-use super::super::engine::Place;
+use super::super::engine::TopicPartition;
 use super::super::offsets::NewOffset;
 use super::super::options::METADATA_BYTES_MAX;
 use super::{Shard, committed, group_full};
 use crate::error::BrokerError;
 
-fn speaker(member: &MemberName) -> Speaker<'_> {
-    Speaker { member_id: &member.0, instance_id: member.1.as_deref() }
+fn speaker(member: &MemberName) -> MemberIdentity<'_> {
+    MemberIdentity { member_id: &member.0, instance_id: member.1.as_deref() }
 }
 
 impl Shard {
@@ -28,7 +28,7 @@ impl Shard {
                 }
                 // The group already has members whose partitions the coordinator assigns.
                 Ok(state) if !state.group.members.is_empty() => {
-                    self.answer(answer, Ok(Reply::Refused(Refusal::InconsistentProtocol)));
+                    self.answer(answer, Ok(Reply::Refused(ClassicError::InconsistentProtocol)));
                 }
                 Ok(state) => {
                     if !state.classic.join(now, request, gather, members_max, answer) {
@@ -38,7 +38,7 @@ impl Shard {
             },
             ClassicCall::Sync { member, generation, protocol, assignments, answer } => {
                 let Some(state) = self.groups.get_mut(&group) else {
-                    return self.answer(answer, Ok(Reply::Refused(Refusal::UnknownMember)));
+                    return self.answer(answer, Ok(Reply::Refused(ClassicError::UnknownMember)));
                 };
                 let protocol = protocol.as_ref().map(|(kind, name)| (kind.as_str(), name.as_str()));
                 let (member, classic) = (speaker(&member), &mut state.classic);
@@ -46,7 +46,7 @@ impl Shard {
             }
             ClassicCall::Heartbeat { member, generation, answer } => {
                 let state = self.groups.get_mut(&group);
-                let outcome = state.map_or(Err(Refusal::UnknownMember), |state| {
+                let outcome = state.map_or(Err(ClassicError::UnknownMember), |state| {
                     state.classic.heartbeat(now, speaker(&member), generation)
                 });
                 self.answer(answer, Ok(outcome));
@@ -55,7 +55,7 @@ impl Shard {
                 let mut state = self.groups.get_mut(&group);
                 let leave = |member: &MemberName| match &mut state {
                     Some(state) => state.classic.leave(now, speaker(member)),
-                    None => Err(Refusal::UnknownMember),
+                    None => Err(ClassicError::UnknownMember),
                 };
                 let outcomes = members.iter().map(leave).collect();
                 self.answer(answer, Ok(outcomes));
@@ -74,13 +74,13 @@ impl Shard {
         member: &MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-    ) -> Result<Result<Vec<(Place, NotStored)>, Refusal>, BrokerError> {
+    ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
         let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
         let view = Arc::clone(&self.view);
         let state = self.group(group)?;
         let checked = match state.group.members.is_empty() {
             true => state.classic.may_commit(now, speaker(member), generation),
-            false => Err(Refusal::UnknownMember),
+            false => Err(ClassicError::UnknownMember),
         };
         if let Err(refusal) = checked {
             return Ok(Err(refusal));
@@ -118,12 +118,12 @@ impl Shard {
     pub(super) fn forget(
         &mut self,
         group: &str,
-        places: Vec<Place>,
-    ) -> Result<Vec<Place>, BrokerError> {
+        places: Vec<TopicPartition>,
+    ) -> Result<Vec<TopicPartition>, BrokerError> {
         let Some(state) = self.groups.get_mut(group) else {
             return Err(BrokerError::UnknownGroup { group: group.to_owned() });
         };
-        let (kept, gone): (Vec<Place>, Vec<Place>) =
+        let (kept, gone): (Vec<TopicPartition>, Vec<TopicPartition>) =
             places.into_iter().partition(|(topic, _)| state.may_read(topic));
         for place in gone {
             state.forget(group, &place, &mut self.outcome);

@@ -3,8 +3,8 @@
 //! New events take the truncated offsets, and a group that continued at its old committed offset
 //! would skip them. Each committed offset therefore names the last recovery that it accounts for.
 
-use super::super::engine::Place;
-use super::super::offsets::{NewOffset, Progress};
+use super::super::engine::TopicPartition;
+use super::super::offsets::{CommittedOffset, NewOffset};
 use super::Shard;
 use crate::cluster::{GroupId, SharedView};
 
@@ -32,7 +32,7 @@ impl Shard {
                 state.group.renew_ownership(&place);
                 state.reset(name, place, progress, &mut self.outcome);
             }
-            state.settle(name, now, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.outcome);
         }
     }
 }
@@ -41,14 +41,18 @@ impl Shard {
 ///
 /// A Kafka client sends the epoch of the last record that it read. If a recovery has since
 /// truncated that record, the commit is capped at the truncation point.
-pub(super) fn committed(view: &SharedView, new: NewOffset, now_ms: i64) -> (Place, Progress) {
+pub(super) fn committed(
+    view: &SharedView,
+    new: NewOffset,
+    now_ms: i64,
+) -> (TopicPartition, CommittedOffset) {
     let NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch } = new;
     let raft_group = raft_group(view, &topic, partition);
     let latest = raft_group.map_or(0, |it| view.log_history.recovery_epoch(it));
     // No record has epoch 0, which some clients send instead of -1.
     let read_in = leader_epoch.and_then(|it| u64::try_from(it).ok()).filter(|epoch| *epoch > 0);
     let recovery_epoch = read_in.map_or(latest, |epoch| epoch.min(latest));
-    let progress = Progress {
+    let progress = CommittedOffset {
         offset,
         topic_id,
         metadata,
@@ -62,11 +66,15 @@ pub(super) fn committed(view: &SharedView, new: NewOffset, now_ms: i64) -> (Plac
 }
 
 /// The committed offset after the recoveries that it does not account for; `None` without any.
-fn rewound(view: &SharedView, place: &Place, progress: &Progress) -> Option<Progress> {
+fn rewound(
+    view: &SharedView,
+    place: &TopicPartition,
+    progress: &CommittedOffset,
+) -> Option<CommittedOffset> {
     let raft_group = raft_group(view, &place.0, place.1)?;
     let end = view.log_history.truncated_since(raft_group, progress.recovery_epoch)?;
     let offset = progress.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
-    Some(Progress {
+    Some(CommittedOffset {
         offset,
         leader_epoch: progress.leader_epoch.filter(|_| offset == progress.offset),
         recovery_epoch: view.log_history.recovery_epoch(raft_group),

@@ -21,7 +21,7 @@ use crate::replica::checkpoint::SmallFiles;
 
 /// The state that must be durable before segments are dropped.
 #[derive(Debug)]
-pub(crate) struct Discard {
+pub(crate) struct DiscardRequest {
     files: SmallFiles,
     reserve: Arc<DiskReserve>,
     log: LogReader,
@@ -34,22 +34,22 @@ pub(crate) struct Discard {
 
 /// The result of storing a [`DiscardRequest`]: its segments can now be dropped.
 #[derive(Debug)]
-pub(crate) struct Discardable {
+pub(crate) struct DurableDiscard {
     applied: u64,
     start: Option<(NewStart, ReplicaCheckpoint)>,
 }
 
 /// Segments that have left the log. Their files and older checkpoints still have to be removed.
 #[derive(Debug)]
-pub(crate) struct Discarded {
+pub(crate) struct DiscardedSegments {
     files: SmallFiles,
     dropped: Dropped,
     first_index: u64,
 }
 
-impl Discard {
+impl DiscardRequest {
     /// Makes the state durable, blocking on the disk. Pass the result to [`Core::discard`].
-    pub(crate) fn store(self) -> Result<Discardable, StorageError> {
+    pub(crate) fn store(self) -> Result<DurableDiscard, StorageError> {
         Self::store_together(&[&self]).map(|mut stored| stored.remove(0)).or_else(|error| {
             if !error.is_disk_full() {
                 return Err(error);
@@ -61,7 +61,7 @@ impl Discard {
     }
 
     /// Stores the requests of several replicas with three shared syncs in total.
-    pub(crate) fn store_all(discards: Vec<Self>) -> Vec<Result<Discardable, StorageError>> {
+    pub(crate) fn store_all(discards: Vec<Self>) -> Vec<Result<DurableDiscard, StorageError>> {
         match Self::store_together(&discards.iter().collect::<Vec<_>>()) {
             Ok(stored) => stored.into_iter().map(Ok).collect(),
             // Retry individually to find out which replica fails.
@@ -70,7 +70,7 @@ impl Discard {
     }
 
     /// Stores all requests, or returns the first error.
-    fn store_together(discards: &[&Self]) -> Result<Vec<Discardable>, StorageError> {
+    fn store_together(discards: &[&Self]) -> Result<Vec<DurableDiscard>, StorageError> {
         let Some(disk) = discards.first().map(|discard| &**discard.files.disk()) else {
             return Ok(Vec::new());
         };
@@ -104,10 +104,11 @@ impl Discard {
             starts.iter_mut().try_for_each(|start| start.place(disk))?;
             sync(&[], &dirs)?;
         }
-        let outcome = discards.iter().zip(checkpoints).map(|(discard, checkpoint)| Discardable {
-            applied: discard.applied,
-            start: discard.start.clone().zip(checkpoint),
-        });
+        let outcome =
+            discards.iter().zip(checkpoints).map(|(discard, checkpoint)| DurableDiscard {
+                applied: discard.applied,
+                start: discard.start.clone().zip(checkpoint),
+            });
         Ok(outcome.collect())
     }
 
@@ -123,7 +124,7 @@ impl Discard {
         }
         let rebuilt = rebuild::as_of(before, files, log)?;
         let made = rebuilt.state.checkpoint(log, before, (*applied).min(before));
-        files.leave_checkpoint_of(log, &made)?;
+        files.write_checkpoint_unsynced(log, &made)?;
         Ok(Some(made))
     }
 
@@ -151,7 +152,7 @@ impl Staged<'_> {
     }
 }
 
-impl Discarded {
+impl DiscardedSegments {
     /// Removes the files. If a crash brings any back, they precede the log start and are ignored.
     pub(crate) fn remove_files(self) {
         self.dropped.remove_files();
@@ -192,7 +193,7 @@ impl Core {
             return;
         }
         self.discarding = Some(self.log.first_index());
-        let discard = Discard {
+        let discard = DiscardRequest {
             files: self.files.clone(),
             reserve: Arc::clone(&self.reserve),
             log: self.log.reader(),
@@ -214,7 +215,7 @@ impl Core {
     /// retries.
     pub(crate) fn discard(
         &mut self,
-        stored: Result<Discardable, StorageError>,
+        stored: Result<DurableDiscard, StorageError>,
         effects: &mut Effects,
     ) {
         let begun_at = self.discarding.take();
@@ -225,12 +226,12 @@ impl Core {
             // A snapshot replaced the log in the meantime, so the result is stale.
             return self.begin_discard(effects);
         }
-        let Discardable { applied, start } = match stored {
+        let DurableDiscard { applied, start } = match stored {
             Ok(stored) => stored,
             Err(error) if error.is_corrupt() => {
                 let why = format!("old segments cannot be dropped: {error}");
-                self.take_out(Quarantine { why, is_damage: true });
-                return self.settle(effects);
+                self.enter_quarantine(Quarantine { why, is_damage: true });
+                return self.advance(effects);
             }
             Err(error) => {
                 tracing::warn!(group = self.group, %error, "old segments could not be dropped; trying again later");
@@ -243,7 +244,7 @@ impl Core {
             let mut checkpoint = self.with_members(checkpoint);
             checkpoint.log_start_offset = self.state.log_start_offset.min(checkpoint.next_offset);
             self.raw.mut_store().snapshot = checkpoint;
-            effects.discarded.push(Discarded {
+            effects.discarded.push(DiscardedSegments {
                 files: self.files.clone(),
                 dropped: self.log.drop_before(&start),
                 first_index: start.first_index(),

@@ -10,7 +10,7 @@ use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, DiskReserve, LogOptions, SimDisk};
 use raft::eraftpb::Message;
 
-use super::{Answer, Conditions, Core, CoreConfig, Effects, NewCore, Proposal, ProposalBody};
+use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
 use crate::error::BrokerError;
 
 const DIR: &str = "/data/groups/7";
@@ -28,7 +28,7 @@ struct Member {
 struct Group {
     members: BTreeMap<u64, Member>,
     cut: BTreeSet<u64>,
-    answers: HashMap<u64, Result<Answer, BrokerError>>,
+    answers: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
 }
 
@@ -58,7 +58,7 @@ impl Group {
             group.members.insert(replica, Member { core, disk, reserve });
         }
         for replica in 1..=replicas {
-            group.call(replica, Core::begin);
+            group.call(replica, Core::start);
         }
         group.wait_for_leader(1);
         group
@@ -91,7 +91,7 @@ impl Group {
         for checkpoint in effects.checkpoints {
             let _ = core.files().store_checkpoint(&checkpoint);
         }
-        self.answers.extend(effects.answers);
+        self.answers.extend(effects.responses);
         effects.messages.into_iter().map(|outbound| (replica, outbound.message)).collect()
     }
 
@@ -178,7 +178,7 @@ impl Group {
         let (config, reserve) = config(&disk, replica, RESERVE_BYTES);
         let core = Core::open(config, Some(saved)).unwrap().unwrap();
         self.members.insert(replica, Member { core, disk, reserve });
-        self.call(replica, Core::begin);
+        self.call(replica, Core::start);
     }
 
     fn assert_in_service(&self) {

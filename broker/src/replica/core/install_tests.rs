@@ -53,7 +53,7 @@ fn replica(sim: &SimDisk) -> (Arc<dyn Disk>, Core) {
         preferred: false,
     };
     let mut core = Core::create(config(&disk), birth).unwrap();
-    core.begin(&mut Effects::default());
+    core.start(&mut Effects::default());
     (disk, core)
 }
 

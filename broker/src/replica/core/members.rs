@@ -9,14 +9,14 @@ use prost::Message as _;
 use raft::StateRole;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 
-use super::{Answer, Core, Effects};
+use super::{Core, CoreResponse, Effects};
 use crate::error::BrokerError;
 use crate::replica::convert;
 use crate::replica::members::{self, Follower, Members};
 
 /// Maximum number of senders to remember that are not yet known members, so that responses can
 /// reach them.
-const STRANGERS_MAX: usize = 16;
+const UNKNOWN_SENDERS_MAX: usize = 16;
 
 impl Core {
     /// Rejects changes that raft would silently replace with an empty entry.
@@ -73,7 +73,7 @@ impl Core {
         let answer = match changed {
             Ok((conf, change)) => {
                 self.take_members(conf, change);
-                Ok(Answer::MembersChanged)
+                Ok(CoreResponse::MembersChanged)
             }
             // The failure is deterministic, so the entry is a no-op on every replica.
             Err(why) => {
@@ -87,7 +87,7 @@ impl Core {
         self.stored_applied = entry.index;
         let snapshot = std::mem::take(&mut self.raw.mut_store().snapshot);
         self.raw.mut_store().snapshot = self.with_members(snapshot);
-        self.waiters.answer_outcome(entry.index, answer, effects);
+        self.waiters.respond(entry.index, answer, effects);
         self.step_down_if_removed();
         Ok(())
     }
@@ -103,7 +103,7 @@ impl Core {
         };
         state.nodes.retain(|id, _| is_member(id));
         state.members = Some(convert::members_to_wire(&conf));
-        self.strangers.retain(|id, _| !self.state.nodes.contains_key(id));
+        self.unknown_senders.retain(|id, _| !self.state.nodes.contains_key(id));
         tracing::info!(group = self.group, replica = self.replica, members = ?conf, "members changed");
         self.raw.mut_store().members = conf;
         self.members_changed = true;
@@ -135,7 +135,7 @@ impl Core {
     pub(super) fn install_members(&mut self, checkpoint: &ReplicaCheckpoint, conf: &ConfState) {
         self.state.members = Some(convert::members_to_wire(conf));
         take_from_checkpoint(checkpoint, &mut self.state);
-        self.strangers.retain(|id, _| !self.state.nodes.contains_key(id));
+        self.unknown_senders.retain(|id, _| !self.state.nodes.contains_key(id));
         self.members_changed = true;
     }
 
@@ -149,17 +149,19 @@ impl Core {
             return Err(format!("replica {replica} is on node {owner}, not on node {node}"));
         }
         if !self.state.nodes.contains_key(&replica) {
-            if self.strangers.len() >= STRANGERS_MAX && !self.strangers.contains_key(&replica) {
-                self.strangers.pop_first();
+            if self.unknown_senders.len() >= UNKNOWN_SENDERS_MAX
+                && !self.unknown_senders.contains_key(&replica)
+            {
+                self.unknown_senders.pop_first();
             }
-            self.strangers.insert(replica, node);
+            self.unknown_senders.insert(replica, node);
         }
         Ok(())
     }
 
     /// Returns the node to which messages for `replica` are sent.
     pub(crate) fn node_of(&self, replica: u64) -> Option<u64> {
-        let known = self.state.nodes.get(&replica).or_else(|| self.strangers.get(&replica));
+        let known = self.state.nodes.get(&replica).or_else(|| self.unknown_senders.get(&replica));
         known.copied()
     }
 

@@ -10,7 +10,7 @@ use highwater_storage::{Disk, SimDisk};
 use raft::eraftpb::Message;
 
 use super::test_group::{GROUP, Group, config};
-use super::{Answer, Conditions, Core, Effects, NewCore, ProposalBody};
+use super::{Conditions, Core, CoreResponse, Effects, NewCore, ProposalBody};
 use crate::error::BrokerError;
 use crate::replica::members::Step;
 
@@ -266,7 +266,7 @@ fn new_replica_catches_up_after_the_log_was_trimmed() {
         group.publish(1, Acks::QuorumFsync);
     }
     let token = group.propose(1, ProposalBody::AdvanceLogStart(20));
-    assert!(matches!(group.answers[&token], Ok(Answer::LogStart(20))));
+    assert!(matches!(group.answers[&token], Ok(CoreResponse::LogStart(20))));
     group.members.get_mut(&1).unwrap().core.drop_prefix();
     group.join(4);
     group.change_to(&[1, 2, 4]);
@@ -319,7 +319,7 @@ fn sole_voter_sends_nothing_until_its_term_is_durable() {
     };
     let mut core = Core::create(config(&disk, 1, 0), birth).unwrap();
     let mut effects = Effects::default();
-    core.begin(&mut effects);
+    core.start(&mut effects);
     while !core.visible().is_leader {
         core.tick(&BTreeSet::new(), &mut effects);
     }

@@ -36,7 +36,7 @@ pub(super) const INITIAL_INDEX: u64 = 5;
 /// Term of the truncated entry.
 const INITIAL_TERM: u64 = 5;
 /// Ticks for which a new group's preferred leader campaigns early.
-const BIRTH_TICKS: u32 = 20;
+const EARLY_CAMPAIGN_TICKS: u32 = 20;
 
 /// The configuration and dependencies of a core.
 pub(crate) struct CoreConfig {
@@ -171,7 +171,7 @@ impl Core {
         let mut core = Self::open(config, Saved::from(None))?.ok_or_else(|| {
             OpenError::Image("the replica that was just created is missing".into())
         })?;
-        core.birth_ticks = if preferred { BIRTH_TICKS } else { 0 };
+        core.early_campaign_ticks = if preferred { EARLY_CAMPAIGN_TICKS } else { 0 };
         Ok(core)
     }
 
@@ -265,7 +265,7 @@ impl Core {
             random: SmallRng::seed_from_u64(config.seed),
             election_ticks,
             timeout_ticks: election_ticks,
-            birth_ticks: 0,
+            early_campaign_ticks: 0,
             committed_before: [0; 2],
             ticks: 0,
             elections: 0,
@@ -273,13 +273,13 @@ impl Core {
             stored_applied: applied,
             discarding: None,
             broken: None,
-            strangers: BTreeMap::new(),
+            unknown_senders: BTreeMap::new(),
             members_changed: true,
             quiescence: Quiescence::after(config.quiet_ticks),
             reads: Reads::default(),
             feature_level: 1,
         };
-        core.follow_role(&mut super::Effects::default());
+        core.handle_role_change(&mut super::Effects::default());
         Ok(Some(core))
     }
 }

@@ -13,8 +13,8 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use super::ready::RoomFor;
 use super::waiters::Waiter;
 use super::{
-    AHEAD_BYTES_MAX, Answer, Appended, COMMAND_BYTES_MAX, Conditions, Core, Effects, FirstSequence,
-    Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
+    AHEAD_BYTES_MAX, Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, Effects,
+    FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
 use crate::error::BrokerError;
 use crate::replica::envelope::{EntryKind, Envelope};
@@ -26,7 +26,7 @@ impl Core {
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, now_ms: i64, effects: &mut Effects) {
         if let Some(admission_error) = self.admission_error() {
             for proposal in proposals {
-                effects.answers.push((proposal.token, Err(admission_error())));
+                effects.responses.push((proposal.token, Err(admission_error())));
             }
             return;
         }
@@ -48,21 +48,23 @@ impl Core {
         for proposal in proposals.by_ref() {
             let token = proposal.token;
             if let Err(error) = self.draft(proposal, &mut draft, effects) {
-                effects.answers.push((token, Err(error)));
+                effects.responses.push((token, Err(error)));
             }
             if draft.bytes >= draft_bytes_max {
                 let full = draft.split();
-                if let Err(refused) = self.commit_draft(full, effects) {
+                if let Err(refused) = self.propose_draft(full, effects) {
                     // The remaining proposals may duplicate or follow the rejected ones.
                     for proposal in proposals {
-                        effects.answers.push((proposal.token, Err(self.refused(refused))));
+                        effects
+                            .responses
+                            .push((proposal.token, Err(self.rejection_error(refused))));
                     }
                     break;
                 }
             }
         }
         // After a rejection, the remaining draft is empty.
-        let _ = self.commit_draft(draft, effects);
+        let _ = self.propose_draft(draft, effects);
         self.derived.producers.unstage();
     }
 
@@ -109,7 +111,7 @@ impl Core {
                 return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
             }
             ProposalBody::Batch { batch, header, acks, conditions } => {
-                match self.answer_duplicate(token, &header, acks, draft, effects) {
+                match self.handle_duplicate(token, &header, acks, draft, effects) {
                     Ok(true) => return Ok(()),
                     Err(BrokerError::UnknownProducer { producer_id })
                         if self.may_resume(producer_id, conditions.first_sequence) => {}
@@ -196,7 +198,7 @@ impl Core {
 
     /// Returns whether the batch duplicates one in the log or this draft. If so, it gets the
     /// original's outcome, now or once that is known.
-    fn answer_duplicate(
+    fn handle_duplicate(
         &mut self,
         token: u64,
         header: &BatchHeader,
@@ -226,7 +228,7 @@ impl Core {
             // The original is in this draft, so both succeed or fail together.
             draft.waiters.push(waiter);
         } else if index <= self.committed || acks == Acks::Leader {
-            effects.answers.push((token, Ok(Answer::Appended(appended))));
+            effects.responses.push((token, Ok(CoreResponse::Appended(appended))));
         } else {
             self.waiters.insert(waiter);
         }
@@ -234,7 +236,7 @@ impl Core {
     }
 
     /// Proposes the draft to raft in one step.
-    fn commit_draft(&mut self, draft: Draft, effects: &mut Effects) -> Result<(), Refused> {
+    fn propose_draft(&mut self, draft: Draft, effects: &mut Effects) -> Result<(), Rejection> {
         if draft.entries.is_empty() {
             return Ok(());
         }
@@ -242,12 +244,12 @@ impl Core {
         if let Err(error) = self.make_room(bytes, entries, draft.room_for(), effects) {
             tracing::warn!(group = self.group, %error, "no room for proposals");
             if !error.is_disk_full() {
-                return Err(self.refuse(draft.waiters, Refused::NoRoom, effects));
+                return Err(self.reject(draft.waiters, Rejection::NoRoom, effects));
             }
             // Releasing the reserve rejects further batches individually, while entries that free
             // space (a new log start) still get through.
             self.reserve.release();
-            return Err(self.refuse(draft.waiters, Refused::DiskFull, effects));
+            return Err(self.reject(draft.waiters, Rejection::DiskFull, effects));
         }
         let last_index = draft.next_index - 1;
         let mut message = Message { from: self.replica, ..Message::default() };
@@ -255,7 +257,7 @@ impl Core {
         message.set_entries(draft.entries.into_iter().collect());
         if let Err(error) = self.raw.step(message) {
             tracing::warn!(group = self.group, %error, "proposals dropped");
-            return Err(self.refuse(draft.waiters, Refused::NotLeader, effects));
+            return Err(self.reject(draft.waiters, Rejection::NotLeader, effects));
         }
         assert_eq!(
             self.raw.raft.raft_log.last_index(),
@@ -269,43 +271,43 @@ impl Core {
         for waiter in later {
             self.waiters.insert(waiter);
         }
-        self.settle(effects);
+        self.advance(effects);
         // The entries are in the log only now, so `acks=leader` cannot be acknowledged earlier.
         for waiter in at_append {
             let answer = match &self.broken {
-                None => Ok(Answer::Appended(waiter.appended)),
+                None => Ok(CoreResponse::Appended(waiter.appended)),
                 Some(_) => Err(BrokerError::OutcomeUnknown {
                     why: "the replica was quarantined while the batch was appended",
                 }),
             };
-            effects.answers.push((waiter.token, answer));
+            effects.responses.push((waiter.token, answer));
         }
-        self.answer_quorum(effects);
+        self.acknowledge_quorum(effects);
         Ok(())
     }
 
-    fn refuse(&self, waiters: Vec<Waiter>, why: Refused, effects: &mut Effects) -> Refused {
+    fn reject(&self, waiters: Vec<Waiter>, why: Rejection, effects: &mut Effects) -> Rejection {
         for waiter in waiters {
-            effects.answers.push((waiter.token, Err(self.refused(why))));
+            effects.responses.push((waiter.token, Err(self.rejection_error(why))));
         }
         why
     }
 
-    fn refused(&self, why: Refused) -> BrokerError {
+    fn rejection_error(&self, why: Rejection) -> BrokerError {
         match why {
-            Refused::DiskFull => BrokerError::DiskFull,
-            Refused::NoRoom => BrokerError::NotReady {
+            Rejection::DiskFull => BrokerError::DiskFull,
+            Rejection::NoRoom => BrokerError::NotReady {
                 why: "no space could be reserved in the partition's log; see the node's log for the cause"
                     .into(),
             },
-            Refused::NotLeader => BrokerError::NotLeader { leader: self.leader_node() },
+            Rejection::NotLeader => BrokerError::NotLeader { leader: self.leader_node() },
         }
     }
 }
 
 /// Why a draft was rejected.
 #[derive(Clone, Copy, Debug)]
-enum Refused {
+enum Rejection {
     DiskFull,
     /// Reserving space failed although the disk is not full.
     NoRoom,

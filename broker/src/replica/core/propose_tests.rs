@@ -3,7 +3,7 @@
 use highwater_proto::v1::Acks;
 
 use super::test_group::Group;
-use super::{AHEAD_BYTES_MAX, Answer};
+use super::{AHEAD_BYTES_MAX, CoreResponse};
 
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -11,7 +11,7 @@ impl Group {
     fn is_acknowledged(&self, token: u64) -> bool {
         match self.answers.get(&token) {
             None => false,
-            Some(Ok(Answer::Appended(_))) => true,
+            Some(Ok(CoreResponse::Appended(_))) => true,
             other => panic!("unexpected response to a batch: {other:?}"),
         }
     }

@@ -24,16 +24,16 @@ use super::{Core, Effects};
 
 /// Interval at which a sleeping leader renews its request, in election timeouts. This lets the
 /// leader detect a lost follower, and followers a lost leader.
-const ASK_AGAIN_TIMEOUTS: u64 = 20;
+const RENEWAL_TIMEOUTS: u64 = 20;
 /// Number of renewal intervals after which a follower wakes up.
-const PATIENCE: u64 = 3;
+const FOLLOWER_RENEWALS_MAX: u64 = 3;
 /// Cap on the backoff exponent. The required idle time doubles whenever followers do not agree in
 /// time, because retries from thousands of groups would keep an overloaded machine overloaded.
 const FAILURES_MAX: u32 = 4;
 
 /// Whether a replica sleeps.
 #[derive(Debug, Default)]
-pub(super) enum Rest {
+pub(super) enum SleepState {
     /// The replica ticks normally.
     #[default]
     Awake,
@@ -47,52 +47,52 @@ pub(super) enum Rest {
 }
 
 /// Role, term, leader, last index and commit index. A group is idle while these do not change.
-type Look = (StateRole, u64, u64, u64, u64);
+type IdleFingerprint = (StateRole, u64, u64, u64, u64);
 
 /// A replica's sleep state and idle time.
 #[derive(Debug, Default)]
 pub(super) struct Quiescence {
-    pub(super) rest: Rest,
+    pub(super) state: SleepState,
     /// Idle ticks after which the replica may sleep. 0 disables sleeping.
     quiet_ticks: u32,
     idle_ticks: u32,
-    look: Look,
+    fingerprint: IdleFingerprint,
     /// Consecutive sleep requests that timed out.
     failures: u32,
     /// How often the replica has fallen asleep or renewed its sleep.
-    rests: u64,
+    sleeps: u64,
     /// The number of the current sleep request, so that stale agreements are ignored.
     round: u64,
 }
 
 /// The tick at which the driver must next check a sleeping replica.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm(Option<Set>);
+pub(crate) struct WakeTimer(Option<Deadline>);
 
 #[derive(Debug)]
-struct Set {
+struct Deadline {
     /// The value of `Quiescence::sleeps` when the timer was set.
-    rest: u64,
+    sleep: u64,
     tick: u64,
 }
 
-impl Alarm {
+impl WakeTimer {
     /// Updates the timer at tick `now`. Returns the new deadline if the replica has fallen asleep
     /// or renewed its sleep since the last call.
-    pub(crate) fn note(&mut self, core: &Core, now: u64) -> Option<u64> {
-        let rest = core.quiescence.rests;
+    pub(crate) fn update(&mut self, core: &Core, now: u64) -> Option<u64> {
+        let rest = core.quiescence.sleeps;
         if !core.is_asleep() {
             self.0 = None;
-        } else if self.0.as_ref().is_none_or(|set| set.rest != rest) {
-            let tick = now + core.rest_ticks();
-            self.0 = Some(Set { rest, tick });
+        } else if self.0.as_ref().is_none_or(|set| set.sleep != rest) {
+            let tick = now + core.sleep_ticks();
+            self.0 = Some(Deadline { sleep: rest, tick });
             return Some(tick);
         }
         None
     }
 
     /// Returns whether the deadline has passed.
-    pub(crate) fn rings(&self, now: u64) -> bool {
+    pub(crate) fn has_expired(&self, now: u64) -> bool {
         self.0.as_ref().is_some_and(|set| set.tick <= now)
     }
 }
@@ -107,26 +107,26 @@ impl Core {
     /// Returns whether the replica is asleep, in which case it needs no ticks until its
     /// [`WakeTimer`] expires.
     pub(crate) fn is_asleep(&self) -> bool {
-        matches!(self.quiescence.rest, Rest::Leading { .. } | Rest::Following)
+        matches!(self.quiescence.state, SleepState::Leading { .. } | SleepState::Following)
     }
 
     /// Returns how many ticks the replica may sleep.
-    fn rest_ticks(&self) -> u64 {
-        let ask_again = ASK_AGAIN_TIMEOUTS * self.election_ticks as u64;
-        match self.quiescence.rest {
-            Rest::Leading { .. } => ask_again,
-            Rest::Following => PATIENCE * ask_again,
-            Rest::Awake | Rest::Asking { .. } => 0,
+    fn sleep_ticks(&self) -> u64 {
+        let ask_again = RENEWAL_TIMEOUTS * self.election_ticks as u64;
+        match self.quiescence.state {
+            SleepState::Leading { .. } => ask_again,
+            SleepState::Following => FOLLOWER_RENEWALS_MAX * ask_again,
+            SleepState::Awake | SleepState::Asking { .. } => 0,
         }
     }
 
     /// Handles the end of a sleep period: a leader renews its request if it can, and a follower
     /// wakes up.
-    pub(crate) fn rest_is_over(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
-        match self.quiescence.rest {
-            Rest::Leading { .. } if self.may_sleep(live) => self.ask(live, effects),
-            Rest::Leading { .. } | Rest::Following => self.wake(effects),
-            Rest::Awake | Rest::Asking { .. } => {}
+    pub(crate) fn sleep_expired(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
+        match self.quiescence.state {
+            SleepState::Leading { .. } if self.may_sleep(live) => self.request_sleep(live, effects),
+            SleepState::Leading { .. } | SleepState::Following => self.wake(effects),
+            SleepState::Awake | SleepState::Asking { .. } => {}
         }
     }
 
@@ -138,7 +138,7 @@ impl Core {
         live: &BTreeSet<u64>,
         effects: &mut Effects,
     ) -> bool {
-        if let Rest::Asking { ticks_left, .. } = &mut self.quiescence.rest {
+        if let SleepState::Asking { ticks_left, .. } = &mut self.quiescence.state {
             *ticks_left -= 1;
             if *ticks_left > 0 {
                 return true;
@@ -149,20 +149,23 @@ impl Core {
         }
         let raft = &self.raw.raft;
         let look = (raft.state, raft.term, raft.leader_id, self.log.last_index(), self.committed);
-        let before = std::mem::replace(&mut self.quiescence.look, look);
+        let before = std::mem::replace(&mut self.quiescence.fingerprint, look);
         let idle = &mut self.quiescence.idle_ticks;
         *idle = if look == before { idle.saturating_add(1) } else { 0 };
         let quiet_ticks = u64::from(self.quiescence.quiet_ticks);
         let idle_ticks = u64::from(*idle);
-        if quiet_ticks > 0 && idle_ticks >= self.patience(quiet_ticks) && self.may_sleep(live) {
-            self.ask(live, effects);
+        if quiet_ticks > 0
+            && idle_ticks >= self.idle_ticks_required(quiet_ticks)
+            && self.may_sleep(live)
+        {
+            self.request_sleep(live, effects);
         }
-        !matches!(self.quiescence.rest, Rest::Awake)
+        !matches!(self.quiescence.state, SleepState::Awake)
     }
 
     /// Returns the idle ticks required before a sleep request. It varies by group, so that groups
     /// that became idle together do not send their requests together.
-    fn patience(&self, quiet_ticks: u64) -> u64 {
+    fn idle_ticks_required(&self, quiet_ticks: u64) -> u64 {
         (quiet_ticks + self.group % quiet_ticks) << self.quiescence.failures
     }
 
@@ -175,8 +178,8 @@ impl Core {
             && raft.commit_to_current_term()
             && raft.lead_transferee.is_none()
             && !raft.has_pending_conf()
-            && !self.is_machine()
-            && self.is_level();
+            && !self.has_state_machine()
+            && self.is_idle();
         let members = &self.raw.store().members;
         if !is_still || !members.voters_outgoing.is_empty() {
             return false;
@@ -184,14 +187,14 @@ impl Core {
         let holds_all = |id: u64| {
             id == self.replica || raft.prs().get(id).is_some_and(|p| p.matched == last_index)
         };
-        let is_there = |id: u64| self.is_there(id, live);
+        let is_there = |id: u64| self.is_reachable(id, live);
         let there = members.voters.iter().filter(|id| holds_all(**id) && is_there(**id)).count();
         raft.prs().iter().all(|(id, _)| holds_all(*id) || !is_there(*id))
             && 2 * there > members.voters.len()
     }
 
     /// Whether a replica's node is reachable. True for this one.
-    fn is_there(&self, id: u64, live: &BTreeSet<u64>) -> bool {
+    fn is_reachable(&self, id: u64, live: &BTreeSet<u64>) -> bool {
         id == self.replica || self.node_of(id).is_some_and(|node| live.contains(&node))
     }
 
@@ -200,7 +203,7 @@ impl Core {
     }
 
     /// Returns whether the whole log is durable, committed and applied, and no request is pending.
-    fn is_level(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let last_index = self.log.last_index();
         let ends = [self.committed, self.log.durable_index(), self.raw.raft.raft_log.applied];
         ends.iter().all(|end| *end == last_index)
@@ -211,10 +214,10 @@ impl Core {
             && self.broken.is_none()
     }
 
-    fn ask(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
+    fn request_sleep(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         self.quiescence.round += 1;
         let (waiting, absent): (BTreeSet<u64>, BTreeSet<u64>) =
-            self.others().partition(|id| self.is_there(*id, live));
+            self.others().partition(|id| self.is_reachable(*id, live));
         let requests = waiting.iter().map(|id| self.quiesce(*id, QuiesceKind::Ask));
         effects.quiesces.extend(requests);
         if waiting.is_empty() {
@@ -222,7 +225,7 @@ impl Core {
         } else {
             // Raft does not tick while waiting, so stay well below the followers' election timeout.
             let ticks_left = (self.election_ticks as u64 / 2).max(1);
-            self.quiescence.rest = Rest::Asking { waiting, absent, ticks_left };
+            self.quiescence.state = SleepState::Asking { waiting, absent, ticks_left };
         }
     }
 
@@ -251,17 +254,17 @@ impl Core {
                 let agrees = from_leader
                     && raft.state == StateRole::Follower
                     && incoming.index == self.log.last_index()
-                    && self.is_level();
+                    && self.is_idle();
                 if agrees {
-                    self.quiescence.rest = Rest::Following;
-                    self.quiescence.rests += 1;
+                    self.quiescence.state = SleepState::Following;
+                    self.quiescence.sleeps += 1;
                     let agreed = self.quiesce(incoming.from_replica, QuiesceKind::Agreed);
                     effects.quiesces.push(Quiesce { round: incoming.round, ..agreed });
                 }
             }
             QuiesceKind::Agreed => {
                 let round = self.quiescence.round;
-                if let Rest::Asking { waiting, absent, .. } = &mut self.quiescence.rest
+                if let SleepState::Asking { waiting, absent, .. } = &mut self.quiescence.state
                     && is_current
                     && incoming.round == round
                 {
@@ -278,8 +281,8 @@ impl Core {
     }
 
     fn fall_asleep(&mut self, absent: BTreeSet<u64>) {
-        self.quiescence.rest = Rest::Leading { absent };
-        self.quiescence.rests += 1;
+        self.quiescence.state = SleepState::Leading { absent };
+        self.quiescence.sleeps += 1;
         self.quiescence.failures = 0;
         self.committed_before = [self.committed; 2];
     }
@@ -287,31 +290,33 @@ impl Core {
     /// Resumes ticking. A leader sends heartbeats immediately, because the same event may have
     /// woken its followers.
     pub(super) fn wake(&mut self, effects: &mut Effects) {
-        let rest = std::mem::take(&mut self.quiescence.rest);
+        let rest = std::mem::take(&mut self.quiescence.state);
         self.quiescence.idle_ticks = 0;
-        if matches!(rest, Rest::Awake) {
+        if matches!(rest, SleepState::Awake) {
             return;
         }
         // Responses from before the sleep are stale. Give a leader a full timeout to reach a
         // majority, and a follower to receive a heartbeat.
         self.raw.raft.election_elapsed = 0;
         self.raw.ping();
-        self.settle(effects);
+        self.advance(effects);
     }
 
     /// Wakes the followers before a leader goes out of service. They would otherwise keep sleeping.
     pub(crate) fn wake_others(&mut self, effects: &mut Effects) {
-        let rest = std::mem::take(&mut self.quiescence.rest);
-        if matches!(rest, Rest::Leading { .. } | Rest::Asking { .. }) {
+        let rest = std::mem::take(&mut self.quiescence.state);
+        if matches!(rest, SleepState::Leading { .. } | SleepState::Asking { .. }) {
             effects.quiesces.extend(self.others().map(|id| self.quiesce(id, QuiesceKind::Over)));
         }
     }
 
     /// Handles a node that has been unreachable for an election timeout.
     pub(crate) fn node_is_silent(&mut self, node: u64, effects: &mut Effects) {
-        match self.quiescence.rest {
-            Rest::Following if self.leader_node() == Some(node) => self.leader_lost(node, effects),
-            Rest::Leading { .. } if self.state.nodes.values().any(|on| *on == node) => {
+        match self.quiescence.state {
+            SleepState::Following if self.leader_node() == Some(node) => {
+                self.leader_lost(node, effects)
+            }
+            SleepState::Leading { .. } if self.state.nodes.values().any(|on| *on == node) => {
                 // The leader may have lost its majority, and must tick to detect that.
                 self.wake(effects);
             }
@@ -322,7 +327,7 @@ impl Core {
     /// Handles a node that is reachable again. Its replicas may have missed entries or the sleep
     /// request.
     pub(crate) fn node_is_back(&mut self, node: u64, effects: &mut Effects) {
-        if let Rest::Leading { absent } = &self.quiescence.rest
+        if let SleepState::Leading { absent } = &self.quiescence.state
             && absent.iter().any(|id| self.node_of(*id) == Some(node))
         {
             self.wake(effects);

@@ -15,7 +15,7 @@
 
 use raft::ReadState;
 
-use super::{Answer, Core, Effects};
+use super::{Core, CoreResponse, Effects};
 use crate::error::BrokerError;
 
 /// Pending ReadIndex requests, by token.
@@ -68,11 +68,11 @@ impl Core {
     pub(crate) fn prove_leadership(&mut self, tokens: Vec<u64>, effects: &mut Effects) {
         self.reads.waiting.extend(tokens);
         if !self.is_leader() || self.broken.is_some() {
-            self.refuse_reads(effects);
+            self.fail_reads(effects);
             return;
         }
         self.wake(effects);
-        self.settle(effects);
+        self.advance(effects);
     }
 
     /// Starts a round for the waiting requests unless one is in flight. Returns true if it did.
@@ -95,23 +95,25 @@ impl Core {
     }
 
     /// Responds to confirmed requests. The high watermark must already reflect the commit index.
-    pub(super) fn answer_reads(&mut self, effects: &mut Effects) {
+    pub(super) fn respond_to_reads(&mut self, effects: &mut Effects) {
         if self.reads.proved.is_empty() || self.broken.is_some() {
             return;
         }
         let visible = self.visible();
         let proved = std::mem::take(&mut self.reads.proved).into_iter();
-        effects.answers.extend(proved.map(|token| (token, Ok(Answer::Leads(visible)))));
+        effects
+            .responses
+            .extend(proved.map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(visible)))));
     }
 
     /// Fails all pending requests.
-    pub(super) fn refuse_reads(&mut self, effects: &mut Effects) {
+    pub(super) fn fail_reads(&mut self, effects: &mut Effects) {
         for token in self.reads.take_all() {
             let rejection = match &self.broken {
                 Some(quarantine) => BrokerError::Quarantined { why: quarantine.why.clone() },
                 None => BrokerError::NotLeader { leader: self.leader_node() },
             };
-            effects.answers.push((token, Err(rejection)));
+            effects.responses.push((token, Err(rejection)));
         }
     }
 }

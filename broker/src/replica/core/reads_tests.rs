@@ -6,7 +6,7 @@ use highwater_proto::v1::Acks;
 use raft::eraftpb::MessageType;
 
 use super::test_group::Group;
-use super::{Answer, Effects, Visible};
+use super::{CoreResponse, Effects, ReplicaView};
 use crate::error::BrokerError;
 
 impl Group {
@@ -20,7 +20,9 @@ impl Group {
 
     fn end(&self, token: u64) -> Option<u64> {
         match self.answers.get(&token)? {
-            Ok(Answer::Leads(Visible { high_watermark, .. })) => Some(*high_watermark),
+            Ok(CoreResponse::LeadershipConfirmed(ReplicaView { high_watermark, .. })) => {
+                Some(*high_watermark)
+            }
             other => panic!("unexpected response to a read: {other:?}"),
         }
     }
@@ -75,7 +77,7 @@ fn stale_leader_holds_reads_and_then_rejects_them() {
     }
     let new = group.leader().expect("the others have elected one of them");
     let token = group.publish(new, Acks::QuorumFsync);
-    assert!(matches!(group.answers[&token], Ok(Answer::Appended(_))));
+    assert!(matches!(group.answers[&token], Ok(CoreResponse::Appended(_))));
     assert!(group.core(1).visible().is_settled, "it still considers itself the leader");
     let stale = group.read_index(1, 1)[0];
     let fresh = group.read_index(new, 1)[0];
@@ -151,7 +153,7 @@ fn reads_fail_on_a_removed_or_corrupt_replica() {
     let core = &mut group.members.get_mut(&1).unwrap().core;
     core.damaged("a bit has flipped".into(), &mut effects);
     core.prove_leadership(vec![7], &mut effects);
-    let responses: HashMap<_, _> = effects.answers.into_iter().collect();
+    let responses: HashMap<_, _> = effects.responses.into_iter().collect();
     for token in [waiting, 7] {
         assert!(matches!(responses[&token], Err(BrokerError::Quarantined { .. })), "{responses:?}");
     }

@@ -14,9 +14,9 @@ use raft::{Ready, SnapshotStatus};
 
 use super::state::PartitionState;
 use super::{
-    Answer, AppendedAck, Core, Effects, Outbound, Persist, Quarantine, Unpersisted, rebuild,
+    AppendedAck, Core, CoreResponse, Effects, Outbound, Persist, Quarantine, Unpersisted, rebuild,
 };
-use crate::replica::envelope::{self, Described, EntryKind};
+use crate::replica::envelope::{self, EntryKind, ParsedEntry};
 use crate::replica::raft_log::decode_snapshot;
 
 /// Commands applied between two checkpoints of a state machine.
@@ -36,7 +36,7 @@ pub(super) enum RoomFor {
     OwnBatches,
     /// Batches that are already in the leader's log. The entry that frees space (a new log start)
     /// may follow them, so a follower uses part of the reserve for them.
-    LeadersBatches,
+    ReplicatedBatches,
 }
 
 impl Core {
@@ -48,15 +48,15 @@ impl Core {
                 let ready = self.raw.ready();
                 if let Err(error) = self.handle_one(ready, effects) {
                     let why = format!("the log cannot be written: {error}");
-                    self.take_out(Quarantine { why, is_damage: error.is_corrupt() });
+                    self.enter_quarantine(Quarantine { why, is_damage: error.is_corrupt() });
                     // Pending acknowledgements may depend on the failed write.
                     effects.messages.clear();
                 }
-                self.notice_damage();
+                self.check_read_errors();
             }
-            self.notice_damage();
+            self.check_read_errors();
             self.follow_commit(effects);
-            self.answer_reads(effects);
+            self.respond_to_reads(effects);
             if !self.begin_round() {
                 return;
             }
@@ -242,9 +242,10 @@ impl Core {
             }
             (RoomFor::OwnBatches, false) => full(self),
             (RoomFor::OwnBatches, true) => self.try_make_room(bytes, entries, effects),
-            (RoomFor::LeadersBatches, false) if !self.reserve.draw(bytes) => full(self),
-            (RoomFor::LeadersBatches, false) => self.try_make_room(bytes, entries, effects),
-            (RoomFor::LeadersBatches, true) => match self.try_make_room(bytes, entries, effects) {
+            (RoomFor::ReplicatedBatches, false) if !self.reserve.draw(bytes) => full(self),
+            (RoomFor::ReplicatedBatches, false) => self.try_make_room(bytes, entries, effects),
+            (RoomFor::ReplicatedBatches, true) => match self.try_make_room(bytes, entries, effects)
+            {
                 Err(error) if error.is_disk_full() && self.reserve.draw(bytes) => {
                     self.reserve.release();
                     self.try_make_room(bytes, entries, effects)
@@ -290,7 +291,7 @@ impl Core {
         self.log.reserve(bytes, entries)
     }
 
-    fn append_one(&mut self, entry: &Entry, described: &Described) -> Result<(), StorageError> {
+    fn append_one(&mut self, entry: &Entry, described: &ParsedEntry) -> Result<(), StorageError> {
         let base_offset = match described.header {
             Some(_) => {
                 // The stamp lies outside the batch's checksum, so the payload itself goes to the
@@ -383,7 +384,7 @@ impl Core {
             self.high_watermark = self.high_watermark.max(end);
         }
         self.committed = committed;
-        self.waiters.answer_committed(committed, effects);
+        self.waiters.acknowledge_committed(committed, effects);
     }
 
     fn apply(&mut self, committed: &[Entry], effects: &mut Effects) -> Result<(), StorageError> {
@@ -419,11 +420,11 @@ impl Core {
                 let advance = AdvanceLogStart::decode(entry.data.clone()).unwrap_or_default();
                 self.advance_log_start(advance.log_start_offset, entry.index, effects);
                 let start = self.state.log_start_offset;
-                self.waiters.answer_applied(entry.index, Answer::LogStart(start), effects);
+                self.waiters.respond_applied(entry.index, CoreResponse::LogStart(start), effects);
             }
             (Some(EntryKind::Command), Some(machine)) => {
                 let outcome = machine.apply(entry.index, &entry.data);
-                self.waiters.answer_applied(entry.index, Answer::Applied(outcome), effects);
+                self.waiters.respond_applied(entry.index, CoreResponse::Applied(outcome), effects);
             }
             (Some(EntryKind::Members), _) => self.apply_members(entry, effects)?,
             _ => {}
@@ -542,7 +543,7 @@ impl Core {
         self.state.applied_index = checkpoint.index;
         self.retry_with_reserve(|core| core.files.store_state(&core.state))?;
         self.files.remove_checkpoints(|index| index != checkpoint.index)?;
-        self.files.sync_names()?;
+        self.files.sync_dir()?;
         self.derived = PartitionState::restore(&checkpoint);
         if let Some(machine) = &mut self.machine
             && let Err(why) = machine.restore(checkpoint.index, &checkpoint.state_machine)

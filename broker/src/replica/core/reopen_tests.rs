@@ -8,7 +8,9 @@ use highwater_storage::{
     Disk, DiskReserve, LogOptions, SimDisk, SimOp, read_small_file, write_small_file,
 };
 
-use super::{Core, CoreConfig, Discard, Effects, NewCore, OpenError, Proposal, ProposalBody};
+use super::{
+    Core, CoreConfig, DiscardRequest, Effects, NewCore, OpenError, Proposal, ProposalBody,
+};
 
 const DIR: &str = "/data/groups/7";
 
@@ -58,7 +60,7 @@ fn log_that_starts_after_its_recorded_applied_index_opens() {
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
     let mut core = Core::create(config(&disk), NewCore::alone()).unwrap();
     let mut effects = Effects::default();
-    core.begin(&mut effects);
+    core.start(&mut effects);
     carry_out(&mut core, effects);
     for _ in 0..100 {
         let mut effects = Effects::default();
@@ -77,10 +79,10 @@ fn log_that_starts_after_its_recorded_applied_index_opens() {
 }
 
 /// Returns a single-replica partition with an obsolete segment, and its pending discard request.
-fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, Discard) {
+fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, DiscardRequest) {
     let mut core = Core::create(config_in(disk, dir), NewCore::alone()).unwrap();
     let mut effects = Effects::default();
-    core.begin(&mut effects);
+    core.start(&mut effects);
     carry_out(&mut core, effects);
     while !core.visible().is_settled {
         let mut effects = Effects::default();
@@ -104,10 +106,10 @@ fn batched_discard_survives_io_errors_and_power_loss() {
             let disk = SimDisk::new(u64::from(skip));
             disk.create_dir_all(Path::new("/data/groups")).unwrap();
             disk.sync_tree(Path::new("/")).unwrap();
-            let (cores, discards): (Vec<Core>, Vec<Discard>) =
+            let (cores, discards): (Vec<Core>, Vec<DiscardRequest>) =
                 DIRS.iter().map(|dir| with_old_segment(&disk, dir)).unzip();
             disk.fail_after(op, skip, std::io::ErrorKind::Other);
-            let stored = Discard::store_all(discards);
+            let stored = DiscardRequest::store_all(discards);
             disk.clear_failures();
             for (n, (mut core, stored)) in cores.into_iter().zip(stored).enumerate() {
                 let is_stored = stored.is_ok();

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::open::INITIAL_INDEX;
-use super::{Core, Discarded, Effects};
+use super::{Core, DiscardedSegments, Effects};
 use crate::replica::producers::Producers;
 
 impl Core {
     /// The index of a group's bootstrap snapshot.
-    pub(crate) const FOUNDED_AT: u64 = INITIAL_INDEX;
+    pub(crate) const BOOTSTRAP_INDEX: u64 = INITIAL_INDEX;
 
     /// The last entry that has been applied here.
     pub(crate) fn applied(&self) -> u64 {
@@ -16,7 +16,7 @@ impl Core {
     }
 
     /// Describes the state that determines whether this replica can be elected.
-    pub(crate) fn standing(&self) -> String {
+    pub(crate) fn election_state(&self) -> String {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
         format!(
@@ -57,7 +57,7 @@ impl Core {
         while let Some(discard) = effects.discard.take() {
             self.discard(discard.store(), effects);
         }
-        effects.discarded.drain(..).for_each(Discarded::remove_files);
+        effects.discarded.drain(..).for_each(DiscardedSegments::remove_files);
     }
 
     /// Drops all obsolete segments.

@@ -12,7 +12,7 @@ use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, DiskReserve, HardStateJournal, LogOptions, SimDisk};
 use raft::eraftpb::{Message, MessageType};
 
-use super::{Answer, Conditions, Core, CoreConfig, Effects, NewCore, Proposal, ProposalBody};
+use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
 use crate::error::BrokerError;
 use crate::replica::convert;
 
@@ -30,7 +30,7 @@ pub(super) struct Member {
 pub(super) struct Group {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) cut: BTreeSet<u64>,
-    pub(super) answers: HashMap<u64, Result<Answer, BrokerError>>,
+    pub(super) answers: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
     /// Batches that were acknowledged.
     pub(super) acknowledged: u64,
@@ -104,7 +104,7 @@ impl Group {
         let (journal, _) =
             HardStateJournal::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
         self.members.insert(replica, Member { core, disk, journal });
-        self.call(replica, Core::begin);
+        self.call(replica, Core::start);
     }
 
     /// Simulates a power loss and restart of one replica.
@@ -162,7 +162,7 @@ impl Group {
             core.files().store_checkpoint(&checkpoint).unwrap();
         }
         assert_eq!(core.broken(), None, "replica {replica}");
-        self.answers.extend(effects.answers);
+        self.answers.extend(effects.responses);
         let mut packets = VecDeque::new();
         for outbound in effects.messages {
             let to = outbound.message.to;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use highwater_proto::v1::Acks;
 
-use super::{Effects, Visible};
+use super::{Effects, ReplicaView};
 use crate::error::BrokerError;
 
 /// The result of appending a batch, once it has reached the requested durability.
@@ -23,7 +23,7 @@ pub struct Appended {
 
 /// A successful response from the core to a proposal or ReadIndex request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum CoreResponse {
     /// A batch reached the requested durability.
     Appended(Appended),
     /// A command was applied, with this outcome.
@@ -33,7 +33,7 @@ pub(crate) enum Answer {
     /// A membership change was applied.
     MembersChanged,
     /// The replica was still the leader after the request arrived, and has this state.
-    Leads(Visible),
+    LeadershipConfirmed(ReplicaView),
 }
 
 /// A proposal that is in the log and awaits its response.
@@ -78,19 +78,19 @@ impl Waiters {
     }
 
     /// Acknowledges all batches up to the commit index.
-    pub(super) fn answer_committed(&mut self, committed: u64, effects: &mut Effects) {
+    pub(super) fn acknowledge_committed(&mut self, committed: u64, effects: &mut Effects) {
         while let Some(waiter) = self.batches.pop_front_if(|waiter| waiter.index <= committed) {
             self.quorum -= usize::from(waiter.acks == Acks::Quorum);
-            effects.answers.push((waiter.token, Ok(Answer::Appended(waiter.appended))));
+            effects.responses.push((waiter.token, Ok(CoreResponse::Appended(waiter.appended))));
         }
     }
 
     /// Acknowledges the `acks=quorum` batches up to `index`, which a majority has appended.
-    pub(super) fn answer_quorum(&mut self, index: u64, effects: &mut Effects) {
+    pub(super) fn acknowledge_quorum(&mut self, index: u64, effects: &mut Effects) {
         self.batches.retain(|waiter| {
             let reached = waiter.acks == Acks::Quorum && waiter.index <= index;
             if reached {
-                effects.answers.push((waiter.token, Ok(Answer::Appended(waiter.appended))));
+                effects.responses.push((waiter.token, Ok(CoreResponse::Appended(waiter.appended))));
             }
             !reached
         });
@@ -98,19 +98,24 @@ impl Waiters {
     }
 
     /// Responds to the proposal at `index`, which was applied successfully.
-    pub(super) fn answer_applied(&mut self, index: u64, answer: Answer, effects: &mut Effects) {
-        self.answer_outcome(index, Ok(answer), effects);
+    pub(super) fn respond_applied(
+        &mut self,
+        index: u64,
+        answer: CoreResponse,
+        effects: &mut Effects,
+    ) {
+        self.respond(index, Ok(answer), effects);
     }
 
     /// Responds to the proposal at `index` with the result of applying it, which may be an error.
-    pub(super) fn answer_outcome(
+    pub(super) fn respond(
         &mut self,
         index: u64,
-        outcome: Result<Answer, BrokerError>,
+        outcome: Result<CoreResponse, BrokerError>,
         effects: &mut Effects,
     ) {
         if let Some(token) = self.applied.remove(&index) {
-            effects.answers.push((token, outcome));
+            effects.responses.push((token, outcome));
         }
     }
 
@@ -118,7 +123,7 @@ impl Waiters {
     pub(super) fn fail_all(&mut self, effects: &mut Effects, error: impl Fn() -> BrokerError) {
         let batches = self.batches.drain(..).map(|waiter| waiter.token);
         let applied = std::mem::take(&mut self.applied).into_values();
-        effects.answers.extend(batches.chain(applied).map(|token| (token, Err(error()))));
+        effects.responses.extend(batches.chain(applied).map(|token| (token, Err(error()))));
         self.quorum = 0;
     }
 }

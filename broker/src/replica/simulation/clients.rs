@@ -11,9 +11,9 @@ use rand::Rng;
 
 use super::World;
 use super::machine::{Machine, SLICE_MS};
-use super::plan::{Kind, Plant};
+use super::plan::{InjectedBug, Kind};
 use crate::error::BrokerError;
-use crate::replica::core::{Answer, Conditions, Proposal, ProposalBody};
+use crate::replica::core::{Conditions, CoreResponse, Proposal, ProposalBody};
 
 /// A producer with one batch or command in flight, which it retries until it is acknowledged as
 /// durable.
@@ -100,7 +100,7 @@ impl World {
 
     fn send_next(&mut self, at: usize) {
         let known = self.clients.producers[at].leader.take();
-        let Some(node) = known.or_else(|| self.whom_to_ask()) else { return };
+        let Some(node) = known.or_else(|| self.pick_node()) else { return };
         // Most are small; some are larger than a segment.
         let bytes = match self.random.random_range(0..100) {
             0 => self.random.random_range(1_000..20_000usize),
@@ -134,7 +134,7 @@ impl World {
         let token = self.clients.next_token;
         self.clients.next_token += 1;
         let asked = match (self.setting.plant, acks) {
-            (Some(Plant::AckAtAppend), _) => Acks::Leader,
+            (Some(InjectedBug::AckAtAppend), _) => Acks::Leader,
             (_, acks) => acks,
         };
         let proposal = match self.setting.kind {
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Picks a node for a request: usually the newest leader, sometimes a stale leader or any node.
-    fn whom_to_ask(&mut self) -> Option<u64> {
+    fn pick_node(&mut self) -> Option<u64> {
         let up = |machine: &&Machine| machine.running.is_some();
         let term = |machine: &Machine| {
             machine.running.as_ref().map_or(0, |running| running.core().visible().term)
@@ -171,15 +171,19 @@ impl World {
         (!any.is_empty()).then(|| any[self.random.random_range(0..any.len())])
     }
 
-    pub(super) fn answered(&mut self, token: u64, answer: Result<Answer, BrokerError>) {
-        if self.proved(token, &answer) || self.told_end(token, &answer) {
+    pub(super) fn handle_response(
+        &mut self,
+        token: u64,
+        answer: Result<CoreResponse, BrokerError>,
+    ) {
+        if self.proved(token, &answer) || self.handle_end_response(token, &answer) {
             return;
         }
         let Some(attempt) = self.clients.attempts.remove(&token) else { return };
         let Attempt { at, sequence, body, acks, node } = attempt;
         let id = self.clients.producers[at].id;
         match answer {
-            Ok(Answer::Appended(appended)) => {
+            Ok(CoreResponse::Appended(appended)) => {
                 let running =
                     self.machines[&node].running.as_ref().expect("the responding node is running");
                 let by = (running.core().replica(), &running.view);
@@ -202,7 +206,7 @@ impl World {
                     self.clients.producers[at].next_at = self.now + 5;
                 }
             }
-            Ok(Answer::Applied(outcome)) => {
+            Ok(CoreResponse::Applied(outcome)) => {
                 let what = self.oracle.answered(&body, &outcome);
                 self.note(format_args!("{id}:{sequence} {what}"));
                 self.tally.count(what);
@@ -264,7 +268,7 @@ impl World {
             let visible = running.core().visible();
             consumer.position = consumer.position.max(visible.log_start_offset);
             let to = match self.setting.plant {
-                Some(Plant::ReadAhead) => visible.log_end_offset,
+                Some(InjectedBug::ReadAhead) => visible.log_end_offset,
                 _ => visible.high_watermark,
             };
             let from = consumer.position;

@@ -9,14 +9,14 @@ use super::World;
 use super::machine::Machine;
 use super::plan::Kind;
 use crate::error::BrokerError;
-use crate::replica::core::{Answer, Visible};
+use crate::replica::core::{CoreResponse, ReplicaView};
 
 /// The first token used for end offset requests.
 const END_TOKENS: u64 = 1 << 61;
 
 /// A pending end offset request.
 #[derive(Debug)]
-struct Question {
+struct EndRequest {
     node: u64,
     /// The node's boot count when the request was sent.
     boots: u64,
@@ -25,13 +25,13 @@ struct Question {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Ends {
-    open: BTreeMap<u64, Question>,
+pub(super) struct EndRequests {
+    open: BTreeMap<u64, EndRequest>,
     asked: u64,
     next_at: u64,
 }
 
-impl Ends {
+impl EndRequests {
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -40,7 +40,7 @@ impl Ends {
 impl World {
     /// Sends end offset requests if they are due, usually to a replica that considers itself the
     /// leader.
-    pub(super) fn ask_for_ends(&mut self) {
+    pub(super) fn request_end_offsets(&mut self) {
         let Self { ends, machines, .. } = self;
         ends.open.retain(|_, request| {
             // A request is lost when its node's process exits.
@@ -67,9 +67,9 @@ impl World {
         for _ in 0..self.random.random_range(1..4) {
             let token = END_TOKENS + self.ends.asked;
             self.ends.asked += 1;
-            self.ends.open.insert(token, Question { node, boots, acknowledged });
+            self.ends.open.insert(token, EndRequest { node, boots, acknowledged });
             let machine = self.machine(node);
-            machine.questions.push(token);
+            machine.read_requests.push(token);
             let sleeps = machine.leads()
                 && machine.running.as_ref().is_some_and(|running| running.core().is_asleep());
             self.tally.count("end offset requests");
@@ -80,12 +80,16 @@ impl World {
     }
 
     /// Checks a response with the oracle. Returns false if `token` is not an end offset request.
-    pub(super) fn told_end(&mut self, token: u64, answer: &Result<Answer, BrokerError>) -> bool {
+    pub(super) fn handle_end_response(
+        &mut self,
+        token: u64,
+        answer: &Result<CoreResponse, BrokerError>,
+    ) -> bool {
         let Some(request) = self.ends.open.remove(&token) else { return false };
-        let Question { node, acknowledged, .. } = request;
+        let EndRequest { node, acknowledged, .. } = request;
         match answer {
-            Ok(Answer::Leads(Visible { high_watermark, .. })) => {
-                self.oracle.told_end(node, *high_watermark, acknowledged);
+            Ok(CoreResponse::LeadershipConfirmed(ReplicaView { high_watermark, .. })) => {
+                self.oracle.check_end_offset(node, *high_watermark, acknowledged);
                 self.note(format_args!("{node} ends at {high_watermark}, acked {acknowledged}"));
                 self.tally.count("end offset responses");
             }

@@ -43,10 +43,10 @@ impl History {
     pub(super) fn new(subject: Box<dyn Subject>) -> Self {
         let mut machine = subject.machine();
         machine
-            .restore(Core::FOUNDED_AT, &subject.founding_image())
+            .restore(Core::BOOTSTRAP_INDEX, &subject.founding_image())
             .expect("the bootstrap snapshot is valid");
-        let states = BTreeMap::from([(Core::FOUNDED_AT, digest(&machine.image()))]);
-        Self { subject, machine, last: Core::FOUNDED_AT, states, outcomes: HashMap::new() }
+        let states = BTreeMap::from([(Core::BOOTSTRAP_INDEX, digest(&machine.image()))]);
+        Self { subject, machine, last: Core::BOOTSTRAP_INDEX, states, outcomes: HashMap::new() }
     }
 
     /// Records a newly committed entry, and applies its command if it has one.

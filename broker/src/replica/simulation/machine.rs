@@ -23,15 +23,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::SPARE_MACHINES;
 use super::history::Subject;
 use super::network::Packet;
-use super::oracle::{Noticed, Oracle, View};
-use super::plan::{Kind, Plant, Tally};
+use super::oracle::{Observations, Oracle, View};
+use super::plan::{InjectedBug, Kind, Tally};
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::locks::{Ordered, Rank};
 use crate::metrics::Metrics;
 use crate::replica::checkpoint::SmallFiles;
 use crate::replica::convert;
-use crate::replica::core::{Answer, Core, CoreConfig, NewCore, OpenError, Proposal, journal_key};
+use crate::replica::core::{
+    Core, CoreConfig, CoreResponse, NewCore, OpenError, Proposal, journal_key,
+};
 use crate::replica::driven::Replica;
 use crate::replica::engine::{
     EngineConfig, PartitionSettings, PeerSender, SegmentTransfer, new_worker,
@@ -41,9 +43,9 @@ use crate::replica::inbox::Inbox;
 use crate::replica::input::{Input, MaySync};
 use crate::replica::members::Members;
 use crate::replica::producers::Producers;
-use crate::replica::syncer::Gathered;
+use crate::replica::syncer::PendingSync;
 use crate::replica::wall_clock::WallClock;
-use crate::replica::worker::{BurstResult, Worker};
+use crate::replica::worker::{IterationResult, Worker};
 
 pub(super) const GROUP: u64 = 7;
 /// The initial replica on node N has ID `REPLICA_BASE + N`.
@@ -75,7 +77,7 @@ pub(super) struct Setting {
     /// The number of nodes with an initial replica.
     pub(super) nodes: u64,
     pub(super) partition: PartitionSettings,
-    pub(super) plant: Option<Plant>,
+    pub(super) plant: Option<InjectedBug>,
 }
 
 pub(super) struct Machine {
@@ -99,7 +101,7 @@ pub(super) struct Machine {
     pub(super) inbox: Vec<Packet>,
     pub(super) proposals: Vec<Proposal>,
     /// Tokens of queued ReadIndex requests.
-    pub(super) questions: Vec<u64>,
+    pub(super) read_requests: Vec<u64>,
     /// A requested leadership transfer, to the given replica or to the most caught-up one.
     pub(super) transfer: Option<Option<u64>>,
     /// Nodes to report to the worker as unreachable.
@@ -115,11 +117,11 @@ pub(super) struct Running {
     /// The reason for a fatal error, if any.
     fault: Arc<Mutex<Option<String>>>,
     /// The running sync, and the slice in which it completes.
-    syncing: Option<(u64, Gathered)>,
+    syncing: Option<(u64, PendingSync)>,
     /// The simulated file threads.
     files: Vec<FileThread>,
     /// Response channels, by token.
-    waiting: Vec<(u64, oneshot::Receiver<Result<Answer, BrokerError>>)>,
+    waiting: Vec<(u64, oneshot::Receiver<Result<CoreResponse, BrokerError>>)>,
     /// Receives segment transfer requests, which never occur here.
     _pulls: mpsc::UnboundedReceiver<SegmentTransfer>,
     pub(super) view: View,
@@ -175,10 +177,10 @@ impl Running {
     }
 
     /// Checks the replica with the oracle, unless it is quarantined.
-    pub(super) fn observed(&mut self, oracle: &mut Oracle) -> Noticed {
+    pub(super) fn observed(&mut self, oracle: &mut Oracle) -> Observations {
         let core = &self.worker.replicas[&GROUP].core;
         match core.broken() {
-            Some(_) => Noticed::default(),
+            Some(_) => Observations::default(),
             None => oracle.observe(core, &mut self.view),
         }
     }
@@ -200,7 +202,7 @@ impl Running {
     fn ask(
         &mut self,
         token: u64,
-        input: impl FnOnce(oneshot::Sender<Result<Answer, BrokerError>>) -> Input,
+        input: impl FnOnce(oneshot::Sender<Result<CoreResponse, BrokerError>>) -> Input,
     ) {
         let (response, waiting) = oneshot::channel();
         self.waiting.push((token, waiting));
@@ -213,7 +215,7 @@ impl Running {
         if let Some((_, mut gathered)) = syncing.take_if(|(due, _)| *due <= now) {
             let synced = gathered.take_points();
             if skips_sync || worker.syncer.try_sync(gathered.journal, &synced) {
-                worker.syncer.tell(synced, gathered, &*worker.inbox);
+                worker.syncer.complete(synced, gathered, &*worker.inbox);
             }
         }
         let mut takes = || match is_slow {
@@ -229,11 +231,11 @@ impl Running {
                 // Writing it again below is a no-op.
                 for task in &tasks {
                     let FileTask::Checkpoint(files, log, checkpoint) = task else { continue };
-                    let left = files.leave_checkpoint_of(log, checkpoint);
+                    let left = files.write_checkpoint_unsynced(log, checkpoint);
                     let is_fine = left.as_ref().map_or_else(StorageError::is_disk_full, |()| true);
                     assert!(is_fine, "a checkpoint could not be written: {left:?}");
                 }
-                file_tasks::carry_out(tasks.into_iter(), &worker.journal, &*worker.fatal);
+                file_tasks::run_batch(tasks.into_iter(), &worker.journal, &*worker.fatal);
             }
             if thread.at_work.is_none() {
                 let tasks: Vec<FileTask> = thread.left.try_iter().collect();
@@ -245,8 +247,8 @@ impl Running {
     /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
     /// inline.
     fn work(&mut self, may_sync: MaySync) {
-        let left = self.worker.burst(may_sync, may_sync == MaySync::No);
-        if let BurstResult::ToSync(here, points) = left
+        let left = self.worker.run_once(may_sync, may_sync == MaySync::No);
+        if let IterationResult::ToSync(here, points) = left
             && here.sync(&points)
         {
             // Defer this to the next iteration, so that the oracle observes each one separately.
@@ -259,7 +261,7 @@ impl Running {
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) packets: Vec<(u64, Packet)>,
-    pub(super) answers: Vec<(u64, Result<Answer, crate::error::BrokerError>)>,
+    pub(super) answers: Vec<(u64, Result<CoreResponse, crate::error::BrokerError>)>,
     /// A heartbeat is due to all other machines.
     pub(super) beats: bool,
     pub(super) installed: bool,
@@ -286,7 +288,7 @@ impl Machine {
             clock_offset_ms: 0,
             inbox: Vec::new(),
             proposals: Vec::new(),
-            questions: Vec::new(),
+            read_requests: Vec::new(),
             transfer: None,
             unreachable: Vec::new(),
         }
@@ -305,7 +307,7 @@ impl Machine {
             (self.restart_at.saturating_sub(now), self.paused_until.saturating_sub(now));
         let doing = self.running.as_ref();
         let doing =
-            doing.map(|it| (it.core().standing(), it.core().visible(), it.core().members()));
+            doing.map(|it| (it.core().election_state(), it.core().visible(), it.core().members()));
         format!(
             "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, stands still for {stands_for}: {doing:?}"
         )
@@ -488,7 +490,7 @@ impl Machine {
         self.running = None;
         self.paused_until = self.paused_until.min(now);
         self.proposals.clear();
-        self.questions.clear();
+        self.read_requests.clear();
         self.inbox.clear();
     }
 
@@ -503,18 +505,21 @@ impl Machine {
         let wall_ms = self.wall_ms(now);
         let running = self.running.as_mut().filter(|_| self.paused_until <= now)?;
         running.clock.set(now, wall_ms);
-        let skips_sync = setting.plant == Some(Plant::SkipSync);
+        let skips_sync = setting.plant == Some(InjectedBug::SkipSync);
         running.work_on_disk(now, self.slow_until > now, skips_sync, random);
         let begins = running.worker.replicas.is_empty();
         let mut outcome = Outcome::default();
-        if setting.plant == Some(Plant::AnswerUnproved)
+        if setting.plant == Some(InjectedBug::UnconfirmedRead)
             && !begins
             && running.core().visible().is_settled
         {
             // Injected bug: respond from the published state, before processing the incoming
             // messages.
             let visible = running.core().visible();
-            let answers = self.questions.drain(..).map(|token| (token, Ok(Answer::Leads(visible))));
+            let answers = self
+                .read_requests
+                .drain(..)
+                .map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(visible))));
             outcome.answers.extend(answers);
         }
         let mut snapshots = Vec::new();
@@ -522,17 +527,17 @@ impl Machine {
             running.worker.inbox.push(Input::Unreachable { node });
         }
         for packet in self.inbox.drain(..) {
-            running.hear(packet, setting.plant, &mut snapshots);
-            if setting.plant == Some(Plant::VoteTwice) && !begins {
-                running.worker.burst(MaySync::No, false);
+            running.receive(packet, setting.plant, &mut snapshots);
+            if setting.plant == Some(InjectedBug::VoteTwice) && !begins {
+                running.worker.run_once(MaySync::No, false);
                 running.core_mut().forget_vote();
             }
         }
-        if setting.plant == Some(Plant::SleepOn) {
+        if setting.plant == Some(InjectedBug::SleepOn) {
             // Injected bug: all nodes appear alive, and sleep timers never fire.
             let nodes = 1..=setting.nodes + SPARE_MACHINES;
             nodes.for_each(|node| running.worker.heartbeats.record_peer(node, 1));
-            running.worker.alarms.clear();
+            running.worker.wake_timers.clear();
         }
         let transfer = self.transfer.take().map(|to| {
             let (response, chosen) = oneshot::channel();
@@ -542,7 +547,7 @@ impl Machine {
         for Proposal { token, body } in self.proposals.drain(..) {
             running.ask(token, |response| Input::Propose { group: GROUP, body, response });
         }
-        for token in self.questions.drain(..) {
+        for token in self.read_requests.drain(..) {
             running.ask(token, |response| Input::Prove { group: GROUP, response });
         }
         // Retention runs only on the worker's own thread, which other threads wake for it.
@@ -604,10 +609,10 @@ impl Machine {
     }
 
     /// Shuts the process down cleanly, saving the state that speeds up the next start.
-    pub(super) fn end_in_order(&mut self, now: u64, random: &mut SmallRng) {
+    pub(super) fn shut_down(&mut self, now: u64, random: &mut SmallRng) {
         let Some(running) = &mut self.running else { return };
         running.worker.inbox.push(Input::Stop);
-        running.worker.burst(MaySync::No, true);
+        running.worker.run_once(MaySync::No, true);
         // Each step outlasts any disk operation, so it completes the running ones and starts their
         // successors.
         for time in 1..=4 {
@@ -620,7 +625,7 @@ impl Machine {
 
 impl Running {
     /// Delivers a packet from another machine.
-    fn hear(&mut self, packet: Packet, plant: Option<Plant>, snapshots: &mut Vec<u64>) {
+    fn receive(&mut self, packet: Packet, plant: Option<InjectedBug>, snapshots: &mut Vec<u64>) {
         let worker = &self.worker;
         let input = match packet {
             Packet::Raft { message, from_node: node, wants_appended } => {
@@ -635,7 +640,7 @@ impl Running {
             Packet::Clock { from_node, clock_ms } => {
                 return worker.wall_clock.record_peer(from_node, clock_ms);
             }
-            Packet::Beat { .. } if plant == Some(Plant::SleepOn) => return,
+            Packet::Beat { .. } if plant == Some(InjectedBug::SleepOn) => return,
             Packet::Beat { from_node, boots } => {
                 return worker.heartbeats.record_peer(from_node, boots);
             }
@@ -670,11 +675,11 @@ struct Before {
 }
 
 impl Before {
-    fn of(running: &Running, plant: Option<Plant>) -> Self {
+    fn of(running: &Running, plant: Option<InjectedBug>) -> Self {
         let (core, is_alone) = (running.core(), running.worker.inbox.is_empty());
         let reader = core.reader();
         let last = reader.last_index();
-        let keeps = plant == Some(Plant::ReuseOffset);
+        let keeps = plant == Some(InjectedBug::ReuseOffset);
         Self {
             first_index: reader.first_index(),
             last: (last, reader.term(last)),

@@ -11,9 +11,9 @@ use rand::seq::SliceRandom;
 
 use super::World;
 use super::machine::REPLICA_BASE;
-use super::plan::{Kind, Plant};
+use super::plan::{InjectedBug, Kind};
 use crate::error::BrokerError;
-use crate::replica::core::{Answer, Proposal, ProposalBody};
+use crate::replica::core::{CoreResponse, Proposal, ProposalBody};
 use crate::replica::members::{Members, Step};
 
 /// Maximum replicas per run, because the oracle keeps one bit for each.
@@ -36,7 +36,7 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    pub(super) fn founded(nodes: u64) -> Self {
+    pub(super) fn initial(nodes: u64) -> Self {
         Self {
             replicas: (1..=nodes).map(|node| (node + REPLICA_BASE, node)).collect(),
             next_replica: REPLICA_BASE + nodes + 1,
@@ -56,7 +56,7 @@ impl Placement {
     }
 
     /// Returns the nodes that will hold replicas once the current change completes.
-    pub(super) fn destined(&self) -> Vec<u64> {
+    pub(super) fn target_nodes(&self) -> Vec<u64> {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
         placed.values().copied().collect()
     }
@@ -94,7 +94,7 @@ impl World {
         if self.placement.next_replica + 8 > REPLICA_BASE + REPLICAS_MAX {
             return;
         }
-        let mut nodes = self.placement.destined();
+        let mut nodes = self.placement.target_nodes();
         let mut free: Vec<u64> =
             self.nodes().into_iter().filter(|node| !nodes.contains(node)).collect();
         free.retain(|node| !self.machines[node].is_dead);
@@ -172,7 +172,7 @@ impl World {
             let makes_room = held.is_some() && !is_removed;
             if makes_room
                 && !self.can_do_without(None)
-                && self.setting.plant != Some(Plant::Unasked)
+                && self.setting.plant != Some(InjectedBug::UncheckedReplacement)
             {
                 self.tally.count("replicas kept until the group can do without them");
                 continue;
@@ -207,7 +207,7 @@ impl World {
             let core = running.core();
             let none = BTreeMap::new();
             let mut followers = core.followers();
-            if self.setting.plant == Some(Plant::MoveToTheDead) {
+            if self.setting.plant == Some(InjectedBug::MoveToTheDead) {
                 let voters = core.members().voters;
                 for voter in followers.iter_mut().filter(|other| voters.contains(&other.replica)) {
                     (voter.caught_up, voter.is_active) = (true, true);
@@ -237,13 +237,17 @@ impl World {
                 let body = ProposalBody::AdvanceLogStart(log_start);
                 self.machine(node).proposals.push(Proposal { token, body });
             }
-            Kind::Machine => self.machine(node).questions.push(token),
+            Kind::Machine => self.machine(node).read_requests.push(token),
         }
     }
 
     /// Completes the change if its leadership confirmation succeeded. Returns false if `token`
     /// belongs to another request.
-    pub(super) fn proved(&mut self, token: u64, answer: &Result<Answer, BrokerError>) -> bool {
+    pub(super) fn proved(
+        &mut self,
+        token: u64,
+        answer: &Result<CoreResponse, BrokerError>,
+    ) -> bool {
         if token < PROOF_TOKENS {
             return false;
         }

@@ -24,12 +24,12 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use self::clients::Clients;
-use self::ends::Ends;
+use self::ends::EndRequests;
 use self::machine::{Machine, Outcome, SLICES_PER_TICK, Setting};
 use self::members::Placement;
 use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
-use self::plan::{Accident, Faults, Kind, Tally};
+use self::plan::{FaultEvent, Faults, Kind, Tally};
 use super::options::PartitionSettings;
 
 pub(crate) use history::Subject;
@@ -56,7 +56,7 @@ pub(super) struct World {
     placement: Placement,
     network: Network,
     clients: Clients,
-    ends: Ends,
+    ends: EndRequests,
     oracle: Oracle,
     /// The target node and the term of a leadership transfer in progress.
     transfer: Option<(u64, u64)>,
@@ -96,7 +96,7 @@ impl World {
         let all = 1..=nodes + SPARE_MACHINES;
         let machines = all.map(|node| (node, Machine::new(node, random.random())));
         let mut machines: BTreeMap<u64, Machine> = machines.collect();
-        let placement = Placement::founded(nodes);
+        let placement = Placement::initial(nodes);
         for (replica, node) in &placement.replicas {
             machines.get_mut(node).expect("a known node").replica = Some(*replica);
         }
@@ -109,7 +109,7 @@ impl World {
             placement,
             network: Network::default(),
             clients: Clients::new(),
-            ends: Ends::default(),
+            ends: EndRequests::default(),
             oracle: Oracle::new(subject),
             transfer: None,
             healthy: (0, 0),
@@ -155,7 +155,7 @@ impl World {
     fn heal(&mut self) {
         self.note(format_args!("healing"));
         self.faults = Faults { plant: self.faults.plant, ..Faults::NONE };
-        self.network.mend_all();
+        self.network.heal_all();
         self.quiet_until = None;
         for machine in self.machines.values_mut().filter(|machine| !machine.is_dead) {
             machine.disk.set_capacity(None);
@@ -178,7 +178,7 @@ impl World {
     /// Runs until all requests are complete and the replicas have converged.
     fn settle(&mut self) {
         let until = self.now + Self::SERVICE_SLICES;
-        while !self.clients.is_idle() || !self.ends.is_empty() || !self.is_level() {
+        while !self.clients.is_idle() || !self.ends.is_empty() || !self.has_converged() {
             assert!(
                 self.now < until,
                 "the replicas do not converge, or leave requests pending: {:?}",
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    fn is_level(&self) -> bool {
+    fn has_converged(&self) -> bool {
         if !self.is_settled() {
             return false;
         }
@@ -211,7 +211,7 @@ impl World {
     }
 
     /// Returns the end of the trace and the state of all machines.
-    fn last_words(&self) -> String {
+    fn failure_report(&self) -> String {
         // `NOT_LEADER` lines flood the trace without explaining why there is no leader.
         let lines = self.trace.lines().filter(|line| !line.ends_with("NOT_LEADER"));
         let lines: Vec<&str> = lines.collect();
@@ -241,7 +241,7 @@ impl World {
     /// Advances by one slice: injects faults, delivers packets, and runs the clients and machines.
     fn slice(&mut self) {
         self.now += 1;
-        self.network.mend(self.now);
+        self.network.heal_expired(self.now);
         self.accidents();
         self.end_quiet_time();
         while let Some((to, packet)) = self.network.arrive(self.now) {
@@ -249,7 +249,7 @@ impl World {
         }
         self.produce();
         self.consume();
-        self.ask_for_ends();
+        self.request_end_offsets();
         if self.now.is_multiple_of(SLICES_PER_TICK) {
             self.reconcile();
         }
@@ -386,7 +386,7 @@ impl World {
             }
         }
         for (token, answer) in outcome.answers {
-            self.answered(token, answer);
+            self.handle_response(token, answer);
         }
         if let Some(why) = outcome.stopped {
             panic!("node {node} stops: {why}");
@@ -419,58 +419,58 @@ impl World {
             return;
         }
         self.next_accident = self.now + self.random.random_range(1..2 * mean);
-        let drawn = Accident::draw(&mut self.random);
+        let drawn = FaultEvent::draw(&mut self.random);
         let accident = self.faults.only.unwrap_or(drawn);
         let node = self.any_node();
         let until = self.now + self.random.random_range(50..1_500);
         self.note(format_args!("{accident:?} {node} until {until}"));
         match accident {
-            Accident::Crash => self.crash(node),
-            Accident::CrashAll => {
+            FaultEvent::Crash => self.crash(node),
+            FaultEvent::CrashAll => {
                 self.tally.count("power losses of all machines");
                 self.nodes().into_iter().for_each(|node| self.crash(node));
             }
-            Accident::Kill => self.kill(node),
-            Accident::Cut => {
+            FaultEvent::Kill => self.kill(node),
+            FaultEvent::Cut => {
                 let others = self.nodes().into_iter().filter(|other| *other != node).collect();
                 let (kind, links) = self.network.cut(node, others, until, &mut self.random);
                 self.tally.count(kind);
                 self.note(format_args!("{kind}: {links:?}"));
             }
-            Accident::Pause => {
+            FaultEvent::Pause => {
                 self.tally.count("pauses");
                 self.machine(node).paused_until = until;
             }
-            Accident::SlowDisk => {
+            FaultEvent::SlowDisk => {
                 self.tally.count("slow disks");
                 self.machine(node).slow_until = until;
             }
-            Accident::FullDisk => {
+            FaultEvent::FullDisk => {
                 let room = self.random.random_range(0..30_000);
                 if self.machine(node).fill_disk(until, room) {
                     self.tally.count("full disks");
                 }
             }
-            Accident::ClockJump => {
+            FaultEvent::ClockJump => {
                 self.tally.count("clocks that jumped");
                 let jump = self.random.random_range(-3_600_000..3_600_000);
                 self.machine(node).clock_offset_ms += jump;
             }
-            Accident::Transfer => {
+            FaultEvent::Transfer => {
                 for machine in self.machines.values_mut() {
                     machine.transfer = machine.leads().then_some(None);
                 }
             }
-            Accident::Trim => self.trim(),
-            Accident::Quiet => {
+            FaultEvent::Trim => self.trim(),
+            FaultEvent::Quiet => {
                 let until = self.now + self.random.random_range(100..600);
                 // Wait until the previous pause is over, so that its liveness check can finish.
                 if self.machines.values().all(|machine| machine.paused_until <= self.now) {
                     self.quiet_until.get_or_insert(until);
                 }
             }
-            Accident::Members => self.reassign(),
-            Accident::Operators => self.operate(),
+            FaultEvent::Members => self.reassign(),
+            FaultEvent::Operators => self.operate(),
         }
     }
 
@@ -517,7 +517,7 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("a known node");
         if machine.running.is_some() {
             if is_orderly {
-                machine.end_in_order(self.now, &mut self.random);
+                machine.shut_down(self.now, &mut self.random);
                 // The final iteration also changed the disk.
                 if let Some(running) = &mut machine.running {
                     running.observed(&mut self.oracle);

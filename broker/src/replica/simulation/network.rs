@@ -47,7 +47,7 @@ struct Cut {
 #[derive(Debug, Default)]
 pub(super) struct Network {
     /// Keyed by arrival time and then sequence number, so that the order is total.
-    on_their_way: BTreeMap<(u64, u64), (u64, Packet)>,
+    in_flight: BTreeMap<(u64, u64), (u64, Packet)>,
     packets: u64,
     cuts: Vec<Cut>,
 }
@@ -86,14 +86,14 @@ impl Network {
                 false => random.random_range(1..3),
             };
             self.packets += 1;
-            self.on_their_way.insert((now + delay, self.packets), (to, packet.clone()));
+            self.in_flight.insert((now + delay, self.packets), (to, packet.clone()));
         }
         true
     }
 
     /// The next packet that has arrived by now.
     pub(super) fn arrive(&mut self, now: u64) -> Option<(u64, Packet)> {
-        let entry = self.on_their_way.first_entry()?;
+        let entry = self.in_flight.first_entry()?;
         (entry.key().0 <= now).then(|| entry.remove())
     }
 
@@ -102,11 +102,11 @@ impl Network {
     }
 
     /// Removes the partitions that have expired.
-    pub(super) fn mend(&mut self, now: u64) {
+    pub(super) fn heal_expired(&mut self, now: u64) {
         self.cuts.retain(|cut| cut.until > now);
     }
 
-    pub(super) fn mend_all(&mut self) {
+    pub(super) fn heal_all(&mut self) {
         self.cuts.clear();
     }
 

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use super::World;
 use super::machine::REPLICA_BASE;
 use super::members::REPLICAS_MAX;
-use super::plan::Plant;
+use super::plan::InjectedBug;
 use crate::replica::core::{Proposal, ProposalBody};
 use crate::replica::members::Members;
 
@@ -26,7 +26,7 @@ impl World {
             if self.placement.next_replica() + REPLICAS_KEPT > REPLICA_BASE + REPLICAS_MAX {
                 return;
             }
-            let mut nodes = self.placement.destined();
+            let mut nodes = self.placement.target_nodes();
             nodes.shuffle(&mut self.random);
             let one = nodes[0];
             if self.random.random_range(0..2) == 0 {
@@ -46,7 +46,7 @@ impl World {
     fn lose_machine(&mut self) {
         let node = self.any_node();
         let is_first = self.machines.values().all(|machine| !machine.is_dead);
-        let destined = self.placement.destined();
+        let destined = self.placement.target_nodes();
         let left = destined.iter().filter(|other| **other != node).count();
         if !is_first || left <= destined.len() / 2 || !self.can_do_without(Some(node)) {
             return;
@@ -71,14 +71,16 @@ impl World {
 
     /// Mirrors the checks of `Node::reassign_partition`.
     fn is_accepted(&self, nodes: &[u64], replace: Option<u64>) -> bool {
-        let holders = self.placement.destined();
+        let holders = self.placement.target_nodes();
         let is_dead = |node: &u64| self.machines[node].is_dead;
         let is_new = |node: &u64| !holders.contains(node) || replace == Some(*node);
         let alive = nodes.iter().filter(|node| !is_dead(node)).count();
         let lives = alive > nodes.len() / 2 && !nodes.iter().any(|n| is_new(n) && is_dead(n));
         let plant = self.setting.plant;
-        (lives || plant == Some(Plant::MoveToTheDead))
-            && (replace.is_none() || self.can_do_without(replace) || plant == Some(Plant::Unasked))
+        (lives || plant == Some(InjectedBug::MoveToTheDead))
+            && (replace.is_none()
+                || self.can_do_without(replace)
+                || plant == Some(InjectedBug::UncheckedReplacement))
     }
 
     /// Returns whether, in the leader's view, the group has a majority of live, caught-up replicas
@@ -115,7 +117,7 @@ impl World {
     /// Issues the final command, which replaces the dead machines.
     pub(super) fn replace_the_dead(&mut self) {
         let is_dead = |node: &u64| self.machines[node].is_dead;
-        let mut nodes = self.placement.destined();
+        let mut nodes = self.placement.target_nodes();
         if !nodes.iter().any(is_dead) && !self.placement.replicas.values().any(is_dead) {
             return;
         }

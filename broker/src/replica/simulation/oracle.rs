@@ -23,7 +23,7 @@ use crate::replica::members::Members;
 /// An entry that some replica has appended. By Log Matching, all entries with the same index and
 /// term are identical.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct KnownEntry {
     fingerprint: u64,
     prev_term: u64,
     /// Bit set of the replicas that have ever appended it. `synced` has those that reported it
@@ -92,7 +92,7 @@ impl View {
 
 /// Events seen by [`Oracle::observe`]. Violations panic instead.
 #[derive(Debug, Default)]
-pub(super) struct Noticed {
+pub(super) struct Observations {
     pub(super) truncated: bool,
     /// A new leader, with its term.
     pub(super) elected: Option<u64>,
@@ -106,7 +106,7 @@ pub(super) struct Oracle {
     /// Whether to check acknowledgements against the replicas' internal state too, not only against
     /// the final logs. Tests turn it off to show that a bug is visible to clients.
     pub(super) omniscient: bool,
-    entries: HashMap<(u64, u64), Known>,
+    entries: HashMap<(u64, u64), KnownEntry>,
     /// Batches by base offset and term: index and checksum.
     batches: HashMap<(u64, u64), (u64, u32)>,
     committed: BTreeMap<u64, Committed>,
@@ -138,7 +138,7 @@ impl Oracle {
     /// Checks a replica after any change for Log Matching, Election Safety and Leader Completeness.
     /// Also checks that committed entries were durable on a majority and never change, and that the
     /// commit index never decreases.
-    pub(super) fn observe(&mut self, core: &Core, view: &mut View) -> Noticed {
+    pub(super) fn observe(&mut self, core: &Core, view: &mut View) -> Observations {
         let visible = core.visible();
         let is_first = view.is_new;
         // The leader at the previous observation may have committed entries and then stepped down.
@@ -149,7 +149,7 @@ impl Oracle {
             self.observe_dropped(core, view, by_term);
         }
         let truncated = self.observe_log(core, view);
-        let mut noticed = Noticed { truncated, ..Noticed::default() };
+        let mut noticed = Observations { truncated, ..Observations::default() };
         if visible.is_leader {
             let leader = *self.leaders.entry(visible.term).or_insert(core.replica());
             assert_eq!(leader, core.replica(), "two leaders in term {}", visible.term);
@@ -234,7 +234,7 @@ impl Oracle {
     fn learn(&mut self, replica: u64, entry: &StoredEntry, prev_term: u64) {
         let (index, term) = (entry.meta.index, entry.meta.term);
         let fingerprint = fingerprint(entry);
-        let new = Known { fingerprint, prev_term, appended: 0, synced: 0 };
+        let new = KnownEntry { fingerprint, prev_term, appended: 0, synced: 0 };
         let known = self.entries.entry((index, term)).or_insert(new);
         assert_eq!(
             known.fingerprint, fingerprint,
@@ -375,7 +375,7 @@ impl Oracle {
     }
 
     /// Checks that a reported end offset covers everything acknowledged before the request.
-    pub(super) fn told_end(&self, node: u64, end: u64, acknowledged: u64) {
+    pub(super) fn check_end_offset(&self, node: u64, end: u64, acknowledged: u64) {
         assert!(
             end >= acknowledged,
             "node {node} reports end offset {end}, but {acknowledged} was already acknowledged"

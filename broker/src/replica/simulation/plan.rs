@@ -17,7 +17,7 @@ pub(super) enum Kind {
 
 /// A known bug, injected to show that the oracle detects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Plant {
+pub(super) enum InjectedBug {
     /// A sync is reported as done without being performed.
     SkipSync,
     /// A `quorum-fsync` batch is acknowledged as soon as the leader has appended it.
@@ -29,11 +29,11 @@ pub(super) enum Plant {
     /// A sleeping replica ignores the failure of its leader's node.
     SleepOn,
     /// A leader reports the end offset without confirming its leadership.
-    AnswerUnproved,
+    UnconfirmedRead,
     /// Consumers receive uncommitted entries.
     ReadAhead,
     /// An operator can replace a replica that the group needs for a caught-up majority.
-    Unasked,
+    UncheckedReplacement,
     /// An operator can move a group to dead machines.
     MoveToTheDead,
 }
@@ -48,8 +48,8 @@ pub(super) struct Faults {
     /// Mean time between fault events, in slices. `None` disables them.
     pub(super) accident_slices: Option<u64>,
     /// Restricts the run to one kind of fault event.
-    pub(super) only: Option<Accident>,
-    pub(super) plant: Option<Plant>,
+    pub(super) only: Option<FaultEvent>,
+    pub(super) plant: Option<InjectedBug>,
 }
 
 impl Faults {
@@ -72,7 +72,7 @@ impl Faults {
 
 /// A disruptive event. `WEIGHTS` has the relative frequencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Accident {
+pub(super) enum FaultEvent {
     /// One machine loses power, and with it some or all unsynced writes.
     Crash,
     /// All machines lose power.
@@ -96,23 +96,23 @@ pub(super) enum Accident {
     Operators,
 }
 
-const WEIGHTS: [(Accident, u32); 13] = [
-    (Accident::Crash, 20),
-    (Accident::CrashAll, 4),
-    (Accident::Kill, 12),
-    (Accident::Cut, 24),
-    (Accident::Pause, 8),
-    (Accident::SlowDisk, 8),
-    (Accident::FullDisk, 6),
-    (Accident::ClockJump, 5),
-    (Accident::Transfer, 12),
-    (Accident::Trim, 12),
-    (Accident::Quiet, 5),
-    (Accident::Members, 24),
-    (Accident::Operators, 12),
+const WEIGHTS: [(FaultEvent, u32); 13] = [
+    (FaultEvent::Crash, 20),
+    (FaultEvent::CrashAll, 4),
+    (FaultEvent::Kill, 12),
+    (FaultEvent::Cut, 24),
+    (FaultEvent::Pause, 8),
+    (FaultEvent::SlowDisk, 8),
+    (FaultEvent::FullDisk, 6),
+    (FaultEvent::ClockJump, 5),
+    (FaultEvent::Transfer, 12),
+    (FaultEvent::Trim, 12),
+    (FaultEvent::Quiet, 5),
+    (FaultEvent::Members, 24),
+    (FaultEvent::Operators, 12),
 ];
 
-impl Accident {
+impl FaultEvent {
     pub(super) fn draw(random: &mut SmallRng) -> Self {
         let sum: u32 = WEIGHTS.iter().map(|(_, weight)| weight).sum();
         let mut at = random.random_range(0..sum);

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::plan::{Accident, EXPECTED, Faults, Plant, Tally};
+use super::plan::{EXPECTED, FaultEvent, Faults, InjectedBug, Tally};
 use super::{Subject, World};
 
 /// The number of seeds in `cargo test`. `scripts/simulate` overrides it and `SECONDS`.
@@ -23,7 +23,7 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
-    fn world(&self, seed: u64, plant: Option<Plant>) -> World {
+    fn world(&self, seed: u64, plant: Option<InjectedBug>) -> World {
         World::new(seed, (self.subject)(), |random| Faults { plant, ..Faults::all(random) })
     }
 
@@ -78,7 +78,7 @@ impl Runs {
 
     /// Checks that a bug injected into the replication layer is detected from client-visible
     /// behaviour.
-    pub(super) fn finds_planted(&self, plant: Plant, only: Option<Accident>, seeds: u64) {
+    pub(super) fn finds_planted(&self, plant: InjectedBug, only: Option<FaultEvent>, seeds: u64) {
         let world = |seed| {
             let mut world = self.world(seed, Some(plant));
             world.oracle.omniscient = false;
@@ -107,7 +107,7 @@ pub(super) fn run(mut world: World, seconds: u64) -> Result<World, String> {
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Err(format!("{}\n{}", world.last_words(), text.unwrap_or_default()))
+            Err(format!("{}\n{}", world.failure_report(), text.unwrap_or_default()))
         }
     }
 }

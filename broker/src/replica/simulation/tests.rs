@@ -1,7 +1,7 @@
 //! Partitions in simulation.
 
 use super::World;
-use super::plan::{Accident, Faults, OF_PARTITIONS, Plant};
+use super::plan::{FaultEvent, Faults, InjectedBug, OF_PARTITIONS};
 use super::runs::{Runs, run};
 
 const PARTITION: Runs = Runs { group: "partition", subject: || None, expected: OF_PARTITIONS };
@@ -24,53 +24,53 @@ fn nothing_acknowledged_is_lost_under_any_fault() {
     PARTITION.check_seeds();
 }
 
-fn is_found(plant: Plant, seeds: u64) {
+fn is_found(plant: InjectedBug, seeds: u64) {
     PARTITION.finds_planted(plant, None, seeds);
 }
 
 #[test]
 fn a_skipped_sync_is_found() {
-    is_found(Plant::SkipSync, 20);
+    is_found(InjectedBug::SkipSync, 20);
 }
 
 #[test]
 fn an_acknowledgement_at_append_is_found() {
-    is_found(Plant::AckAtAppend, 20);
+    is_found(InjectedBug::AckAtAppend, 20);
 }
 
 #[test]
 fn an_offset_given_out_twice_after_a_truncation_is_found() {
-    is_found(Plant::ReuseOffset, 40);
+    is_found(InjectedBug::ReuseOffset, 40);
 }
 
 #[test]
 fn a_group_that_sleeps_on_without_its_leader_is_found() {
     // Other faults would wake the group.
-    PARTITION.finds_planted(Plant::SleepOn, Some(Accident::Quiet), 20);
+    PARTITION.finds_planted(InjectedBug::SleepOn, Some(FaultEvent::Quiet), 20);
 }
 
 #[test]
 fn stale_end_offset_from_a_deposed_leader_is_found() {
     // The paused leader resumes after a new election, and gets a request before it learns of that.
-    PARTITION.finds_planted(Plant::AnswerUnproved, Some(Accident::Pause), 20);
+    PARTITION.finds_planted(InjectedBug::UnconfirmedRead, Some(FaultEvent::Pause), 20);
 }
 
 #[test]
 fn a_replica_that_serves_what_is_not_committed_is_found() {
-    is_found(Plant::ReadAhead, 20);
+    is_found(InjectedBug::ReadAhead, 20);
 }
 
 #[test]
 fn a_replica_replaced_though_the_group_needs_it_is_found() {
-    PARTITION.finds_planted(Plant::Unasked, Some(Accident::Operators), 20);
+    PARTITION.finds_planted(InjectedBug::UncheckedReplacement, Some(FaultEvent::Operators), 20);
 }
 
 #[test]
 fn a_move_to_machines_that_are_dead_is_found() {
-    PARTITION.finds_planted(Plant::MoveToTheDead, Some(Accident::Operators), 20);
+    PARTITION.finds_planted(InjectedBug::MoveToTheDead, Some(FaultEvent::Operators), 20);
 }
 
 #[test]
 fn a_second_vote_in_a_term_is_found() {
-    is_found(Plant::VoteTwice, 40);
+    is_found(InjectedBug::VoteTwice, 40);
 }

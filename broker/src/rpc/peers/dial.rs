@@ -19,7 +19,7 @@ use tower::util::ServiceFn;
 
 use crate::cluster::NodeId;
 use crate::env::Tasks;
-use crate::net::{Names, NodeTls, PlainOrTls};
+use crate::net::{CachingResolver, NodeTls, PlainOrTls};
 use crate::rpc::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
@@ -40,13 +40,13 @@ type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
 pub(crate) struct Dialer {
     tls: Option<Arc<NodeTls>>,
     tasks: Tasks,
-    sockets: HttpConnector<Names>,
+    sockets: HttpConnector<CachingResolver>,
 }
 
 impl Dialer {
     /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None`.
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
-        Self { tls, tasks, sockets: Names::new().connector(CONNECT_TIMEOUT) }
+        Self { tls, tasks, sockets: CachingResolver::new().connector(CONNECT_TIMEOUT) }
     }
 
     /// Connects to a node.

@@ -4,7 +4,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::web::caller::PathParams;
-use crate::web::refusal::HttpError;
+use crate::web::http_error::HttpError;
 
 /// The name, content type and content of each asset.
 const ASSETS: [(&str, &str, &str); 3] = [

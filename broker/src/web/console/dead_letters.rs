@@ -17,11 +17,11 @@ use maud::{Markup, html};
 use super::text::{count, escaped};
 use super::{event, events, redirect};
 pub(super) use crate::service::holds_dead_letters as is_topic;
-use crate::service::{PageBounds, Way, returns_of};
+use crate::service::{PageBounds, ScanDirection, returns_of};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
-use crate::web::places;
-use crate::web::refusal::HttpError;
+use crate::web::http_error::HttpError;
+use crate::web::positions;
 
 /// The number of events after which "Requeue all" stops, because the browser is waiting.
 const RETURNED_MAX: usize = 2_000;
@@ -143,7 +143,7 @@ pub(super) async fn requeue_all(
     let _alone = web.returning.lock(&topic).await;
     let mut cursor = web
         .service
-        .cursor_of_group(&caller.principal, &group, &topic, None, places::start())
+        .cursor_of_group(&caller.principal, &group, &topic, None, positions::start())
         .await?;
     let bounds = PageBounds {
         records_max: RETURNED_AT_ONCE,
@@ -153,8 +153,10 @@ pub(super) async fn requeue_all(
     };
     let (mut returned, mut kept) = (0, 0);
     let is_over = loop {
-        let page =
-            web.service.page(&caller.principal, &cursor, Way::Onwards, bounds, &|_| true).await?;
+        let page = web
+            .service
+            .page(&caller.principal, &cursor, ScanDirection::Forward, bounds, &|_| true)
+            .await?;
         let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
         for (_, record) in page.records {
             match Origin::of(&record) {

@@ -13,13 +13,13 @@ use prost::Message;
 use super::Column::Text;
 use super::dead_letters::{self, Origin};
 use super::text::{escaped, excerpt, indented, moment, size, word};
-use super::{Shown, command, events, field, head, redirect, table};
+use super::{PageResult, command, events, field, head, redirect, table};
 use crate::budget::Reservation;
 use crate::web::body::declared_bytes;
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
-use crate::web::{Web, places};
+use crate::web::{Web, positions};
 
 /// How much of a payload is displayed. The full value is available as a download.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
@@ -53,7 +53,7 @@ async fn find_reserved(
     let fetch = v1::FetchRequest {
         topic: topic.to_owned(),
         partition,
-        position: Some(places::offset(offset)),
+        position: Some(positions::offset(offset)),
         records_max: 1,
         bytes_max: 1,
         ..Default::default()
@@ -100,7 +100,7 @@ pub(super) async fn show(
     PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
     request: Request,
-) -> Shown {
+) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["done"])?;
     let done =

@@ -12,13 +12,13 @@ const EXCERPT_CHARS: usize = 160;
 
 /// Renders the event table of one topic.
 #[derive(Clone, Copy)]
-pub(super) struct Shown<'a> {
+pub(super) struct EventTable<'a> {
     pub(super) topic: &'a str,
     /// Whether to show buttons that change state.
     pub(super) may_change: bool,
 }
 
-impl Shown<'_> {
+impl EventTable<'_> {
     pub(super) fn head(self) -> Markup {
         html! {
             tr {

@@ -13,13 +13,13 @@ use maud::{Markup, html};
 
 use super::Column::{Number, Text};
 use super::text::{count, duration, escaped, number, number_if_known, word};
-use super::{Shown, command, field, groups, head, redirect, table};
+use super::{PageResult, command, field, groups, head, redirect, table};
 use crate::service::{Flow, GroupReport, Lag, PartitionReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::places::{self, Place};
-use crate::web::refusal::HttpError;
+use crate::web::positions::{self, StartPosition};
 
 /// Explains a partition's flow state in plain words.
 fn explained(flow: Flow) -> &'static str {
@@ -43,7 +43,7 @@ pub(super) async fn show(
     PathParams(group): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Shown {
+) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let is_moved = Parameters::read(query.as_bytes(), &["done"])?.non_empty("done").is_some();
     let report = web.service.group_report(&caller.principal, &group).await?;
@@ -178,9 +178,9 @@ impl Reset {
             said.ok_or_else(|| HttpError::invalid(name, "is required"))
         };
         let (topic, to) = (needed("topic")?, needed("to")?);
-        match places::place(&topic, &to, web.service.clock.wall_ms())? {
-            Place::At(position) => Ok(Self { topic, to, position }),
-            Place::Cursor(_) => {
+        match positions::place(&topic, &to, web.service.clock.wall_ms())? {
+            StartPosition::At(position) => Ok(Self { topic, to, position }),
+            StartPosition::Cursor(_) => {
                 Err(HttpError::invalid("to", "must be start, end, an offset or @TIME"))
             }
         }
@@ -203,7 +203,7 @@ pub(super) async fn preview(
     PathParams(group): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Shown {
+) -> PageResult {
     let report = web.service.group_report(&caller.principal, &group).await?;
     let reset = Reset::read(&web, request.uri().query().unwrap_or_default().as_bytes())?;
     let dry_run = reset.request(&group, true);

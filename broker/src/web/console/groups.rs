@@ -9,7 +9,7 @@ use maud::html;
 
 use super::Column::{Number, Text};
 use super::text::{UNKNOWN, count, duration, escaped, number, partial_sum};
-use super::{Shown, head, pages, table};
+use super::{PageResult, head, pages, table};
 use crate::service::{Gathered, GroupReport, Lag};
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -32,7 +32,11 @@ pub(super) fn lag(lag: Lag) -> String {
     partial_sum(lag.known, lag.unknown_partitions, number)
 }
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
+pub(super) async fn show(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    request: Request,
+) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
     let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();

@@ -10,13 +10,13 @@ use axum::response::Response;
 use axum::response::sse::Event;
 use futures::stream::{self, StreamExt};
 
-use super::events::Shown;
+use super::events::EventTable;
 use crate::access::Principal;
 use crate::service::{Service, Tail};
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
-use crate::web::{Web, places};
+use crate::web::{Web, positions};
 
 /// The rate limit: about as many rows as a user can follow.
 const EVENTS_A_SECOND: usize = 50;
@@ -30,7 +30,7 @@ pub(super) async fn show(
 ) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
     let partition = Parameters::read(query.as_bytes(), &["partition"])?.number("partition")?;
-    let cursor = web.service.cursor(&caller.principal, &topic, partition, places::end()).await?;
+    let cursor = web.service.cursor(&caller.principal, &topic, partition, positions::end()).await?;
     let service = Arc::clone(&web.service);
     let live = Live {
         began: service.clock.monotonic(),
@@ -66,7 +66,7 @@ impl Live {
             (self.began, self.shown) = (now, 0);
         }
         let room = EVENTS_A_SECOND.saturating_sub(self.shown);
-        let shown = Shown { topic: &self.tail.cursor().topic, may_change: self.may_change };
+        let shown = EventTable { topic: &self.tail.cursor().topic, may_change: self.may_change };
         let row = |record| Event::default().data(shown.row(piece.partition, record).into_string());
         let mut events: Vec<Event> = piece.records.iter().take(room).map(row).collect();
         self.shown += events.len();
@@ -85,7 +85,7 @@ impl Live {
         let topic = self.tail.cursor().topic.clone();
         let now = self
             .service
-            .cursor(&self.principal, &topic, self.partition, places::end())
+            .cursor(&self.principal, &topic, self.partition, positions::end())
             .await
             .ok()?;
         let stood = &self.tail.cursor().next;

@@ -29,12 +29,12 @@ use highwater_proto::v1::AuthState;
 use maud::{DOCTYPE, Markup, html};
 
 use super::Web;
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 use super::route::{get, post};
 pub(super) use rates::Rates;
 
 /// The result of a page handler.
-type Shown = Result<Html<String>, HttpError>;
+type PageResult = Result<Html<String>, HttpError>;
 
 pub(super) fn routes() -> Router<Arc<Web>> {
     Router::new()

@@ -8,14 +8,18 @@ use maud::{Markup, html};
 
 use super::Column::{Number, Text};
 use super::text::number;
-use super::{Shown, command, head, table};
+use super::{PageResult, command, head, table};
 use crate::config::WEB_LISTENER;
 use crate::error::BrokerError;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
+pub(super) async fn show(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    request: Request,
+) -> PageResult {
     let nodes = list(&web, &caller)?;
     let query = request.uri().query().unwrap_or_default();
     let without = Parameters::read(query.as_bytes(), &["without"])?.number("without")?;

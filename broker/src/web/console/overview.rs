@@ -8,12 +8,12 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::text::number;
-use super::{Shown, nodes};
+use super::{PageResult, nodes};
 use crate::service::is_internal;
 use crate::web::Web;
 use crate::web::caller::Caller;
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
+pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
     let health = v1::GetHealthResponse::from(web.service.health(&caller.principal).await?);
     let nodes = nodes::list(&web, &caller)?;
     let alive = nodes.iter().filter(|node| node.alive).count();

@@ -11,13 +11,13 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::text::{escaped, word};
-use super::{Shown, command, field, head, redirect, table};
+use super::{PageResult, command, field, head, redirect, table};
 use crate::service::topic_config::{self, TopicConfig};
 use crate::service::{TopicUpdate, UpdatePlan};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
 
 /// The form's fields, with the configuration keys that they set.
 const FIELDS: [(&str, &str); 3] =
@@ -160,7 +160,7 @@ pub(super) async fn preview(
     PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Shown {
+) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let fields = Parameters::read(query.as_bytes(), &FIELDS.map(|(name, _)| name))?;
     Ok(Plan::new(&web, &caller, &topic, &fields).await?.page(&web))

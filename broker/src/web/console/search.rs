@@ -16,7 +16,7 @@ pub(super) struct Search {
 
 #[derive(Debug, PartialEq)]
 struct Term {
-    place: Place,
+    place: Target,
     relation: Relation,
     text: String,
 }
@@ -38,7 +38,7 @@ const RELATIONS: [(char, Relation); 4] =
     [('~', Relation::Has), ('=', Relation::Is), ('>', Relation::Above), ('<', Relation::Below)];
 
 #[derive(Debug, PartialEq)]
-enum Place {
+enum Target {
     Anywhere,
     Key,
     Value,
@@ -86,7 +86,7 @@ fn words(text: &str) -> Vec<(String, bool)> {
 }
 
 fn term(word: String, is_quoted: bool) -> Term {
-    let anywhere = |text| Term { place: Place::Anywhere, relation: Relation::Has, text };
+    let anywhere = |text| Term { place: Target::Anywhere, relation: Relation::Has, text };
     let found = word.char_indices().find_map(|(at, letter)| {
         let known = RELATIONS.iter().find(|(sign, _)| *sign == letter);
         known.map(|(_, relation)| (at, *relation))
@@ -94,11 +94,11 @@ fn term(word: String, is_quoted: bool) -> Term {
     let Some((at, relation)) = found.filter(|_| !is_quoted) else { return anywhere(word) };
     let is_order = matches!(relation, Relation::Above | Relation::Below);
     let place = match &word[..at] {
-        "key" if !is_order => Place::Key,
-        "value" if !is_order => Place::Value,
+        "key" if !is_order => Target::Key,
+        "value" if !is_order => Target::Value,
         other => match (other.strip_prefix("header."), other.strip_prefix("json.")) {
-            (Some(name), _) if !is_order => Place::Header(name.to_owned()),
-            (_, Some(path)) => Place::Field(path.split('.').map(str::to_owned).collect()),
+            (Some(name), _) if !is_order => Target::Header(name.to_owned()),
+            (_, Some(path)) => Target::Field(path.split('.').map(str::to_owned).collect()),
             // Not a known prefix, so the operator is part of the search text.
             _ => return anywhere(word),
         },
@@ -112,11 +112,11 @@ impl Term {
         let value = || self.is_in(record.value.as_deref());
         let header = |it: &v1::Header| self.is_in(it.value.as_deref());
         match &self.place {
-            Place::Anywhere => key() || value() || record.headers.iter().any(header),
-            Place::Key => key(),
-            Place::Value => value(),
-            Place::Header(name) => record.headers.iter().filter(|it| it.key == *name).any(header),
-            Place::Field(path) => {
+            Target::Anywhere => key() || value() || record.headers.iter().any(header),
+            Target::Key => key(),
+            Target::Value => value(),
+            Target::Header(name) => record.headers.iter().filter(|it| it.key == *name).any(header),
+            Target::Field(path) => {
                 let value = record.value.as_deref().unwrap_or_default();
                 let value = serde_json::from_slice::<Value>(value).ok();
                 value.as_ref().and_then(|value| field(value, path)).is_some_and(|it| self.fits(it))

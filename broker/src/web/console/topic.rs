@@ -10,18 +10,19 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
-use super::events::Shown as Rows;
+use super::events::EventTable as Rows;
 use super::search::Search;
 use super::text::{UNKNOWN, count, duration, escaped, number, number_if_known, size};
 use super::topics::Sum;
-use super::{Shown, dead_letters, event, field, groups, head, retention, table};
+use super::{PageResult, dead_letters, event, field, groups, head, retention, table};
 use crate::service::{
-    Cursor, Gathered, GroupReport, Page, PageBounds, Way, is_internal, offsets_of, topic_config,
+    Cursor, Gathered, GroupReport, Page, PageBounds, ScanDirection, is_internal, offsets_of,
+    topic_config,
 };
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
-use crate::web::{Web, places};
+use crate::web::{Web, positions};
 
 const EVENTS_A_PAGE: usize = 50;
 
@@ -87,28 +88,28 @@ impl TopicQuery {
         partitions.iter().any(|it| is_wanted(it) && offsets_of(it).is_none())
     }
 
-    fn way(&self) -> Way {
-        if self.view == "newest" { Way::Back } else { Way::Onwards }
+    fn way(&self) -> ScanDirection {
+        if self.view == "newest" { ScanDirection::Backward } else { ScanDirection::Forward }
     }
 
     async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, HttpError> {
         if let Some(next) = &self.next {
-            let cursor = places::cursor(topic, next);
+            let cursor = positions::cursor(topic, next);
             return cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"));
         }
         let position = match self.view.as_str() {
-            "newest" => places::end(),
-            "oldest" => places::start(),
+            "newest" => positions::end(),
+            "oldest" => positions::start(),
             "offset" => {
                 let offset = self.at.parse().ok().filter(|offset| *offset >= 0);
-                places::offset(offset.ok_or_else(|| {
+                positions::offset(offset.ok_or_else(|| {
                     HttpError::invalid("at", "must be an offset (a non-negative integer)")
                 })?)
             }
             _ => {
                 let text = self.at.trim_start_matches('@');
-                let time_ms = places::time(text, web.service.clock.wall_ms());
-                places::at_time(time_ms.map_err(|why| HttpError::invalid("at", why))?)
+                let time_ms = positions::time(text, web.service.clock.wall_ms());
+                positions::at_time(time_ms.map_err(|why| HttpError::invalid("at", why))?)
             }
         };
         Ok(web.service.cursor(&caller.principal, topic, self.partition, position).await?)
@@ -118,7 +119,7 @@ impl TopicQuery {
     fn link(&self, topic: &str, next: &Cursor) -> String {
         let partition = self.partition.map(|it| format!("&partition={it}")).unwrap_or_default();
         let (view, search) = (&self.view, escaped(&self.search));
-        let next = places::show(next);
+        let next = positions::show(next);
         format!(
             "/topics/{}?view={view}{partition}&search={search}&next={next}#events",
             escaped(topic)
@@ -131,7 +132,7 @@ pub(super) async fn show(
     PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Shown {
+) -> PageResult {
     let view = web.service.topic_for(&caller.principal, &topic)?;
     let wanted = TopicQuery::read(request.uri().query().unwrap_or_default())?;
     let described = web.service.get_topic(&caller.principal, &topic).await?;
@@ -236,10 +237,10 @@ async fn events(
             nav.pages aria-label="More events" {
                 a rel="next" href=(wanted.link(topic, &page.cursor)) {
                     @match (wanted.way(), search.is_empty()) {
-                        (Way::Back, true) => "Older events",
-                        (Way::Onwards, true) => "Newer events",
-                        (Way::Back, false) => "Search further back",
-                        (Way::Onwards, false) => "Continue searching",
+                        (ScanDirection::Backward, true) => "Older events",
+                        (ScanDirection::Forward, true) => "Newer events",
+                        (ScanDirection::Backward, false) => "Search further back",
+                        (ScanDirection::Forward, false) => "Continue searching",
                     }
                 }
             }

@@ -10,12 +10,12 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::text::{escaped, number, partial_sum, size};
-use super::{Shown, command, field, pages, redirect, retention, table};
+use super::{PageResult, command, field, pages, redirect, retention, table};
 use crate::service::{NewTopic, TopicView, is_internal, offsets_of, replication_factor};
 use crate::web::Web;
 use crate::web::caller::Caller;
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
 
 const TOPICS_A_PAGE: usize = 100;
 
@@ -52,7 +52,11 @@ impl Sum {
     }
 }
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, request: Request) -> Shown {
+pub(super) async fn show(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    request: Request,
+) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "internal"])?;
     let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();

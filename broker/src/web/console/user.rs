@@ -13,13 +13,13 @@ use maud::{Markup, html};
 
 use super::Column::Text;
 use super::text::{escaped, moment, word};
-use super::{Shown, command, field, head, redirect, table};
+use super::{PageResult, command, field, head, redirect, table};
 use crate::access::rights;
 use crate::service::quota_in_words;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
 
 /// The fields of this page's forms.
 const FIELDS: [&str; 7] = ["do", "word", "kind", "name", "key", "expires", "password"];
@@ -71,7 +71,7 @@ pub(super) async fn show(
     State(web): State<Arc<Web>>,
     PathParams(name): PathParams<String>,
     caller: Caller,
-) -> Shown {
+) -> PageResult {
     let (user, quota) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
         let detail = format!("there is no user '{name}'");
         HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
@@ -130,7 +130,7 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
             (head(&[Text("Permission"), Text("")]))
             tbody {
                 @for right in &user.rights {
-                    @let spoken = rights::spoken(right);
+                    @let spoken = rights::format_permission(right);
                     tr {
                         th scope="row" { (spoken) }
                         td { @if may_change {

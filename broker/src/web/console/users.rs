@@ -8,14 +8,14 @@ use highwater_proto::v1::{self, AuthState};
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::{Shown, command, field, head, redirect, table, user};
+use super::{PageResult, command, field, head, redirect, table, user};
 use crate::access::rights;
 use crate::web::Web;
 use crate::web::caller::Caller;
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::refusal::HttpError;
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
+pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
     let users = web.service.users(&caller.principal)?;
     let rows = html! {
         table {
@@ -26,7 +26,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> Shown {
                         th scope="row" { a href=(user::path(&user.name)) { (user.name) } }
                         td { (shows(user)) }
                         td {
-                            @for right in &user.rights { div { (rights::spoken(right)) } }
+                            @for right in &user.rights { div { (rights::format_permission(right)) } }
                             @for right in &user.other_rights { div { (right) } }
                         }
                     }

@@ -6,7 +6,7 @@ use super::*;
 
 fn membership() -> Membership {
     let (commands, _) = mpsc::unbounded_channel();
-    let account = Arc::new(Account::new());
+    let account = Arc::new(ByteBudget::new());
     Membership::new("orders".into(), Start::Earliest, 3, commands, ReadStates::default(), account)
 }
 
@@ -203,7 +203,7 @@ fn partition_of_a_recreated_topic_is_distinct_even_at_the_same_epoch() {
 #[test]
 fn revocation_ends_a_run_and_reading_resumes_after_it() {
     let (commands, mut received) = mpsc::unbounded_channel();
-    let (read_states, account) = (ReadStates::default(), Arc::new(Account::new()));
+    let (read_states, account) = (ReadStates::default(), Arc::new(ByteBudget::new()));
     let membership =
         Membership::new("orders".into(), Start::Earliest, 3, commands, read_states, account);
     let (waker, _) = counting_waker();

@@ -11,7 +11,7 @@ use super::{CompactedManifest, CompactedSegment, Shared};
 use crate::disk::DiskFile;
 use crate::error::{IoContext, StorageError};
 use crate::log::frame::{
-    FrameHeader, PayloadSum, SEGMENT_HEADER_BYTES, SegmentHeader, mix, padding,
+    FrameHeader, PayloadChecksum, SEGMENT_HEADER_BYTES, SegmentHeader, mix, padding,
 };
 use crate::log::types::{LogStart, StoredEntry};
 
@@ -149,7 +149,7 @@ impl CompactedWriter {
             meta: entry.meta,
             base_offset: entry.base_offset,
             payload_len,
-            payload_sum: PayloadSum::of(&[payload]),
+            payload_sum: PayloadChecksum::of(&[payload]),
             durable_index: entry.meta.index,
         };
         segment.buffer.extend_from_slice(&header.encode());

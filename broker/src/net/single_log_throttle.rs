@@ -9,13 +9,13 @@ use crate::env::Clock;
 
 /// Lets a log message through at most once a minute.
 #[derive(Debug)]
-pub(crate) struct Seldom {
+pub(crate) struct LogThrottle {
     clock: Arc<dyn Clock>,
     /// The time of the last log line, and the occurrences since.
     state: Mutex<(Option<Duration>, u64)>,
 }
 
-impl Seldom {
+impl LogThrottle {
     const INTERVAL: Duration = Duration::from_secs(60);
 
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
@@ -24,7 +24,7 @@ impl Seldom {
 
     /// Counts an occurrence. If a log line is due, calls `write_line` with the count since the last
     /// one.
-    pub(crate) fn say(&self, write_line: impl FnOnce(u64)) {
+    pub(crate) fn log(&self, write_line: impl FnOnce(u64)) {
         let now = self.clock.monotonic();
         let times = {
             let mut state = self.state.lock();
@@ -46,10 +46,10 @@ mod tests {
 
     #[test]
     fn frequent_event_is_logged_once() {
-        let throttle = Seldom::new(Arc::new(SystemClock::new()));
+        let throttle = LogThrottle::new(Arc::new(SystemClock::new()));
         let mut logged = Vec::new();
         for _ in 0..1_000 {
-            throttle.say(|times| logged.push(times));
+            throttle.log(|times| logged.push(times));
         }
         assert_eq!(logged, [1]);
         assert_eq!(throttle.state.lock().1, 999, "the others are counted for the next time");

@@ -7,16 +7,16 @@ use parking_lot::Mutex;
 
 /// A connection's slot in its user's quota. Dropping it frees the slot.
 #[derive(Debug, Default)]
-pub(crate) struct Seat(Mutex<Option<Taken>>);
+pub(crate) struct ConnectionSlot(Mutex<Option<Taken>>);
 
 #[derive(Debug)]
 struct Taken {
     user: String,
-    all: Arc<Seats>,
+    all: Arc<ConnectionCounts>,
 }
 
 /// The number of connections of each user that has a limit.
-pub(crate) type Seats = Mutex<HashMap<String, u64>>;
+pub(crate) type ConnectionCounts = Mutex<HashMap<String, u64>>;
 
 impl Drop for Taken {
     fn drop(&mut self) {
@@ -30,10 +30,10 @@ impl Drop for Taken {
     }
 }
 
-impl Seat {
+impl ConnectionSlot {
     /// Takes one of the `limit` slots of the user `user`, unless it holds one already. Returns
     /// false if none is free.
-    pub(crate) fn take(&self, user: &str, all: &Arc<Seats>, limit: u64) -> bool {
+    pub(crate) fn take(&self, user: &str, all: &Arc<ConnectionCounts>, limit: u64) -> bool {
         let mut taken = self.0.lock();
         if taken.as_ref().is_some_and(|taken| taken.user == user) {
             return true;
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn connection_over_the_limit_gets_no_slot_until_one_is_freed() {
         let all = Arc::default();
-        let slots: Vec<Seat> = (0..3).map(|_| Seat::default()).collect();
+        let slots: Vec<ConnectionSlot> = (0..3).map(|_| ConnectionSlot::default()).collect();
         assert!(slots[0].take("shop", &all, 2) && slots[1].take("shop", &all, 2));
         assert!(slots[0].take("shop", &all, 2), "it already holds a slot");
         assert!(!slots[2].take("shop", &all, 2));

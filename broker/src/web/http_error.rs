@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use crate::error::BrokerError;
-use crate::service::{CallError, facts, may_pass};
+use crate::service::{CallError, error_details, is_transient_error};
 
 /// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
 #[derive(Clone, Debug, Serialize)]
@@ -102,14 +102,14 @@ impl HttpError {
 impl From<BrokerError> for HttpError {
     fn from(error: BrokerError) -> Self {
         // HTTP clients need no leader addresses, because every node forwards requests.
-        let facts = facts(&error, &|_| None);
+        let facts = error_details(&error, &|_| None);
         let is_over_limit = matches!(&error, BrokerError::InvalidBatch(why) if why.is_over_limit());
         let status = match is_over_limit {
             true => StatusCode::PAYLOAD_TOO_LARGE,
             false => status(error.reason()),
         };
         Self {
-            retriable: may_pass(&error),
+            retriable: is_transient_error(&error),
             may_have_been_written: error.may_have_been_written(),
             facts,
             ..Self::new(status, error.reason(), error.to_string())

@@ -24,12 +24,12 @@ type Found = io::Result<Vec<SocketAddr>>;
 
 /// Uses the system's resolver, and falls back to a name's last successful result if a lookup fails.
 #[derive(Clone)]
-pub(crate) struct Names {
+pub(crate) struct CachingResolver {
     look_up: fn(Name) -> BoxFuture<'static, Found>,
     known: Arc<Mutex<HashMap<String, Vec<SocketAddr>>>>,
 }
 
-impl Names {
+impl CachingResolver {
     pub(crate) fn new() -> Self {
         Self::by(|name| {
             let found = async move {
@@ -73,7 +73,7 @@ impl Names {
     }
 }
 
-impl Service<Name> for Names {
+impl Service<Name> for CachingResolver {
     type Response = vec::IntoIter<SocketAddr>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
@@ -99,8 +99,8 @@ mod tests {
     const TWO_ADDRESSES: &str = "two-addresses";
 
     /// A resolver that knows only `two-addresses`, as 127.0.0.2 and 127.0.0.3.
-    fn names() -> Names {
-        Names::by(|name| {
+    fn names() -> CachingResolver {
+        CachingResolver::by(|name| {
             let found = match name.as_str() {
                 TWO_ADDRESSES => Ok(vec![([127, 0, 0, 2], 0).into(), ([127, 0, 0, 3], 0).into()]),
                 _ => Err(io::Error::other("no such name")),

@@ -9,8 +9,8 @@ use highwater_proto::internal::GetPartitionsRequest;
 
 use super::Service;
 use crate::cluster::{GroupId, NodeId};
-use crate::groups::{Assigned, Owned};
-use crate::together::join_all;
+use crate::groups::{AssignedPartition, OwnedPartition};
+use crate::join::join_all;
 
 /// Timeout for leaders to report their log start offsets. Without a response, the member discovers
 /// the gap when it reads, and has to retry.
@@ -19,14 +19,17 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 impl Service {
     /// Raises each committed offset in an assignment that is below its log start offset. Returns
     /// the affected partitions with their new offsets.
-    pub(super) async fn pass_retention(&self, assigned: &mut [Assigned]) -> Vec<(Owned, i64)> {
+    pub(super) async fn pass_retention(
+        &self,
+        assigned: &mut [AssignedPartition],
+    ) -> Vec<(OwnedPartition, i64)> {
         let view = self.node.shared_view();
-        let group_of = |it: &Assigned| {
+        let group_of = |it: &AssignedPartition| {
             let topic = view.topics.get(&it.owned.topic).filter(|topic| topic.id == it.topic_id)?;
             Some(topic.partitions.get(it.owned.partition as usize)?.group)
         };
         let begun = assigned.iter_mut().filter(|it| it.committed.is_some() && !it.is_wanted_back);
-        let begun: Vec<(GroupId, &mut Assigned)> =
+        let begun: Vec<(GroupId, &mut AssignedPartition)> =
             begun.filter_map(|it| Some((group_of(it)?, it))).collect();
         let starts = self.log_starts(begun.iter().map(|(group, _)| *group)).await;
         let mut moved = Vec::new();

@@ -7,12 +7,12 @@ use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
 use prost_types::Timestamp;
 
-use super::refusal::HttpError;
+use super::http_error::HttpError;
 use crate::service::{Cursor, LogPosition};
 
 /// Where to start reading.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Place {
+pub(super) enum StartPosition {
     /// One position that applies to every partition.
     At(Position),
     /// An offset per partition, from an event's id or a page's `next`.
@@ -40,7 +40,7 @@ pub(super) fn at_time(time_ms: i64) -> Position {
 }
 
 /// Parses a start position in `topic`.
-pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, HttpError> {
+pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<StartPosition, HttpError> {
     let wrong = || {
         let why = format!(
             "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
@@ -48,16 +48,16 @@ pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<Place, HttpE
         HttpError::invalid("from", why)
     };
     match text {
-        "start" => Ok(Place::At(start())),
-        "end" => Ok(Place::At(end())),
+        "start" => Ok(StartPosition::At(start())),
+        "end" => Ok(StartPosition::At(end())),
         _ if text.starts_with('@') => {
             let time_ms =
                 time(&text[1..], now_ms).map_err(|why| HttpError::invalid("from", why))?;
-            Ok(Place::At(at_time(time_ms)))
+            Ok(StartPosition::At(at_time(time_ms)))
         }
         _ => match text.parse::<i64>() {
-            Ok(number) if number >= 0 => Ok(Place::At(offset(number))),
-            _ => cursor(topic, text).map(Place::Cursor).ok_or_else(wrong),
+            Ok(number) if number >= 0 => Ok(StartPosition::At(offset(number))),
+            _ => cursor(topic, text).map(StartPosition::Cursor).ok_or_else(wrong),
         },
     }
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::sync::Notify;
 
 use crate::access::rights::Operation;
-use crate::access::{Principal, Proof, Resource};
+use crate::access::{AuthMethod, Principal, Resource};
 use crate::error::BrokerError;
 
 /// The limit per [`Category`] on distinct events in an interval, and on queued records.
@@ -46,7 +46,7 @@ impl Category {
 
 /// An administrative or denied request. It never holds a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
-pub(crate) struct Deed {
+pub(crate) struct AuditEvent {
     #[serde(skip)]
     category: Category,
     user: String,
@@ -78,17 +78,17 @@ pub(super) struct Count {
 
 /// The queue of one node.
 #[derive(Debug, Default)]
-pub(super) struct Audit {
+pub(super) struct AuditQueue {
     state: Mutex<State>,
     /// Notified when a record is queued.
     pub(super) queued: Notify,
-    /// Held from [`Audit::peek`] until [`Audit::pop`].
+    /// Held from [`AuditQueue::peek`] until [`AuditQueue::pop`].
     pub(super) writer: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    queue: VecDeque<(Deed, Count)>,
+    queue: VecDeque<(AuditEvent, Count)>,
     by_category: [Tally; Category::ALL.len()],
 }
 
@@ -96,12 +96,12 @@ struct State {
 #[derive(Debug, Default)]
 struct Tally {
     /// The events of this interval, with their repeats that are not queued yet.
-    repeats: HashMap<Deed, Count>,
+    repeats: HashMap<AuditEvent, Count>,
     queued: usize,
     dropped: Count,
 }
 
-impl Deed {
+impl AuditEvent {
     pub(super) fn new(
         principal: &Principal,
         operation: Operation,
@@ -109,19 +109,19 @@ impl Deed {
         denial: Option<&BrokerError>,
     ) -> Self {
         Self {
-            category: match (denial, principal.proof()) {
+            category: match (denial, principal.auth_method()) {
                 (None, _) => Category::Administration,
-                (Some(_), Proof::Nothing) => Category::Unauthenticated,
+                (Some(_), AuthMethod::Anonymous) => Category::Unauthenticated,
                 (Some(_), _) => Category::Denial,
             },
             user: principal.name().to_owned(),
-            proof: match principal.proof() {
-                Proof::Nothing => "none",
-                Proof::Certificate => "certificate",
-                Proof::Password(_) => "password",
-                Proof::Key(_) => "key",
-                Proof::Token(_) => "token",
-                Proof::Socket => "socket",
+            proof: match principal.auth_method() {
+                AuthMethod::Anonymous => "none",
+                AuthMethod::Certificate => "certificate",
+                AuthMethod::Password(_) => "password",
+                AuthMethod::Key(_) => "key",
+                AuthMethod::Token(_) => "token",
+                AuthMethod::AdminSocket => "socket",
             },
             from: principal.host().to_owned(),
             call: principal.call(),
@@ -145,12 +145,12 @@ impl Deed {
     }
 
     /// Adds what an administrative request changed.
-    pub(super) fn changing(self, on: String, change: String) -> Self {
+    pub(super) fn with_change(self, on: String, change: String) -> Self {
         Self { on: cut(on), change: cut(change), ..self }
     }
 
     /// A failed login.
-    pub(super) fn unproven(user: &str, host: &str, call: &'static str, why: String) -> Self {
+    pub(super) fn failed_login(user: &str, host: &str, call: &'static str, why: String) -> Self {
         Self {
             category: Category::Unauthenticated,
             user: cut(user.to_owned()),
@@ -169,7 +169,10 @@ impl Deed {
     /// A request without credentials.
     pub(super) fn without_credentials(caller: &Principal) -> Self {
         let why = "no credentials".to_owned();
-        Self { proof: "none", ..Self::unproven(caller.name(), caller.host(), caller.call(), why) }
+        Self {
+            proof: "none",
+            ..Self::failed_login(caller.name(), caller.host(), caller.call(), why)
+        }
     }
 
     /// Stands for the events of `category` that were dropped.
@@ -180,7 +183,7 @@ impl Deed {
             proof: "",
             operation: "OVERFLOW",
             on: category.name().to_owned(),
-            ..Self::unproven("", "", "", why)
+            ..Self::failed_login("", "", "", why)
         }
     }
 }
@@ -196,9 +199,9 @@ impl Count {
     }
 }
 
-impl Audit {
+impl AuditQueue {
     /// Records an event. Returns false if it was dropped.
-    pub(super) fn note(&self, now_ms: i64, event: Deed) -> bool {
+    pub(super) fn record(&self, now_ms: i64, event: AuditEvent) -> bool {
         let mut guard = self.state.lock();
         let State { queue, by_category } = &mut *guard;
         let tally = &mut by_category[event.category as usize];
@@ -223,7 +226,7 @@ impl Audit {
     pub(super) fn queue_counts(&self, ends_interval: bool) {
         let State { queue, by_category } = &mut *self.state.lock();
         for (category, tally) in Category::ALL.into_iter().zip(by_category) {
-            let overflow = Deed::overflow(category);
+            let overflow = AuditEvent::overflow(category);
             let counts = tally.repeats.iter_mut().chain([(&overflow, &mut tally.dropped)]);
             for (event, count) in counts.filter(|(_, count)| count.times > 0) {
                 queue.push_back((event.clone(), std::mem::take(count)));
@@ -240,8 +243,8 @@ impl Audit {
         self.state.lock().queue.len()
     }
 
-    /// The next batch. It stays queued until [`Audit::pop`], so a cancelled write loses nothing.
-    pub(super) fn peek(&self) -> Vec<(Deed, Count)> {
+    /// The next batch. It stays queued until [`AuditQueue::pop`], so a cancelled write loses nothing.
+    pub(super) fn peek(&self) -> Vec<(AuditEvent, Count)> {
         self.state.lock().queue.iter().take(BATCH_MAX).cloned().collect()
     }
 
@@ -258,12 +261,12 @@ impl Audit {
 mod tests {
     use super::*;
 
-    fn event(topic: &str) -> Deed {
-        let ada = Principal::proved("ada", Proof::Certificate);
-        Deed::new(&ada, Operation::ALTER, Resource::Topic(topic), None)
+    fn event(topic: &str) -> AuditEvent {
+        let ada = Principal::authenticated("ada", AuthMethod::Certificate);
+        AuditEvent::new(&ada, Operation::ALTER, Resource::Topic(topic), None)
     }
 
-    fn drain(audit: &Audit) -> Vec<(Deed, u64, i64)> {
+    fn drain(audit: &AuditQueue) -> Vec<(AuditEvent, u64, i64)> {
         let mut records = Vec::new();
         while audit.len() > 0 {
             let batch = audit.peek();
@@ -275,30 +278,31 @@ mod tests {
 
     #[test]
     fn repeats_are_counted_with_the_time_of_the_last() {
-        let audit = Audit::default();
-        assert!((1..=5).all(|now_ms| audit.note(now_ms, event("orders"))));
-        assert!(audit.note(8, event("bills")));
+        let audit = AuditQueue::default();
+        assert!((1..=5).all(|now_ms| audit.record(now_ms, event("orders"))));
+        assert!(audit.record(8, event("bills")));
         assert_eq!(drain(&audit), [(event("orders"), 1, 1), (event("bills"), 1, 8)]);
         audit.queue_counts(false);
-        assert!(audit.note(9, event("orders")));
+        assert!(audit.record(9, event("orders")));
         assert_eq!(drain(&audit), [(event("orders"), 4, 5)]);
         audit.queue_counts(true);
-        assert!(audit.note(60_001, event("orders")));
+        assert!(audit.record(60_001, event("orders")));
         assert_eq!(drain(&audit), [(event("orders"), 1, 9), (event("orders"), 1, 60_001)]);
     }
 
     #[test]
     fn a_flood_is_bounded_reported_and_displaces_no_other_category() {
-        let audit = Audit::default();
-        let login = |user: usize| Deed::unproven(&user.to_string(), "::1", "", String::new());
-        let kept = (0..3 * EVENTS_MAX).filter(|user| audit.note(7, login(*user)));
+        let audit = AuditQueue::default();
+        let login =
+            |user: usize| AuditEvent::failed_login(&user.to_string(), "::1", "", String::new());
+        let kept = (0..3 * EVENTS_MAX).filter(|user| audit.record(7, login(*user)));
         assert_eq!(kept.count(), EVENTS_MAX);
-        assert!(audit.note(7, event("orders")));
+        assert!(audit.record(7, event("orders")));
         assert_eq!(drain(&audit).len(), EVENTS_MAX + 1);
         audit.queue_counts(true);
-        let overflow = Deed::overflow(Category::Unauthenticated);
+        let overflow = AuditEvent::overflow(Category::Unauthenticated);
         assert_eq!(drain(&audit), [(overflow, 2 * EVENTS_MAX as u64, 7)]);
-        assert!(audit.note(8, login(3 * EVENTS_MAX)));
+        assert!(audit.record(8, login(3 * EVENTS_MAX)));
         assert!(event(&"x".repeat(1 << 20)).on.len() <= TEXT_BYTES_MAX);
     }
 }

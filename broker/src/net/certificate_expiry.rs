@@ -8,7 +8,7 @@ const VERSION: u8 = 0xa0;
 
 /// Returns a certificate's `notAfter` (RFC 5280, 4.1) in Unix seconds, or `None` if it is
 /// malformed.
-pub(super) fn certificate_end(certificate: &[u8]) -> Option<i64> {
+pub(super) fn not_after(certificate: &[u8]) -> Option<i64> {
     let (mut outer, _) = expect(certificate, SEQUENCE)?;
     let mut fields = take(&mut outer, SEQUENCE)?;
     if fields.first() == Some(&VERSION) {
@@ -86,7 +86,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::certificate_end;
+    use super::not_after;
 
     fn certificate(year: i32, month: u8, day: u8) -> Vec<u8> {
         let mut wanted = rcgen::CertificateParams::new(vec!["broker".to_owned()]).unwrap();
@@ -106,23 +106,23 @@ mod tests {
             ((2100, 3, 1), 4_107_542_400),
         ];
         for ((year, month, day), end) in ends {
-            assert_eq!(certificate_end(&certificate(year, month, day)), Some(end), "{year}");
+            assert_eq!(not_after(&certificate(year, month, day)), Some(end), "{year}");
         }
     }
 
     #[test]
     fn malformed_certificate_has_no_expiry() {
         let whole = certificate(2030, 1, 1);
-        assert_eq!(certificate_end(b""), None);
-        assert_eq!(certificate_end(b"-----BEGIN CERTIFICATE-----"), None);
+        assert_eq!(not_after(b""), None);
+        assert_eq!(not_after(b"-----BEGIN CERTIFICATE-----"), None);
         // No truncation or corrupted byte may cause a panic.
         for length in 0..whole.len() {
-            assert_eq!(certificate_end(&whole[..length]), None);
+            assert_eq!(not_after(&whole[..length]), None);
         }
         for at in 0..whole.len() {
             let mut changed = whole.clone();
             changed[at] ^= 0xff;
-            certificate_end(&changed);
+            not_after(&changed);
         }
     }
 }

@@ -207,14 +207,22 @@ impl Kafka {
             let name = body.string()?;
             body.tags().map(|()| name)
         })?;
-        let users = self.service.scram_credentials(&self.caller, names.unwrap_or_default());
-        let users = users.map_err(cluster_failure);
+        let names = names.unwrap_or_default();
+        let users = self.service.scram_credentials(&self.caller, names.clone());
+        let (users, failure) = match users {
+            Ok(users) => (users, None),
+            // Kafka repeats the error for each requested user.
+            Err(error) => {
+                let users = names.into_iter().map(|name| (name, Vec::new())).collect();
+                (users, Some(cluster_failure(error)))
+            }
+        };
         let not_found = (errors::RESOURCE_NOT_FOUND, "the user has no password".to_owned());
         out.i32(THROTTLE_TIME_MS);
-        write_error(users.as_ref().err(), out);
-        out.list(users.unwrap_or_default(), |out, (name, credentials)| {
+        write_error(failure.as_ref(), out);
+        out.list(users, |out, (name, credentials)| {
             out.string(&name);
-            write_error(credentials.is_empty().then_some(&not_found), out);
+            write_error(failure.as_ref().or(credentials.is_empty().then_some(&not_found)), out);
             out.list(credentials, |out, credential| {
                 out.i8(MECHANISMS.iter().find(|it| it.1 == credential.bits).map_or(0, |it| it.0));
                 out.i32(i32::try_from(credential.iterations).unwrap_or(i32::MAX));

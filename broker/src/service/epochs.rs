@@ -10,6 +10,7 @@ use highwater_proto::v1::find_epoch_request::Target;
 use super::error::{CallError, from_peer};
 use super::positions::check_epoch;
 use super::{Service, wire_offset};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
@@ -109,7 +110,10 @@ impl Service {
         leader_epoch: i32,
         known_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        // Kafka also serves this to holders of CLUSTER_ACTION, such as replication tools.
+        if !self.has_permission(principal, Operation::CLUSTER_ACTION, Resource::Cluster) {
+            self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        }
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
         self.reached_epoch_end(&handle, leader_epoch).await

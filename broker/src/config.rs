@@ -135,11 +135,11 @@ pub struct NodeSection {
     pub id: Option<NodeId>,
     /// The node's rack, or empty. A partition's replicas are spread across racks where possible.
     pub rack: String,
-    /// Where everything is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// The founding nodes' internal addresses, the same on every node; empty for a single node.
+    /// The initial nodes' internal addresses, the same on every node; empty for a single node.
     pub seeds: Vec<String>,
-    /// Longest graceful stop, in milliseconds.
+    /// The timeout of a graceful shutdown, in milliseconds.
     pub shutdown_ms_max: u64,
 }
 

@@ -192,7 +192,7 @@ pub enum BrokerError {
         /// The limit, with its unit.
         limit: String,
     },
-    /// The disk is full: nothing was written; reads go on.
+    /// The disk is full: nothing was written. Reads still work.
     #[error(
         "no space left for partition data; free some space or lower retention; reads still work"
     )]

@@ -24,7 +24,7 @@ const EXIT_FAULT: u8 = 1;
 /// An invalid configuration.
 const EXIT_CONFIG: u8 = 2;
 
-/// How often the service manager is told what a node waits for.
+/// How often a node reports to the service manager what it is waiting for.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {

@@ -502,8 +502,8 @@ impl Metrics {
         self.commit_seconds.observe(seconds);
     }
 
-    /// A gRPC call ended. `seconds` is given for unary calls: the length of a stream says nothing
-    /// of speed.
+    /// Counts a finished request. `seconds` is `None` for streams, whose duration is not a measure
+    /// of latency.
     pub fn request_done(&self, method: &'static str, code: &'static str, seconds: Option<f64>) {
         self.requests.get_or_create(&RequestLabels { method, code }).inc();
         if let Some(seconds) = seconds {

@@ -1,6 +1,6 @@
-//! How many files and mappings this process may have open.
+//! The process's limits on open files and memory mappings.
 //!
-//! Owns: raising the limit, and saying when it is too low. Never: counts what is open.
+//! Raises the file limit and warns if a limit is too low. Actual usage is not tracked.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -23,7 +23,7 @@ pub fn raise_limit() {
     }
 }
 
-/// Says in the log what is too low for so many partitions.
+/// Logs a warning for each limit that is too low for this many partitions.
 pub(crate) fn check(partitions: usize) {
     let needed = partitions as u64 + BESIDE_PARTITIONS;
     let files_max = getrlimit(Resource::Nofile).current;

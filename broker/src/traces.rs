@@ -14,7 +14,7 @@ use crate::env::{Clock, random_seed};
 use crate::net::{Fetcher, LogThrottle, TlsFileError, turned_on};
 use export::Exporter;
 
-/// The header that says which trace a call belongs to (W3C trace context).
+/// The W3C Trace Context header, which identifies the trace that a call belongs to.
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 /// The length of `tracestate` that the W3C asks to propagate. A longer one is dropped.
@@ -49,7 +49,7 @@ pub(crate) struct Traces {
     lost: LogThrottle,
 }
 
-/// A call under way.
+/// A traced call in progress.
 pub(crate) struct Call {
     trace: Trace,
     trace_state: String,

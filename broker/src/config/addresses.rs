@@ -1,6 +1,4 @@
-//! Addresses as they are written.
-//!
-//! Owns: their form, and who could connect to them. Never: sockets.
+//! Checks the syntax and reachability of configured addresses, without opening sockets.
 
 use std::net::IpAddr;
 

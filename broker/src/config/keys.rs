@@ -575,7 +575,7 @@ pub(super) fn nearest(key: &str) -> String {
         .map(|known| known.name)
         .chain(patterns)
         .min_by_key(|known| {
-            // A right key in the wrong section is nearer than its spelling says.
+            // A correct key in the wrong section counts as a single edit.
             let tail = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
             edits(key, known).min(1 + edits(&tail(key), &tail(known)))
         })

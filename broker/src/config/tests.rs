@@ -472,8 +472,8 @@ fn the_node_is_told_the_addresses_that_were_bound_unless_others_are_advertised()
     assert_eq!(node.listeners["inside"], "n1:9000");
 }
 
-/// What the containers are told: the last node's, and with the second file those of the secured
-/// cluster.
+/// Validates the last node's environment variables, first alone and then with the overrides of the
+/// secure cluster.
 #[test]
 fn compose_files_are_valid_configurations() {
     let mut told = BTreeMap::new();

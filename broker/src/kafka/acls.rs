@@ -27,7 +27,7 @@ fn invalid(value: i8, what: &str) -> Failure {
     (errors::INVALID_REQUEST, format!("{value} is not a valid {what}"))
 }
 
-/// A resource type or an operation, other than UNKNOWN and ANY.
+/// Validates a resource type or an operation, which must not be UNKNOWN or ANY.
 fn concrete(value: i8, what: &str) -> Result<u32, Failure> {
     u32::try_from(value).ok().filter(|_| value > ANY).ok_or_else(|| invalid(value, what))
 }
@@ -139,7 +139,7 @@ impl Kafka {
         Ok(())
     }
 
-    /// Creates the valid rules, and fails each of the others on its own.
+    /// Creates the valid rules, and returns a separate error for each invalid one.
     pub(super) async fn create_acls(
         &self,
         body: &mut Reader,

@@ -12,12 +12,12 @@ pub(super) struct Api {
     /// The lowest advertised version. Some clients disable compression unless Produce v0 is
     /// advertised.
     pub(super) announced_from: i16,
-    /// Versions that are served.
+    /// The range of supported versions, inclusive.
     pub(super) from: i16,
     pub(super) to: i16,
-    /// The first version with flexible encoding; beyond `to` if there is none yet.
+    /// The first version with flexible encoding; greater than `to` if no supported version has it.
     pub(super) flexible_from: i16,
-    /// Largest request.
+    /// The request size limit.
     pub(super) bytes_max: usize,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Api {
 const USUAL: usize = 1 << 20;
 /// The size limit of requests with group metadata or assignments.
 const LARGE: usize = 4 << 20;
-/// A request may hold a batch for each of many partitions.
+/// The size limit of Produce requests, which may hold a batch for each of many partitions.
 const RECORDS: usize = 64 << 20;
 
 const fn api(key: i16, name: &'static str, from: i16, to: i16, flexible_from: i16) -> Api {
@@ -35,8 +35,9 @@ const fn api(key: i16, name: &'static str, from: i16, to: i16, flexible_from: i1
 pub(super) const PRODUCE: i16 = 0;
 pub(super) const API_VERSIONS: i16 = 18;
 
-/// Every API that is served, by key. Topics are named by their ids from Produce 13, Fetch 13,
-/// Metadata 10, OffsetCommit 10, OffsetFetch 10 and DeleteTopics 6 on: all of these go together.
+/// The supported APIs, sorted by key. Topic IDs replace names as of Produce 13, Fetch 13, Metadata
+/// 10, OffsetCommit 10, OffsetFetch 10 and DeleteTopics 6, so these versions must be supported
+/// together.
 pub(super) const APIS: &[Api] = &[
     Api { announced_from: 0, bytes_max: RECORDS, ..api(PRODUCE, "Kafka/Produce", 3, 13, 9) },
     api(1, "Kafka/Fetch", 4, 16, 12),
@@ -78,7 +79,7 @@ pub(super) const APIS: &[Api] = &[
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
 ];
 
-/// The API with this key.
+/// Returns the API with this key.
 pub(super) fn find(key: i16) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key == key)
 }

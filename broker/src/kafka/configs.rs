@@ -9,14 +9,14 @@ use crate::error::BrokerError;
 use crate::service::topic_config::{Setting, ValueKind};
 use crate::service::{ConfigChange, ConfigResource, ListChange};
 
-/// Kinds of resources.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Where a value comes from: set for the topic, or the default.
+/// Config sources: a per-topic override, or the default.
 const SET: i8 = 1;
 const DEFAULT: i8 = 5;
 
@@ -43,7 +43,7 @@ fn number_of(kind: ValueKind) -> i8 {
     }
 }
 
-/// Where a value comes from.
+/// Returns Kafka's config source for a setting.
 pub(super) fn source(setting: &Setting) -> i8 {
     if setting.is_set { SET } else { DEFAULT }
 }
@@ -58,7 +58,7 @@ fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Failure> {
     }
 }
 
-/// The code of a denial depends on the kind of resource.
+/// Converts an error. The code of an authorization failure depends on the resource type.
 fn refused(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
     let code = match resource {
         ConfigResource::Topic(_) => errors::of(error),

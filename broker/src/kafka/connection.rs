@@ -30,7 +30,7 @@ const IN_FLIGHT_MAX: usize = 100;
 /// The idle timeout. Clients close theirs after 9 minutes, and a shorter timeout here would cause
 /// sporadic errors.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// How long a client may read nothing. An unsent response keeps log data in memory.
+/// The timeout for a client that stops reading. An unsent response keeps log data in memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The initial buffer size for an incoming request.
 const READ_BYTES: usize = 64 << 10;
@@ -257,7 +257,7 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     Ok(Ok(arrived.split_to(length).freeze()))
 }
 
-/// The SASL token that follows SaslHandshake v0, or how many bytes of it are missing.
+/// Splits off the SASL token that follows SaslHandshake v0, or returns how many bytes are missing.
 fn whole_token(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let Some(prefix) = arrived.first_chunk() else { return Ok(Err(4 - arrived.len())) };
     let length = u32::from_be_bytes(*prefix) as usize;

@@ -70,7 +70,7 @@ pub(super) const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub(super) const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
 pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
-/// The attribute of batches that only brokers write.
+/// The attribute bit of control batches, which only brokers may write.
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
 /// Returns the code for a request that reads, writes or changes topics.
@@ -110,7 +110,7 @@ fn of_reason(reason: &str) -> i16 {
         "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
         "INVALID_BATCH" => INVALID_RECORD,
         "TOO_LARGE" => MESSAGE_TOO_LARGE,
-        // An unknown producer has skipped its first batches. This code makes it send them again.
+        // An unknown producer's first batches are missing. This code makes it resend them.
         "OUT_OF_ORDER_SEQUENCE" | "UNKNOWN_PRODUCER" => OUT_OF_ORDER_SEQUENCE_NUMBER,
         "PRODUCER_FENCED" => INVALID_PRODUCER_EPOCH,
         "OFFSET_OUT_OF_RANGE" => OFFSET_OUT_OF_RANGE,
@@ -135,7 +135,7 @@ fn of_batch(error: &BatchError) -> i16 {
         BatchError::ChecksumMismatch { .. } => CORRUPT_MESSAGE,
         BatchError::UnknownCompression(_) => UNSUPPORTED_COMPRESSION_TYPE,
         BatchError::ForbiddenAttributes(bits) if bits & ATTRIBUTE_CONTROL == 0 => INVALID_TXN_STATE,
-        // Its client splits the batch and sends the halves.
+        // The client splits the batch and resends the parts.
         error if error.is_over_limit() => MESSAGE_TOO_LARGE,
         _ => INVALID_RECORD,
     }

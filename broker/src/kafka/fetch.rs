@@ -10,13 +10,13 @@ use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
 use crate::service::{EpochEnd, FetchTarget, NodeId, PollBounds, Polled, wire_offset};
 
-/// The first version that names topics by their ids.
+/// The first version that identifies topics by ID.
 const BY_ID: i16 = 13;
 /// The response size limit, which is Kafka's default.
 const BYTES_MAX: u64 = 55 << 20;
 /// The tagged field that reports where the client's log diverges from ours (KIP-595).
 const DIVERGING_EPOCH_TAG: u32 = 0;
-/// Longest wait.
+/// The upper bound on a request's `max_wait_ms`.
 const WAIT_MS_MAX: i32 = 60_000;
 
 impl Kafka {

@@ -6,7 +6,7 @@ use crate::service::{EpochEnd, wire_offset};
 
 struct PartitionRequest {
     index: i32,
-    /// The partition's epoch as far as the client knows; -1 if it does not.
+    /// The leader epoch that the client knows; -1 if none.
     current_leader_epoch: i32,
     /// The epoch to look up.
     leader_epoch: i32,

@@ -10,7 +10,7 @@ use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
 use crate::groups::{DescribedGroup, GroupStatus};
 
-/// The authorized operations of a group if they were not requested, or it has an error.
+/// The authorized-operations value if the client did not request it, or the group has an error.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
 /// The group type that is reported.
 const CLASSIC: &str = "classic";

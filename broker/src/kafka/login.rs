@@ -56,7 +56,7 @@ pub(super) struct Login {
 /// The response to a message, if the protocol has one.
 type Response = Option<Vec<Bytes>>;
 
-/// The result of one message of the client.
+/// The result of processing one client message.
 type Step = Result<Progress, BrokerError>;
 
 enum Progress {
@@ -94,7 +94,7 @@ impl Login {
         self.failure.as_ref()
     }
 
-    /// Starts on a SaslHandshake or SaslAuthenticate request.
+    /// Starts processing a SaslHandshake or SaslAuthenticate request.
     pub(super) fn begin(
         &mut self,
         kafka: &Arc<Kafka>,
@@ -112,7 +112,7 @@ impl Login {
         Ok(())
     }
 
-    /// Starts on a token that follows SaslHandshake v0.
+    /// Starts processing a token that follows SaslHandshake v0.
     pub(super) fn begin_raw(&mut self, kafka: &Arc<Kafka>, token: Bytes) {
         let mechanism = self.mechanism;
         let respond = move |step| (raw_response(&step, mechanism), step);
@@ -245,7 +245,7 @@ impl TokenCheck<'_> {
     }
 }
 
-/// A client may name the user that it acts as, but only itself.
+/// Checks that the authorization ID is empty or the user's name: impersonation is not supported.
 fn check_authzid(authzid: &str, user: &str) -> Result<(), BrokerError> {
     match authzid.is_empty() || authzid == user {
         true => Ok(()),
@@ -257,7 +257,7 @@ fn rejected(why: impl Into<String>) -> BrokerError {
     BrokerError::NotAuthenticated { why: why.into() }
 }
 
-/// A SaslAuthenticate response.
+/// Encodes a SaslAuthenticate response.
 fn sasl_response(step: &Step, version: i16, now_ms: i64, mut out: Writer) -> Response {
     let (error_code, error_message) = match step {
         Ok(_) => (errors::NONE, None),
@@ -276,7 +276,7 @@ fn sasl_response(step: &Step, version: i16, now_ms: i64, mut out: Writer) -> Res
     Some(out.into_frame())
 }
 
-/// The server's token with a length prefix. An empty one means success.
+/// Encodes the server's token with a length prefix. An empty token means success.
 fn raw_response(step: &Step, mechanism: Option<Mechanism>) -> Response {
     let token = match step {
         Ok(progress) => progress.server_token(),

@@ -13,7 +13,7 @@ use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors, names, wire_id};
 use crate::service::{NodeId, PartitionView, TopicView, VisibleCluster, is_internal};
 
-/// The value of an authorized-operations field that the client did not ask for.
+/// The value of an authorized-operations field that the client did not request.
 pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// How long a request waits for a newly started node to catch up, before the client must try
@@ -22,7 +22,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
 struct MetadataRequest {
-    /// Each by name, or else by ID. `None` asks for all topics.
+    /// The requested topics, each by name or by ID. `None` requests all topics.
     topics: Option<Vec<(Option<String>, Uuid)>>,
     allow_auto_topic_creation: bool,
     include_cluster_operations: bool,

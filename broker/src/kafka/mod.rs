@@ -42,7 +42,7 @@ use crate::net::{
 use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service};
 use connection::Connection;
 
-/// How Kafka connections are opened. Java clients send no ALPN protocol; any that do must send
+/// The start of a Kafka connection. Java clients send no ALPN protocol; clients that do must send
 /// `kafka`.
 const OPENING: ProtocolStart = ProtocolStart {
     protocol: b"kafka",
@@ -51,7 +51,7 @@ const OPENING: ProtocolStart = ProtocolStart {
     rejection: Vec::new,
 };
 
-/// One listener: what its connections share.
+/// The state of a Kafka listener. Each connection has a copy with its own principal.
 #[derive(Clone)]
 pub(crate) struct Kafka {
     service: Arc<Service>,
@@ -65,7 +65,7 @@ pub(crate) struct Kafka {
     takes_secrets: bool,
 }
 
-/// What a connection keeps for one principal.
+/// Per-connection state that is valid for one principal only.
 #[derive(Default)]
 struct Session {
     allowed: Mutex<PublishCache>,

@@ -8,7 +8,7 @@ use super::wire::{Malformed, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::TopicIdError;
 
-/// A topic as a request refers to it, and as the response must.
+/// A topic's name or ID in a request. The response must use the same form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TopicKey {
     /// Empty if the ID was not resolved.
@@ -51,7 +51,7 @@ impl Kafka {
         })
     }
 
-    /// How a response refers to a topic of which only the name is known.
+    /// Builds the key of a topic for a response, looking up its ID if `by_id` is set.
     pub(super) fn renamed(&self, by_id: bool, name: String) -> TopicKey {
         let id = by_id.then(|| {
             let topic = self.service.visible_topic(&self.caller, &name);

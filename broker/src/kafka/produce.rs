@@ -16,7 +16,7 @@ use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
 use crate::service::{BatchOrigin, Enqueued};
 
-/// The first version that names topics by their ids.
+/// The first version that identifies topics by ID.
 const BY_ID: i16 = 13;
 
 /// A partition of a request.

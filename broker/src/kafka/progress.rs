@@ -8,7 +8,7 @@ use super::{Kafka, errors};
 use crate::groups::{CommittedOffset, NewOffset, TopicPartition};
 use crate::service::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 
-/// The first version that names topics by their ids.
+/// The first version that identifies topics by ID.
 const BY_ID: i16 = 10;
 
 /// Topics of a request, each with its partitions.

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 /// How long a batch counts as unacknowledged. The client may have delivered it through another
 /// node since, which this connection never learns.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
-/// Producer and partition pairs tracked for one connection. Further ones get no veto.
+/// The limit on producer and partition pairs tracked per connection. Batches of further pairs are
+/// never vetoed.
 const TRACKED_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
@@ -25,7 +26,7 @@ pub(super) struct Sequences {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By a hash of producer id, producer epoch, topic and partition.
+    /// Keyed by a hash of producer id, producer epoch, topic and partition.
     expected: HashMap<u64, Expected>,
     /// When a full table may be searched for expired entries again.
     prune_at: Duration,
@@ -47,7 +48,7 @@ pub(super) struct Received {
 }
 
 impl Sequences {
-    /// Notes a batch before anything can reject it; `None` if its producer is not idempotent.
+    /// Records a batch before anything can reject it; `None` if its producer is not idempotent.
     pub(super) fn receive(
         &self,
         topic: &str,

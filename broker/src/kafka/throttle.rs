@@ -1,6 +1,6 @@
 //! Quotas in Kafka's protocol: `throttle_time_ms` (KIP-219), and how long a request may be delayed.
 //!
-//! The service enforces quotas by itself, so the field is advice that clients may ignore.
+//! The service enforces the quotas, so the field is advisory and clients may ignore it.
 
 use std::time::Duration;
 
@@ -10,11 +10,13 @@ use super::apis::{API_VERSIONS, Api, PRODUCE};
 use super::wire::Malformed;
 use crate::service::Throttle;
 
-/// Java's client sends nothing for the reported time, which would delay a change of the quota.
+/// The cap on the reported time. The Java client pauses for that long, so a larger value would
+/// delay the effect of a quota change.
 const REPORTED_MAX: Duration = Duration::from_secs(1);
 /// The longest delay of a request that keeps a group membership alive.
 const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The default request timeout of most clients, and how long before it a Produce is given up.
+/// The default request timeout of most clients. A delayed Produce is abandoned `TIMEOUT_MARGIN`
+/// before its timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
@@ -43,7 +45,7 @@ pub(super) fn throttle_time_ms(throttle: Throttle) -> i32 {
     millis.unwrap_or(i32::MAX).max(throttle.is_throttled().into())
 }
 
-/// How long `requests_per_s` may delay a request; `None` for as long as it takes.
+/// Returns how long `requests_per_s` may delay a request; `None` means no limit.
 pub(super) fn request_wait_max(api: &Api) -> Option<Duration> {
     let membership = [
         FIND_COORDINATOR,
@@ -56,9 +58,9 @@ pub(super) fn request_wait_max(api: &Api) -> Option<Duration> {
     membership.contains(&api.key).then_some(MEMBERSHIP_WAIT_MAX)
 }
 
-/// How long a Produce request may wait before its connection is closed. Its client is then about to
-/// send it again, so writing it later could duplicate it, and an error response would let the
-/// requests behind it overtake it. With `acks=0` the client never sends it again.
+/// Returns how long a Produce request may wait before its connection is closed. The client is then
+/// about to retry, so a later write could duplicate the batch, and an error response would let
+/// later requests overtake it. With `acks=0` there is no limit, because the client never retries.
 pub(super) fn produce_wait_max(acks: i16, timeout_ms: i32) -> Option<Duration> {
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     (acks != 0).then(|| timeout.max(REQUEST_TIMEOUT) - TIMEOUT_MARGIN)
@@ -91,7 +93,8 @@ pub(super) fn report(api: &Api, version: i16, frame: &mut [Bytes], throttle: Thr
     }
 }
 
-/// APIs that are not named have the field in every version that is served.
+/// Returns the first version with `throttle_time_ms`. Unlisted APIs have it in all supported
+/// versions.
 fn first_version_with_field(key: i16) -> i16 {
     match key {
         FIND_COORDINATOR | HEARTBEAT | LEAVE_GROUP | SYNC_GROUP | DESCRIBE_GROUPS | LIST_GROUPS

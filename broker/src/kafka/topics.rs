@@ -78,7 +78,7 @@ fn read_wanted(body: &mut Reader) -> Result<Wanted, Malformed> {
         body.tags().map(|()| pair)
     })?;
     body.tags()?;
-    // Null is the default.
+    // A null value selects the default.
     let config = config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
     Ok(Wanted { name, partitions, replicas, placed, config })
 }
@@ -353,13 +353,14 @@ fn trim_result(
         {
             (index, wire_offset(log_start_offset), errors::NONE)
         }
-        // Compacted topics lose records by tombstones.
+        // Compacted topics cannot be trimmed: their records are deleted with tombstones.
         Err(BrokerError::InvalidArgument { .. }) => (index, -1, errors::POLICY_VIOLATION),
         Err(error) => (index, -1, errors::of(&error)),
     }
 }
 
-/// The end of a topic's result from version 5 on: partitions, replicas, configuration and tags.
+/// Writes the fields that version 5 adds to a topic's result: partitions, replicas, configuration
+/// and tags.
 fn write_created(created: Option<Created>, out: &mut Writer) {
     let Some(Created { topic, may_describe_configs: true }) = &created else {
         let (partitions, replication_factor, configs) = (-1, -1, [(); 0]);

@@ -17,7 +17,7 @@ use crate::service::INVALID_CREDENTIAL;
 const USER: &str = "user";
 const PUBLISH: &str = "producer_byte_rate";
 const CONSUME: &str = "consumer_byte_rate";
-/// A filter matches an entity by its name, the default entity, or (otherwise) any.
+/// Match types of a filter: an exact name, or the default entity. Other values match any entity.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 /// The user name under which the default quota is stored.
@@ -70,7 +70,7 @@ impl QuotaEntry {
                     ));
                 }
             };
-            // A stored 0 means no limit, the opposite of what a rate of 0 asks for.
+            // Reject a rate of 0: a stored 0 means unlimited, the opposite of what was requested.
             let rate = |value: f64| format!("{value:.0}").parse().ok().filter(|rate| *rate > 0);
             let rate = value.map_or(Some(0), rate);
             *limit = Some(rate.ok_or_else(|| invalid("takes a positive number of bytes"))?);
@@ -87,7 +87,7 @@ fn write_entity(entity: &[Entity], out: &mut Writer) {
     });
 }
 
-/// What one AlterUserScramCredentials request does to one user. It applies as a whole.
+/// One user's changes in an AlterUserScramCredentials request. They are applied atomically.
 #[derive(Default)]
 struct ScramChange {
     set: Vec<ScramImage>,
@@ -96,7 +96,8 @@ struct ScramChange {
 }
 
 impl ScramChange {
-    /// The hash of a mechanism that the change does not name yet; otherwise the change fails.
+    /// Returns the mechanism's hash and its bits. Records a failure if the mechanism is unknown or
+    /// already part of this change.
     fn claim(&mut self, mechanism: i8) -> Option<(Hash, u32)> {
         let bits = MECHANISMS.iter().find(|it| it.0 == mechanism).map(|it| it.1);
         let Some((hash, bits)) = bits.and_then(Hash::of_bits).zip(bits) else {
@@ -233,7 +234,7 @@ impl Kafka {
         Ok(())
     }
 
-    /// The client sends salted hashes, never the passwords.
+    /// Handles AlterUserScramCredentials. The client sends salted hashes, never passwords.
     pub(super) async fn alter_scram(
         &self,
         body: &mut Reader,

@@ -13,7 +13,7 @@ pub(super) struct Malformed(pub(super) &'static str);
 
 const ENDS_EARLY: Malformed = Malformed("the request ends early");
 
-/// Reads a request. "Flexible" versions have lengths as varints, and tagged fields behind each
+/// Reads a request. Flexible versions encode lengths as varints, and have tagged fields after each
 /// structure.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -247,7 +247,7 @@ impl Writer {
         self.length(None);
     }
 
-    /// The end of a structure: no tagged fields.
+    /// Ends a structure without tagged fields.
     pub(super) fn tags(&mut self) {
         if self.is_flexible {
             self.last.put_u8(0);

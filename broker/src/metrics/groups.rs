@@ -1,6 +1,6 @@
-//! The figures of the consumer groups that are coordinated here.
+//! Metrics of the consumer groups that this node coordinates.
 //!
-//! Owns: their series. Never: looks at a group; coordinators say what happens.
+//! The coordinators report events; this module never inspects a group.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;

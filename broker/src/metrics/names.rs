@@ -245,7 +245,7 @@ mod tests {
             found
         };
         assert_eq!(produced(&metrics), [r#"{topic="first"} 5"#, r#"{topic="other"} 8"#]);
-        // One that is written to still exists, whatever the list of topics says.
+        // A series that is still in use is kept, even if its topic is not listed.
         metrics.forget_topics(|_| false);
         assert_eq!(produced(&metrics).len(), 2);
         drop(first);

@@ -18,7 +18,7 @@ const SYSTEM_TICKS: usize = 12;
 const START_TICKS: usize = 19;
 const RESIDENT_PAGES: usize = 21;
 
-/// What `/proc/self/stat` says, in the units of the series.
+/// The values from `/proc/self/stat`, in the units of the metrics.
 #[derive(Debug, PartialEq)]
 struct Usage {
     cpu_seconds: f64,

@@ -106,7 +106,7 @@ async fn set_quota(
     context.answer(set.await.map(|()| v1::SetQuotaResponse {}))
 }
 
-/// The limits of `quota` that `mask` names; all of them without a mask.
+/// Builds a change of the limits that `mask` lists, or of all limits if there is no mask.
 fn quota_change(quota: v1::Quota, mask: Option<&str>) -> Result<AlterQuota, BrokerError> {
     const ALL: &str = "publish_bytes_per_s,consume_bytes_per_s,requests_per_s,connections";
     let mut change = AlterQuota { user: quota.user, ..Default::default() };

@@ -6,7 +6,7 @@ use prost::Message;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// A message to send, of whichever type.
+/// An outgoing message of any type.
 pub(super) struct AnyMessage(Box<dyn Encodable>);
 
 impl AnyMessage {

@@ -18,7 +18,7 @@ use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::service::{CallError, RegisteredInstance, ResponderSession};
 
-/// Messages between a stream's task and the connection.
+/// The capacity of the queue from a stream's task to the connection.
 const QUEUED_MAX: usize = 4;
 
 pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
@@ -166,7 +166,7 @@ async fn run(
                         let why = "init may come only once";
                         return Ended::With(Status::invalid_argument(why));
                     }
-                    // A message of a later version.
+                    // Ignore unknown messages from newer clients.
                     None => {}
                 },
                 // An instance that closed its side can no longer reply.

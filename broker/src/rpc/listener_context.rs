@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::net::turned_on;
 use crate::service::{CallError, NodeId, NodeView, Service};
 
-/// The listener of admin socket clients that name the node for each call.
+/// The listener name for admin socket clients that specify a target node in each call.
 pub(super) const FORWARDING_LISTENER: &str = "unix:";
 
 /// One listener's view of [`Service`]. Cheap to clone.
@@ -43,8 +43,7 @@ impl ListenerContext {
         &self.service
     }
 
-    /// Where clients of this listener reach a node: its listener of the same name, else its default
-    /// one.
+    /// Returns a node's address on the listener of the same name, or else on its default listener.
     pub(super) fn node_address(&self, node: &NodeView) -> String {
         if &*self.listener == FORWARDING_LISTENER {
             return highwater_proto::admin_socket::node_address(node.id);
@@ -86,7 +85,7 @@ impl ListenerContext {
         }
     }
 
-    /// The failure of one item of a stream.
+    /// Converts the error of a single item in a stream.
     pub(super) fn detail(&self, error: &BrokerError) -> v1::ErrorDetail {
         status::detail(error, &|node| self.address_of(node))
     }

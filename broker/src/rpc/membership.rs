@@ -19,7 +19,7 @@ use crate::groups::{
 };
 use crate::service::{CallError, GroupSession};
 
-/// Messages between the task and the connection.
+/// The capacity of the queue from the stream's task to the connection.
 const QUEUED_MAX: usize = 4;
 
 /// Starts the task of a stream.
@@ -185,7 +185,7 @@ async fn handle_request(
             }
         }
         Some(Request::Leave(_)) => session.leave().await,
-        // A message of a later version.
+        // Ignore unknown messages from newer clients.
         None => {}
     }
     Ok(None)

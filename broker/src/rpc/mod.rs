@@ -65,19 +65,20 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const WINDOW_BYTES_MIN: u32 = 256 << 10;
 /// A window is at most 1/N of memory, because a slow disk fills the windows of all connections.
 const WINDOW_PART: u64 = 1024;
-/// A few of the largest batches always fit.
+/// The floor of the memory-based limit on bytes in flight, so that a few of the largest batches
+/// fit.
 const NODE_BYTES_MIN: u64 = 16 << 20;
 /// Batches in flight use at most 1/N of memory, regardless of the configuration.
 const IN_FLIGHT_PART: u64 = 4;
 /// The largest accepted HTTP/2 frame. A typical batch fits into one, so it needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
-/// Largest header block accepted. It has room for the largest token of an identity provider.
+/// The size limit of a header block. It has room for the largest token of an identity provider.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
-/// Largest message on a client listener, either way.
+/// The message size limit on client listeners, in both directions.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// Largest message between nodes.
+/// The message size limit between nodes.
 const INTERNAL_MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Pause after which a silent connection gets a ping.
+/// How long a connection may be idle before it is pinged.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -121,7 +122,7 @@ impl Http2Limits {
     }
 }
 
-/// The servers of one broker: what they share, and the switch that ends them.
+/// The gRPC servers of one broker, with their shared state and shutdown signal.
 #[derive(Clone)]
 pub(crate) struct Servers {
     service: Arc<Service>,
@@ -174,8 +175,8 @@ impl Servers {
         self.is_serving.send_if_modified(changes);
     }
 
-    /// Serves clients that come through the listener of this name, until closing. Fails if the
-    /// services cannot be described.
+    /// Serves the client listener with this name until shutdown. Fails if the reflection service
+    /// cannot be built.
     pub(crate) async fn serve_clients(
         self,
         listener: &str,
@@ -190,7 +191,7 @@ impl Servers {
         Ok(())
     }
 
-    /// The client-facing services, for the listener of this name.
+    /// Builds the client-facing services for the listener with this name.
     fn client_services(
         &self,
         listener: &str,
@@ -232,7 +233,7 @@ impl Servers {
         Ok(observer.observed(guarded(context, methods, calls.served(others))))
     }
 
-    /// Serves other nodes, until closing.
+    /// Serves other nodes until shutdown.
     pub(crate) async fn serve_nodes(self, socket: TcpListener) {
         let context =
             ListenerContext::new(Arc::clone(&self.service), crate::config::DEFAULT_LISTENER);
@@ -251,7 +252,7 @@ impl Servers {
     }
 }
 
-/// The connection a request came on.
+/// Returns the connection that a request arrived on.
 fn connection_of<T>(request: &Request<T>) -> Result<Connection, Status> {
     let connection = request.extensions().get::<Connection>();
     connection.cloned().ok_or_else(|| Status::internal("a request without its connection"))

@@ -38,8 +38,8 @@ impl Observer {
             call.follow(request.headers());
             let answer = served(request);
             Box::pin(async move {
-                // A call that is dropped here, because the client went away or its time was up,
-                // counts as cancelled.
+                // A call that is dropped here, because the client disconnected or the deadline
+                // passed, counts as cancelled.
                 let response = match &call.traced {
                     None => answer.await?,
                     Some(traced) => traced.around(answer).await?,
@@ -104,7 +104,7 @@ impl Drop for Call {
     }
 }
 
-/// A body whose trailers tell how the call ended.
+/// A response body that records the call's status from its trailers.
 struct ObservedBody {
     inner: Body,
     call: Call,

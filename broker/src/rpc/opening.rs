@@ -5,10 +5,10 @@ use crate::net::ProtocolStart;
 /// The client connection preface (RFC 9113, 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// HTTP/2, as gRPC needs it.
+/// The start of a gRPC connection.
 pub(super) const HTTP2: ProtocolStart = ProtocolStart {
     protocol: b"h2",
-    // A frame of settings follows the preface.
+    // The preface, and the header of the SETTINGS frame that follows it.
     greeting_bytes: HTTP2_PREFACE.len() + 9,
     rejection: farewell,
 };

@@ -25,23 +25,23 @@ use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
 use crate::service::{BatchOrigin, Ordered, PublishCache, Throttle};
 
-/// The capacity of the response queue. A client that reads no responses is eventually not read
-/// either.
+/// The capacity of the response queue. If a client reads no responses, the broker eventually stops
+/// reading its requests.
 const QUEUED_MAX: usize = 1_024;
 
 /// How long batches that were in flight at the goodbye are still read and rejected.
 const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
-/// Order is kept within a topic's partition.
+/// The unit of ordering: a topic and partition.
 type Lane = (Arc<str>, u32);
 
-/// From the reader to the writer.
+/// An item that the reader queues for the writer.
 enum Queued {
     /// Sent ahead of outstanding results.
     Message(Response),
     /// Sent when it completes, in its lane's order.
     Answer(Lane, BoxFuture<'static, Response>),
-    /// Ends the stream with this, after everything outstanding.
+    /// Ends the stream with this status, after all outstanding results.
     End(Status),
 }
 
@@ -84,7 +84,7 @@ pub(super) fn serve(
     }))
 }
 
-/// Reads the client's side.
+/// Reads the client's requests.
 struct Reader {
     context: ListenerContext,
     caller: Principal,
@@ -205,7 +205,7 @@ impl Reader {
                 self.send(Queued::Answer(lane, std::future::ready(response).boxed())).await;
             }
         };
-        // Either way the stream ends now; a batch that comes later was not read and not written.
+        // The stream ends either way. A batch that arrives later is neither read nor written.
         let _ = tokio::time::timeout(GOODBYE_LINGER, refuse).await;
     }
 }
@@ -226,7 +226,7 @@ async fn next_batch(
     }
 }
 
-/// An estimate of the time until the next batch is read: it will queue as long as this one did.
+/// Estimates the time until the next batch is read, assuming that it waits as long as this one did.
 fn throttled_ms(throttle: Throttle) -> u32 {
     let nanos = (throttle.waited + throttle.remaining).as_nanos();
     u32::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u32::MAX)
@@ -237,7 +237,7 @@ fn failure(context: &ListenerContext, request_id: u64, error: &BrokerError) -> R
     Response::Failure(v1::ProduceFailure { request_id, error: Some(context.detail(error)) })
 }
 
-/// Writes the broker's side.
+/// Yields the responses.
 struct Writer {
     /// `None` when the reader has ended.
     queued: Option<mpsc::Receiver<Queued>>,
@@ -279,7 +279,7 @@ impl Writer {
     }
 }
 
-/// The reader's next item; pending for ever once it has ended.
+/// Receives the reader's next item. Never completes once the reader has ended.
 async fn receive(queued: &mut Option<mpsc::Receiver<Queued>>) -> Option<Queued> {
     match queued {
         Some(queued) => queued.recv().await,

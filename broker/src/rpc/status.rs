@@ -56,8 +56,8 @@ fn cut(mut text: String, bytes_max: usize) -> String {
     text
 }
 
-/// The status of a failed unary call. Beside the reason's facts its metadata says `retriable` and
-/// `may_have_been_written`, each "true" or "false".
+/// Builds the status of a failed unary call. Its metadata holds the error's details, plus
+/// `retriable` and `may_have_been_written`, each "true" or "false".
 pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<String>) -> Status {
     let mut metadata = error_details(error, address_of);
     metadata.insert("retriable".to_owned(), is_transient_error(error).to_string());
@@ -65,7 +65,7 @@ pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<
     with_info(error.reason(), &error.to_string(), metadata)
 }
 
-/// A status with the reason and facts of an error, wherever it arose.
+/// Builds a status with an `ErrorInfo`, truncating long messages and metadata values.
 fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) -> Status {
     let message = cut(message.to_owned(), MESSAGE_BYTES_MAX);
     let metadata: HashMap<String, String> =
@@ -83,7 +83,7 @@ pub(super) fn call_status(
         CallError::Local(error) => status(error, address_of),
         CallError::Remote { reason, message, metadata } => {
             let mut metadata = metadata.clone();
-            // The node that answered does not know which listener the client came through.
+            // The remote node does not know which listener the client used.
             let leader = metadata.get("leader_node_id").and_then(|id| id.parse().ok());
             if let Some(address) = leader.and_then(address_of) {
                 metadata.insert("leader_address".to_owned(), address);
@@ -93,7 +93,7 @@ pub(super) fn call_status(
     }
 }
 
-/// The failure of one item within a stream.
+/// Converts the error of a single item in a stream.
 pub(super) fn detail(
     error: &BrokerError,
     address_of: &dyn Fn(NodeId) -> Option<String>,
@@ -108,7 +108,7 @@ pub(super) fn detail(
     }
 }
 
-/// The name of a code as `highwater_requests_total` shows it.
+/// Returns the `code` label of `highwater_requests_total`.
 pub(super) fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",

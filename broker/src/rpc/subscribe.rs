@@ -21,7 +21,7 @@ use crate::error::BrokerError;
 use crate::service::NodeId;
 use crate::service::subscription::{End, Event, Subscription};
 
-/// Messages between the task and the connection: one on its way, one being prepared.
+/// The capacity of the queue to the connection: one message being sent, and one being prepared.
 const QUEUED_MAX: usize = 2;
 
 /// Starts the task of a stream.
@@ -222,7 +222,7 @@ impl Client {
     }
 }
 
-/// Whether the stream goes on after a request.
+/// Whether the stream continues after a request.
 #[derive(PartialEq, Eq)]
 enum Next {
     Continue,

@@ -1,7 +1,7 @@
 //! Serves the admin socket, and forwards its calls to other nodes over the internal port.
 //!
-//! A call names its node as [`highwater_proto::admin_socket`] describes. It is forwarded as an
-//! opaque HTTP/2 stream, so every method works and flow control reaches from end to end. The
+//! A call specifies its target node as described in [`highwater_proto::admin_socket`]. It is
+//! forwarded as an opaque HTTP/2 stream, so every method works and flow control is end to end. The
 //! receiving node never forwards it again.
 
 use std::collections::HashMap;
@@ -39,8 +39,8 @@ use crate::service::Service;
 #[derive(Clone)]
 struct SocketConnection {
     connection: Connection,
-    /// Its own connections to other nodes, with their addresses. If they were shared, one client
-    /// that stops reading would use up the flow-control window of all.
+    /// This client's connections to other nodes, with their addresses. If they were shared, one
+    /// client that stops reading would exhaust the flow-control window for all.
     upstreams: Arc<Mutex<HashMap<NodeId, (String, Channel)>>>,
 }
 
@@ -49,14 +49,14 @@ struct Router {
     service: Arc<Service>,
     dialer: Dialer,
     closing: watch::Receiver<bool>,
-    /// Serves calls that name this node.
+    /// Serves calls that target this node.
     local: CallHandler,
-    /// Serves clients that name no node, and so expect a path as the address of every node.
+    /// Serves clients that specify no target, and so expect a path as the address of every node.
     untargeted: CallHandler,
 }
 
 impl Servers {
-    /// Serves the admin socket until closing. Fails if the services cannot be described.
+    /// Serves the admin socket until shutdown. Fails if the reflection service cannot be built.
     pub(crate) async fn serve_administrators(
         self,
         socket: UnixListener,
@@ -85,7 +85,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Adds the calls that other nodes forward from their admin sockets to the internal services.
+    /// Wraps the internal services so that they also serve calls forwarded from other nodes' admin
+    /// sockets.
     pub(in crate::rpc) fn with_forwarded_admin_calls(
         &self,
         internal: CallHandler,
@@ -206,8 +207,8 @@ fn relay(
     }
 }
 
-/// Passes frames on. If the other node fails or this one stops, the stream ends with a status
-/// that the client retries, instead of a reset.
+/// Relays frames. If the other node fails or this one stops, the stream ends with a retriable
+/// status instead of a reset.
 fn relay_body(node: NodeId, body: Body, closing: watch::Receiver<bool>) -> Body {
     let frames = stream::unfold(Some((body, closing)), move |state| async move {
         let (mut body, mut closing) = state?;

@@ -24,7 +24,7 @@ use crate::rpc::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 
-/// Longest wait for a connection, and for its TLS handshake.
+/// The timeout for connecting, and again for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The nodes that are known to be at an address.
@@ -73,7 +73,7 @@ impl Dialer {
         tower::service_fn(Box::new(connect))
     }
 
-    /// Each step has a time limit: finding the address, connecting, and the TLS handshake.
+    /// Opens a connection. Name resolution, connecting and the TLS handshake each have a timeout.
     async fn open(&self, address: &str, nodes: &[NodeId]) -> io::Result<TokioIo<PlainOrTls>> {
         let to = format!("http://{address}").parse::<Uri>().map_err(io::Error::other)?;
         let stream = self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?;

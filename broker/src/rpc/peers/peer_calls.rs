@@ -28,10 +28,10 @@ use crate::rpc::status::status as status_of;
 /// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How much longer a node may take to put a copy in place.
+/// The additional time allowed for installing a replica during recovery.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
-/// Most addresses with a channel; there are only as many nodes, but an address may change.
+/// The limit on cached channels. There are few nodes, but their addresses may change.
 const CHANNELS_MAX: usize = 64;
 
 /// [`PeerCalls`] over gRPC.
@@ -42,7 +42,7 @@ pub(crate) struct GrpcPeerCalls {
     channels: Mutex<HashMap<(String, Expected), Channel>>,
 }
 
-/// Whose certificate must be at the other end.
+/// The node whose certificate the peer must present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Expected {
     /// The node known to be at the address, if any.
@@ -52,7 +52,7 @@ enum Expected {
 }
 
 impl GrpcPeerCalls {
-    /// Calls on connections of their own, beside the streams.
+    /// Creates the client. Its calls use separate connections from the Raft streams.
     pub(crate) fn new(dialer: Dialer, streams: Arc<GrpcPeerStreams>) -> Self {
         Self { dialer, streams, channels: Mutex::default() }
     }

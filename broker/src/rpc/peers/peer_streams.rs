@@ -24,13 +24,13 @@ use crate::cluster::peer::{PeerEvents, PeerStreams};
 use crate::env::Tasks;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
-/// Most batches in the queue of a peer.
+/// The limit on batches queued for one peer.
 const QUEUED_BATCHES_MAX: usize = 1_024;
 
-/// Most bytes in the queue of a peer.
+/// The limit on bytes queued for one peer.
 const QUEUED_BYTES_MAX: u64 = 64 << 20;
 
-/// A batch is cut into messages of about this many bytes; one Raft message is never cut.
+/// The approximate size of the parts that a batch is split into. A Raft message is never split.
 const MESSAGE_BYTES_TARGET: u64 = 4 << 20;
 
 /// The initial and maximum reconnect backoff.
@@ -39,7 +39,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// The handshake timeout.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-// One entry of the largest batch fits into one message, with room for the rest of it.
+// A full part plus one maximum-size entry must fit into a gRPC message, with room for overhead.
 const _: () = assert!(
     MESSAGE_BYTES_TARGET + highwater_proto::batch::BATCH_BYTES_MAX as u64 + (1 << 20)
         <= INTERNAL_MESSAGE_BYTES_MAX as u64
@@ -68,7 +68,7 @@ impl Drop for Peer {
     }
 }
 
-/// Where the queue is while there is one.
+/// Holds a peer's queue while its stream is established.
 type Slot = Arc<Mutex<Option<Queue>>>;
 
 /// The sending end of a queue.
@@ -84,11 +84,10 @@ impl Queue {
         (Self { batches, bytes: Arc::new(AtomicU64::new(0)) }, receiver)
     }
 
-    /// Whether the batch was taken.
+    /// Queues the batch, or returns false if the queue is full or closed.
     fn push(&self, batch: internal::PeerBatch) -> bool {
         let bytes = batch_bytes(&batch);
-        // Several workers may push at once and overshoot by what each holds; the bound is about
-        // memory, not exact.
+        // Concurrent pushes may each overshoot by one batch. That is acceptable for a memory bound.
         if self.bytes.load(Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX {
             return false;
         }
@@ -107,13 +106,13 @@ impl GrpcPeerStreams {
         Self { tasks, dialer, peers: Mutex::new(HashMap::new()), events: watch::Sender::new(None) }
     }
 
-    /// The peers that are at this address.
+    /// Returns the peers at this address.
     pub(super) fn nodes_at(&self, address: &str) -> Vec<NodeId> {
         let peers = self.peers.lock();
         peers.iter().filter(|(_, peer)| peer.address == address).map(|(node, _)| *node).collect()
     }
 
-    /// Cluster and id of this node; `None` while it starts.
+    /// Returns this node's cluster id and node id; `None` during startup.
     pub(super) fn own_identity(&self) -> Option<(String, NodeId)> {
         let events = self.events.borrow().clone()?;
         let hello = events.own_hello(0);
@@ -163,7 +162,7 @@ impl PeerStreams for GrpcPeerStreams {
     }
 }
 
-/// Keeps a stream to one peer.
+/// The task that maintains the stream to one peer.
 struct Connection {
     dialer: Dialer,
     node: NodeId,
@@ -206,7 +205,7 @@ impl Connection {
         }
     }
 
-    /// One stream from hello to its end.
+    /// Connects, performs the handshake, and runs the stream until it ends.
     async fn exchange(&self, events: &dyn PeerEvents, pause: &mut Duration) -> Result<(), String> {
         let connected = self.dialer.connect(&self.address, self.node).await;
         let channel = connected.map_err(|error| describe(&error))?;
@@ -240,7 +239,7 @@ impl Connection {
     }
 }
 
-/// Hello first, then whatever is queued.
+/// Returns the outgoing stream: the hello, then the queued batches.
 fn outbound(
     hello: internal::PeerHello,
     batches: mpsc::Receiver<(u64, internal::PeerBatch)>,
@@ -268,7 +267,7 @@ fn describe(error: &dyn std::error::Error) -> String {
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-/// About how many bytes a Raft message takes.
+/// Estimates the encoded size of a Raft message.
 fn message_bytes(message: &internal::GroupMessage) -> u64 {
     let inner = message.message.as_ref();
     let entries: usize = inner.map_or(0, |message| {
@@ -287,7 +286,7 @@ fn batch_bytes(batch: &internal::PeerBatch) -> u64 {
     batch.messages.iter().map(message_bytes).sum::<u64>() + small
 }
 
-/// Cuts a batch so that each part fits into one gRPC message. Order is kept.
+/// Splits a batch, in order, so that each part fits into one gRPC message.
 fn split(mut batch: internal::PeerBatch) -> Vec<internal::PeerBatch> {
     if batch_bytes(&batch) <= MESSAGE_BYTES_TARGET {
         return vec![batch];

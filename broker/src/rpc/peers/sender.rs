@@ -31,7 +31,7 @@ pub(super) struct Sender<'a> {
     cluster: Option<&'a str>,
     /// The node id that it claims.
     pub(super) node: Option<NodeId>,
-    /// The node that its certificate names; `None` in plain text.
+    /// The node id in its certificate; `None` without TLS.
     pub(super) certified: Option<NodeId>,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// The node that sends, if it was removed from the cluster.
+    /// Returns the sender's id if it was removed from the cluster.
     pub(super) fn removed(&self, view: &SharedView) -> Option<NodeId> {
         self.certified.or(self.node).filter(|node| view.removed_nodes.contains(node))
     }
@@ -117,7 +117,7 @@ mod tests {
             // One of the two belongs to no cluster yet.
             ("", 3, Some(3), "a", true),
             ("a", 3, Some(3), "", true),
-            // Of an older version, or without an id yet.
+            // The sender runs an older version, or has no id yet.
             ("", 0, Some(3), "a", true),
             ("b", 3, Some(3), "a", false),
             ("a", 4, Some(3), "a", false),

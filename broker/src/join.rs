@@ -24,9 +24,9 @@ mod tests {
 
     #[tokio::test]
     async fn outputs_keep_input_order() {
-        let (tell, told) = oneshot::channel();
-        let first = async { told.await.unwrap_or(0) }.boxed();
-        let second = async move { tell.send(7).map_or(0, |()| 8) }.boxed();
+        let (sender, receiver) = oneshot::channel();
+        let first = async { receiver.await.unwrap_or(0) }.boxed();
+        let second = async move { sender.send(7).map_or(0, |()| 8) }.boxed();
         assert_eq!(join_all([first, second]).await, [7, 8]);
         assert!(join_all(Vec::<std::future::Ready<i32>>::new()).await.is_empty());
     }

@@ -92,7 +92,7 @@ fn an_unknown_key_names_its_place_and_the_nearest_key() {
 }
 
 #[test]
-fn values_out_of_bounds_say_what_would_be_right() {
+fn out_of_range_errors_state_the_valid_range() {
     assert_eq!(
         error_text(&["raft.tick_ms=0"]),
         "raft.tick_ms = '0' (flag --set): takes a number from 1 to 10000; with a unit: 50ms, 30s, 15m, 12h or 7d"
@@ -204,7 +204,7 @@ fn errors_do_not_reveal_file_contents() {
     let key = "-----BEGIN PRIVATE KEY-----MC4CAQAwBQYDK2Vw-----END PRIVATE KEY-----";
     let (dir, flags) = file(key);
     let path = dir.path().join("broker.toml");
-    let mut said = vec![Config::load(&flags, Vec::new()).unwrap_err()];
+    let mut errors = vec![Config::load(&flags, Vec::new()).unwrap_err()];
     for variable in [
         "HIGHWATER__NODE__SEEDS_FILE",
         "HIGHWATER__NODE__RACK_FILE",
@@ -214,15 +214,15 @@ fn errors_do_not_reveal_file_contents() {
         "HIGHWATER__LISTENERS__X__BIND_FILE",
     ] {
         let variables = environment(&[(variable, path.to_str().unwrap())]);
-        said.push(Config::load(&Flags::default(), variables).expect_err(variable));
+        errors.push(Config::load(&Flags::default(), variables).expect_err(variable));
     }
     std::fs::write(&path, "[node]\npassword secret\n").unwrap();
-    said.push(Config::load(&flags, Vec::new()).unwrap_err());
-    let place = said.last().unwrap().to_string();
+    errors.push(Config::load(&flags, Vec::new()).unwrap_err());
+    let place = errors.last().unwrap().to_string();
     assert!(place.contains("line 2, column 10"), "{place}");
-    for error in said {
-        let said = format!("{error} {error:?}");
-        assert!(!said.contains("MC4C") && !said.contains("secret"), "{said}");
+    for error in errors {
+        let text = format!("{error} {error:?}");
+        assert!(!text.contains("MC4C") && !text.contains("secret"), "{text}");
     }
 }
 
@@ -455,7 +455,7 @@ fn exposed_console_is_detected() {
 }
 
 #[test]
-fn the_node_is_told_the_addresses_that_were_bound_unless_others_are_advertised() {
+fn bound_addresses_are_advertised_unless_overridden() {
     let config = load_set(&[
         "listen.client=127.0.0.1:0",
         "listeners.inside.bind=127.0.0.1:0",
@@ -476,17 +476,17 @@ fn the_node_is_told_the_addresses_that_were_bound_unless_others_are_advertised()
 /// secure cluster.
 #[test]
 fn compose_files_are_valid_configurations() {
-    let mut told = BTreeMap::new();
+    let mut variables = BTreeMap::new();
     for (file, is_secured) in [("docker-compose.yml", false), ("docker-compose.secure.yml", true)] {
         let path = format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap();
         let pairs = text.lines().filter_map(|line| line.trim().split_once(": "));
         let ours = pairs.filter(|(name, _)| name.starts_with("HIGHWATER__"));
-        told.extend(ours.map(|(name, it)| (name.to_owned(), it.trim_matches('"').to_owned())));
-        let config = Config::load(&Flags::default(), told.clone()).unwrap();
+        variables.extend(ours.map(|(name, it)| (name.to_owned(), it.trim_matches('"').to_owned())));
+        let config = Config::load(&Flags::default(), variables.clone()).unwrap();
         config.validate().unwrap();
         let closed = (config.auth.is_initially_on, config.internal_tls.ca_file.is_some());
         assert_eq!(closed, (is_secured, is_secured), "{file}");
     }
-    assert!(told.len() > 10, "{told:?}");
+    assert!(variables.len() > 10, "{variables:?}");
 }

@@ -132,10 +132,10 @@ impl Kafka {
         }
         out.list(rows, |out, (topic, outcomes)| {
             out.string(&topic);
-            out.list(outcomes, |out, (index, (code, why))| {
+            out.list(outcomes, |out, (index, (code, message))| {
                 out.i32(index);
                 out.i16(code);
-                out.nullable_string(why.as_deref());
+                out.nullable_string(message.as_deref());
                 out.tags();
             });
             out.tags();

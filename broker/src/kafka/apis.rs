@@ -11,7 +11,7 @@ pub(super) struct Api {
     pub(super) name: &'static str,
     /// The lowest advertised version. Some clients disable compression unless Produce v0 is
     /// advertised.
-    pub(super) announced_from: i16,
+    pub(super) advertised_from: i16,
     /// The range of supported versions, inclusive.
     pub(super) from: i16,
     pub(super) to: i16,
@@ -22,14 +22,14 @@ pub(super) struct Api {
 }
 
 /// The size limit of requests without records.
-const USUAL: usize = 1 << 20;
+const DEFAULT_BYTES_MAX: usize = 1 << 20;
 /// The size limit of requests with group metadata or assignments.
-const LARGE: usize = 4 << 20;
+const GROUP_BYTES_MAX: usize = 4 << 20;
 /// The size limit of Produce requests, which may hold a batch for each of many partitions.
-const RECORDS: usize = 64 << 20;
+const PRODUCE_BYTES_MAX: usize = 64 << 20;
 
 const fn api(key: i16, name: &'static str, from: i16, to: i16, flexible_from: i16) -> Api {
-    Api { key, name, announced_from: from, from, to, flexible_from, bytes_max: USUAL }
+    Api { key, name, advertised_from: from, from, to, flexible_from, bytes_max: DEFAULT_BYTES_MAX }
 }
 
 pub(super) const PRODUCE: i16 = 0;
@@ -39,17 +39,21 @@ pub(super) const API_VERSIONS: i16 = 18;
 /// 10, OffsetCommit 10, OffsetFetch 10 and DeleteTopics 6, so these versions must be supported
 /// together.
 pub(super) const APIS: &[Api] = &[
-    Api { announced_from: 0, bytes_max: RECORDS, ..api(PRODUCE, "Kafka/Produce", 3, 13, 9) },
+    Api {
+        advertised_from: 0,
+        bytes_max: PRODUCE_BYTES_MAX,
+        ..api(PRODUCE, "Kafka/Produce", 3, 13, 9)
+    },
     api(1, "Kafka/Fetch", 4, 16, 12),
     api(2, "Kafka/ListOffsets", 1, 10, 6),
     api(3, "Kafka/Metadata", 0, 13, 9),
-    Api { bytes_max: LARGE, ..api(8, "Kafka/OffsetCommit", 2, 10, 8) },
+    Api { bytes_max: GROUP_BYTES_MAX, ..api(8, "Kafka/OffsetCommit", 2, 10, 8) },
     api(9, "Kafka/OffsetFetch", 1, 10, 6),
     api(10, "Kafka/FindCoordinator", 0, 5, 3),
-    Api { bytes_max: LARGE, ..api(11, "Kafka/JoinGroup", 0, 9, 6) },
+    Api { bytes_max: GROUP_BYTES_MAX, ..api(11, "Kafka/JoinGroup", 0, 9, 6) },
     api(12, "Kafka/Heartbeat", 0, 4, 4),
     api(13, "Kafka/LeaveGroup", 0, 5, 4),
-    Api { bytes_max: LARGE, ..api(14, "Kafka/SyncGroup", 0, 5, 4) },
+    Api { bytes_max: GROUP_BYTES_MAX, ..api(14, "Kafka/SyncGroup", 0, 5, 4) },
     api(15, "Kafka/DescribeGroups", 0, 6, 5),
     api(16, "Kafka/ListGroups", 0, 5, 3),
     api(17, "Kafka/SaslHandshake", 0, 1, 2),

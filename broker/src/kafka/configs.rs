@@ -29,10 +29,10 @@ struct Change {
     kind: i8,
     name: String,
     config: ConfigChange,
-    refusal: Option<(i16, &'static str)>,
+    rejection: Option<(i16, &'static str)>,
 }
 
-fn number_of(kind: ValueKind) -> i8 {
+fn config_type(kind: ValueKind) -> i8 {
     match kind {
         ValueKind::Boolean => 1,
         ValueKind::Text => 2,
@@ -59,7 +59,7 @@ fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Failure> {
 }
 
 /// Converts an error. The code of an authorization failure depends on the resource type.
-fn refused(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
+fn failure(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
     let code = match resource {
         ConfigResource::Topic(_) => errors::of(error),
         ConfigResource::Group(_) => errors::of_group(error),
@@ -80,18 +80,18 @@ impl Kafka {
             body.tags().map(|()| resource)
         })?;
         let with_synonyms = body.boolean()?;
-        let with_words = version >= 3 && body.boolean()?;
+        let include_documentation = version >= 3 && body.boolean()?;
         out.i32(0);
         out.list(resources, |out, (kind, name, keys)| {
             let found = self.config_of(kind, &name);
-            let (code, why) = match &found {
+            let (code, message) = match &found {
                 Ok(_) => (errors::NONE, None),
-                Err((code, why)) => (*code, Some(why.clone())),
+                Err((code, message)) => (*code, Some(message.clone())),
             };
             let mut settings = found.unwrap_or_default();
             settings.retain(|it| keys.as_ref().is_none_or(|keys| keys.contains(&it.name)));
             out.i16(code);
-            out.nullable_string(why.as_deref());
+            out.nullable_string(message.as_deref());
             out.i8(kind);
             out.string(&name);
             out.list(settings, |out, setting| {
@@ -111,9 +111,10 @@ impl Kafka {
                     out.tags();
                 });
                 if version >= 3 {
-                    out.i8(number_of(setting.kind));
-                    let words = with_words && !setting.description.is_empty();
-                    out.nullable_string(words.then_some(setting.description));
+                    out.i8(config_type(setting.kind));
+                    let has_documentation =
+                        include_documentation && !setting.description.is_empty();
+                    out.nullable_string(has_documentation.then_some(setting.description));
                 }
                 out.tags();
             });
@@ -125,7 +126,7 @@ impl Kafka {
     fn config_of(&self, kind: i8, name: &str) -> Result<Vec<Setting>, Failure> {
         let resource = resource(kind, name)?;
         let settings = self.service.describe_config(&self.caller, resource);
-        settings.map_err(|error| refused(resource, &error))
+        settings.map_err(|error| failure(resource, &error))
     }
 
     pub(super) async fn alter_configs(
@@ -141,7 +142,7 @@ impl Kafka {
             })?;
             body.tags()?;
             let set = pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-            Ok(Change { kind, name, config: ConfigChange::replacing(set), refusal: None })
+            Ok(Change { kind, name, config: ConfigChange::replacing(set), rejection: None })
         })?;
         self.change(changes, body, out).await
     }
@@ -158,7 +159,7 @@ impl Kafka {
             body.list(|body| {
                 let (key, operation, value) = (body.string()?, body.i8()?, body.nullable_string()?);
                 if !seen.insert(key.clone()) {
-                    change.refusal = Some((errors::INVALID_REQUEST, "a key is named twice"));
+                    change.rejection = Some((errors::INVALID_REQUEST, "a key is named twice"));
                 }
                 match (operation, value) {
                     (0, Some(value)) => _ = change.config.set.insert(key, value),
@@ -168,8 +169,8 @@ impl Kafka {
                         change.config.list_changes.push(ListChange { key, is_append, items });
                     }
                     _ => {
-                        let why = "a key has no value, or the operation is unknown";
-                        change.refusal = Some((errors::INVALID_REQUEST, why));
+                        let message = "a key has no value, or the operation is unknown";
+                        change.rejection = Some((errors::INVALID_REQUEST, message));
                     }
                 }
                 body.tags()
@@ -185,20 +186,20 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let is_dry = body.boolean()?;
+        let validate_only = body.boolean()?;
         let mut outcomes = Vec::with_capacity(changes.len());
         for change in changes {
             let (kind, name) = (change.kind, change.name.clone());
-            let (code, why) = match self.change_one(change, is_dry).await {
+            let (code, message) = match self.change_one(change, validate_only).await {
                 Ok(()) => (errors::NONE, None),
-                Err((code, why)) => (code, Some(why)),
+                Err((code, message)) => (code, Some(message)),
             };
-            outcomes.push((kind, name, code, why));
+            outcomes.push((kind, name, code, message));
         }
         out.i32(0);
-        out.list(outcomes, |out, (kind, name, code, why)| {
+        out.list(outcomes, |out, (kind, name, code, message)| {
             out.i16(code);
-            out.nullable_string(why.as_deref());
+            out.nullable_string(message.as_deref());
             out.i8(kind);
             out.string(&name);
             out.tags();
@@ -206,13 +207,13 @@ impl Kafka {
         Ok(())
     }
 
-    async fn change_one(&self, change: Change, is_dry: bool) -> Result<(), Failure> {
-        if let Some((code, why)) = change.refusal {
-            return Err((code, why.to_owned()));
+    async fn change_one(&self, change: Change, validate_only: bool) -> Result<(), Failure> {
+        if let Some((code, message)) = change.rejection {
+            return Err((code, message.to_owned()));
         }
         let resource = resource(change.kind, &change.name)?;
         let altered =
-            self.service.alter_config(&self.caller, resource, change.config, is_dry).await;
-        altered.map_err(|error| refused(resource, &error))
+            self.service.alter_config(&self.caller, resource, change.config, validate_only).await;
+        altered.map_err(|error| failure(resource, &error))
     }
 }

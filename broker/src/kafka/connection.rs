@@ -37,7 +37,7 @@ const READ_BYTES: usize = 64 << 10;
 /// The request size limit before authentication.
 const UNAUTHENTICATED_BYTES_MAX: usize = 512 << 10;
 /// The buffer size once half of `READ_BYTES` has arrived. Most batches fit into it.
-const WHOLE_BYTES: usize = 1 << 20;
+const LARGE_READ_BYTES: usize = 1 << 20;
 
 /// The state of one client connection.
 pub(super) struct Connection {
@@ -45,32 +45,32 @@ pub(super) struct Connection {
     client: Arc<Client>,
     login: Login,
     socket: Socket,
-    arrived: BytesMut,
-    answers: VecDeque<BoxFuture<'static, ResponseResult>>,
+    buffer: BytesMut,
+    responses: VecDeque<BoxFuture<'static, ResponseResult>>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
-    begun: Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>>>,
+    admitting: Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>>>,
 }
 
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
         let caller = kafka.service.identify_connection(&info, CALL);
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().from(&info.host));
-        let takes_secrets = kafka.service.accepts_secrets(&info);
+        let accepts_secrets = kafka.service.accepts_secrets(&info);
         let login = Login::new(info.clone());
-        let net::Connection { in_flight, slot: seat, host, .. } = info;
+        let net::Connection { in_flight, slot, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
                 caller,
-                takes_secrets,
+                accepts_secrets,
                 session: Arc::default(),
                 ..(*kafka).clone()
             }),
             login,
-            client: Arc::new(Client { host, seat, in_flight, sequences: Default::default() }),
+            client: Arc::new(Client { host, slot, in_flight, sequences: Default::default() }),
             socket,
-            arrived: BytesMut::new(),
-            answers: VecDeque::new(),
-            begun: None,
+            buffer: BytesMut::new(),
+            responses: VecDeque::new(),
+            admitting: None,
         }
     }
 
@@ -88,38 +88,38 @@ impl Connection {
 
     async fn serve(&mut self, mut closing: watch::Receiver<bool>) -> io::Result<()> {
         loop {
-            if let Some(error) = self.login.failure().filter(|_| self.answers.is_empty()) {
+            if let Some(error) = self.login.failure().filter(|_| self.responses.is_empty()) {
                 return Err(io::Error::other(format!("the login failed: {error}")));
             }
-            let proved = Arc::clone(&self.kafka);
-            let is_stranger = self.kafka.service.must_authenticate(&self.kafka.caller);
-            let bytes_max = if is_stranger { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
-            let may_read = self.begun.is_none()
+            let kafka = Arc::clone(&self.kafka);
+            let is_unauthenticated = self.kafka.service.must_authenticate(&self.kafka.caller);
+            let bytes_max = if is_unauthenticated { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
+            let may_read = self.admitting.is_none()
                 && !self.login.blocks_reading()
-                && self.answers.len() < IN_FLIGHT_MAX;
+                && self.responses.len() < IN_FLIGHT_MAX;
             let is_raw = self.login.expects_raw_token();
             tokio::select! {
                 biased;
-                answer = first(&mut self.answers), if !self.answers.is_empty() => {
-                    self.answers.pop_front();
-                    if let Some(frame) = answer.map_err(invalid)? {
+                response = next_response(&mut self.responses), if !self.responses.is_empty() => {
+                    self.responses.pop_front();
+                    if let Some(frame) = response.map_err(invalid)? {
                         self.send(frame).await?;
                     }
                 }
-                begun = taken_in(&mut self.begun), if self.begun.is_some() => {
-                    self.begun = None;
-                    self.answers.push_back(begun.map_err(invalid)?);
+                admitting = wait_for_admission(&mut self.admitting), if self.admitting.is_some() => {
+                    self.admitting = None;
+                    self.responses.push_back(admitting.map_err(invalid)?);
                 }
                 (response, principal) = self.login.response() => {
                     if let Some(principal) = principal {
                         self.set_caller(principal);
                     }
-                    self.answers.push_back(ready(Ok(response)).boxed());
+                    self.responses.push_back(ready(Ok(response)).boxed());
                 }
-                frame = next(&mut self.socket, &mut self.arrived, bytes_max, is_raw), if may_read => {
+                frame = read_frame(&mut self.socket, &mut self.buffer, bytes_max, is_raw), if may_read => {
                     let Some(frame) = frame? else { return Ok(()) };
                     // Clients retry after a closed connection, but not after a failed login.
-                    proved.service.check_confirmed(&proved.caller).map_err(io::Error::other)?;
+                    kafka.service.check_confirmed(&kafka.caller).map_err(io::Error::other)?;
                     if is_raw {
                         self.login.begin_raw(&self.kafka, frame);
                         continue;
@@ -133,15 +133,15 @@ impl Connection {
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
                             }
-                            self.begun = Some(begin(&self.kafka, &self.client, request));
+                            self.admitting = Some(begin(&self.kafka, &self.client, request));
                         }
                     }
                 }
-                () = proved.service.access_revoked(&proved.caller) => {
+                () = kafka.service.access_revoked(&kafka.caller) => {
                     return Err(io::Error::other("what the client has shown does not hold any more"));
                 }
                 () = turned_on(&mut closing) => return Ok(()),
-                () = tokio::time::sleep(IDLE_TIMEOUT), if self.answers.is_empty() => return Ok(()),
+                () = tokio::time::sleep(IDLE_TIMEOUT), if self.responses.is_empty() => return Ok(()),
             }
         }
     }
@@ -149,7 +149,7 @@ impl Connection {
     /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
         self.kafka.service.check_authenticated(&self.kafka.caller)?;
-        self.kafka.service.take_connection_slot(&self.kafka.caller, &self.client.seat)
+        self.kafka.service.take_connection_slot(&self.kafka.caller, &self.client.slot)
     }
 
     fn set_caller(&mut self, principal: Principal) {
@@ -189,44 +189,46 @@ fn invalid(error: Malformed) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-async fn first(answers: &mut VecDeque<BoxFuture<'static, ResponseResult>>) -> ResponseResult {
-    match answers.front_mut() {
-        Some(answer) => answer.await,
+async fn next_response(
+    responses: &mut VecDeque<BoxFuture<'static, ResponseResult>>,
+) -> ResponseResult {
+    match responses.front_mut() {
+        Some(response) => response.await,
         None => std::future::pending().await,
     }
 }
 
-async fn taken_in<T>(begun: &mut Option<BoxFuture<'static, T>>) -> T {
-    match begun {
-        Some(begun) => begun.await,
+async fn wait_for_admission<T>(admitting: &mut Option<BoxFuture<'static, T>>) -> T {
+    match admitting {
+        Some(admitting) => admitting.await,
         None => std::future::pending().await,
     }
 }
 
 /// Reads the next request; `None` if the client has disconnected. Cancel safe.
-async fn next(
+async fn read_frame(
     socket: &mut Socket,
-    arrived: &mut BytesMut,
+    buffer: &mut BytesMut,
     bytes_max: usize,
     is_raw_token: bool,
 ) -> io::Result<Option<Bytes>> {
     loop {
-        let frame = if is_raw_token { whole_token(arrived) } else { whole(arrived) };
+        let frame = if is_raw_token { split_token(buffer) } else { split_request(buffer) };
         let missing = match frame.map_err(invalid)? {
             Ok(frame) => return Ok(Some(frame)),
             Err(missing) => missing,
         };
-        if arrived.len() + missing > bytes_max {
+        if buffer.len() + missing > bytes_max {
             return Err(invalid(Malformed(
                 "the request is too large for an unauthenticated client",
             )));
         }
         // Grow the buffer with the bytes received, not the declared length, in steps large enough
         // to avoid repeated copies.
-        let room = if arrived.len() < READ_BYTES / 2 { READ_BYTES } else { WHOLE_BYTES };
-        arrived.reserve(missing.min(arrived.len().max(room)));
-        if socket.read_buf(arrived).await? == 0 {
-            return match arrived.is_empty() {
+        let step_bytes = if buffer.len() < READ_BYTES / 2 { READ_BYTES } else { LARGE_READ_BYTES };
+        buffer.reserve(missing.min(buffer.len().max(step_bytes)));
+        if socket.read_buf(buffer).await? == 0 {
+            return match buffer.is_empty() {
                 true => Ok(None),
                 false => Err(io::ErrorKind::UnexpectedEof.into()),
             };
@@ -235,8 +237,8 @@ async fn next(
 }
 
 /// Splits off the first request if it is complete, or returns how many bytes are missing.
-fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
-    let Some(head) = arrived.first_chunk::<6>() else { return Ok(Err(6 - arrived.len())) };
+fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
+    let Some(head) = buffer.first_chunk::<6>() else { return Ok(Err(6 - buffer.len())) };
     let [a, b, c, d, e, f] = *head;
     if matches!(head, [b'G', b'E', b'T', ..] | [b'P', b'O', b'S', ..] | [b'P', b'R', b'I', ..]) {
         return Err(Malformed("the client speaks HTTP, and this is the port for Kafka's protocol"));
@@ -250,25 +252,25 @@ fn whole(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
     let api = api.ok_or(Malformed("the requested API is not supported"))?;
     let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
     let length = length.ok_or(Malformed("the request length is out of range"))?;
-    if arrived.len() < 4 + length {
-        return Ok(Err(4 + length - arrived.len()));
+    if buffer.len() < 4 + length {
+        return Ok(Err(4 + length - buffer.len()));
     }
-    arrived.advance(4);
-    Ok(Ok(arrived.split_to(length).freeze()))
+    buffer.advance(4);
+    Ok(Ok(buffer.split_to(length).freeze()))
 }
 
 /// Splits off the SASL token that follows SaslHandshake v0, or returns how many bytes are missing.
-fn whole_token(arrived: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
-    let Some(prefix) = arrived.first_chunk() else { return Ok(Err(4 - arrived.len())) };
+fn split_token(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
+    let Some(prefix) = buffer.first_chunk() else { return Ok(Err(4 - buffer.len())) };
     let length = u32::from_be_bytes(*prefix) as usize;
     if length > UNAUTHENTICATED_BYTES_MAX {
         return Err(Malformed("a SASL token is longer than 512 KiB"));
     }
-    if arrived.len() < 4 + length {
-        return Ok(Err(4 + length - arrived.len()));
+    if buffer.len() < 4 + length {
+        return Ok(Err(4 + length - buffer.len()));
     }
-    arrived.advance(4);
-    Ok(Ok(arrived.split_to(length).freeze()))
+    buffer.advance(4);
+    Ok(Ok(buffer.split_to(length).freeze()))
 }
 
 /// Admits a request. Batches are enqueued when the outer future completes; other requests run in
@@ -287,31 +289,31 @@ fn begin(
         let wait_max = throttle::request_wait_max(api);
         let admitted = kafka.service.throttle_request(&kafka.caller, wait_max).await;
         let admitted = admitted.map_err(|_| throttle::ACCESS_CHANGED)?;
-        let answer = match request.api.key {
+        let response = match request.api.key {
             PRODUCE => super::produce::begin(kafka, client, request).await?,
-            _ => async move { answer(&kafka, &client, request).await }.boxed(),
+            _ => async move { dispatch(&kafka, &client, request).await }.boxed(),
         };
         let counted = async move {
-            let mut answer = answer.await;
-            let took = clock.monotonic().saturating_sub(began);
+            let mut response = response.await;
+            let elapsed = clock.monotonic().saturating_sub(began);
             if admitted.is_throttled()
-                && let Ok(Some(frame)) = &mut answer
+                && let Ok(Some(frame)) = &mut response
             {
                 // The time that the request itself took counts towards the client's pause.
-                let remaining = (admitted.waited + admitted.remaining).saturating_sub(took);
-                throttle::report(api, version, frame, Throttle { waited: took, remaining });
+                let remaining = (admitted.waited + admitted.remaining).saturating_sub(elapsed);
+                throttle::report(api, version, frame, Throttle { waited: elapsed, remaining });
             }
-            let code = if answer.is_ok() { "OK" } else { "INVALID_ARGUMENT" };
-            metrics.request_done(name, code, Some(took.as_secs_f64()));
-            answer
+            let code = if response.is_ok() { "OK" } else { "INVALID_ARGUMENT" };
+            metrics.request_done(name, code, Some(elapsed.as_secs_f64()));
+            response
         };
         Ok(counted.boxed())
     }
     .boxed()
 }
 
-async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> ResponseResult {
-    let mut out = request.answer();
+async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> ResponseResult {
+    let mut out = request.start_response();
     let (version, out_ref) = (request.version, &mut out);
     let client_id = std::mem::take(&mut request.client_id);
     let body = &mut request.body;
@@ -324,7 +326,7 @@ async fn answer(kafka: &Kafka, client: &Client, mut request: Request) -> Respons
         10 => kafka.find_coordinator(version, body, out_ref).await?,
         11 => kafka.join_group(version, &client_id, &client.host, body, out_ref).await?,
         12 => kafka.heartbeat(version, body, out_ref).await?,
-        68 => kafka.poll_group(version, &client_id, body, out_ref).await?,
+        68 => kafka.consumer_group_heartbeat(version, &client_id, body, out_ref).await?,
         13 => kafka.leave_group(version, body, out_ref).await?,
         14 => kafka.sync_group(version, body, out_ref).await?,
         15 => kafka.describe_groups(version, body, out_ref).await?,
@@ -367,7 +369,7 @@ fn api_versions(request: &Request) -> Vec<Bytes> {
     out.i16(if is_known { errors::NONE } else { errors::UNSUPPORTED_VERSION });
     out.list(APIS, |out, api| {
         out.i16(api.key);
-        out.i16(api.announced_from);
+        out.i16(api.advertised_from);
         out.i16(api.to);
         out.tags();
     });
@@ -392,42 +394,45 @@ mod tests {
     #[test]
     fn invalid_length_is_rejected_before_the_body_is_read() {
         for length in [-1, 0, 7, i32::MAX, 70 << 20] {
-            assert!(whole(&mut frame(0, 9, length)).is_err(), "{length}");
+            assert!(split_request(&mut frame(0, 9, length)).is_err(), "{length}");
         }
-        assert!(whole(&mut frame(3, 9, 2 << 20)).is_err(), "only records may be so large");
-        assert_eq!(whole(&mut frame(0, 9, 100)).unwrap().unwrap_err(), 96);
-        assert!(whole(&mut frame(4, 0, 100)).is_err(), "LeaderAndIsr is for Kafka's own brokers");
+        assert!(split_request(&mut frame(3, 9, 2 << 20)).is_err(), "only records may be so large");
+        assert_eq!(split_request(&mut frame(0, 9, 100)).unwrap().unwrap_err(), 96);
+        assert!(
+            split_request(&mut frame(4, 0, 100)).is_err(),
+            "LeaderAndIsr is for Kafka's own brokers"
+        );
     }
 
     #[test]
     fn http_and_tls_clients_are_recognized() {
         for (bytes, word) in [(&b"GET / HTTP/1.1\r\n"[..], "HTTP"), (&[0x16, 3, 1, 2, 0, 1], "TLS")]
         {
-            let error = whole(&mut BytesMut::from(bytes)).unwrap_err();
+            let error = split_request(&mut BytesMut::from(bytes)).unwrap_err();
             assert!(error.to_string().contains(word), "{error}");
         }
     }
 
     #[test]
-    fn requests_are_taken_one_by_one() {
-        let mut arrived = frame(18, 0, 10);
-        arrived.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff]);
-        let one = arrived.clone();
-        arrived.extend_from_slice(&one);
+    fn pipelined_requests_are_split_one_at_a_time() {
+        let mut buffer = frame(18, 0, 10);
+        buffer.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff]);
+        let one = buffer.clone();
+        buffer.extend_from_slice(&one);
         for _ in 0..2 {
-            let request = Request::read(whole(&mut arrived).unwrap().unwrap()).unwrap();
+            let request = Request::read(split_request(&mut buffer).unwrap().unwrap()).unwrap();
             assert_eq!((request.correlation_id, request.client_id.as_str()), (7, ""));
         }
-        assert!(arrived.is_empty());
+        assert!(buffer.is_empty());
     }
 
     #[test]
     fn unknown_api_versions_version_gets_a_v0_response() {
-        let mut arrived = frame(18, 99, 11);
-        arrived.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff, 0]);
-        let request = Request::read(whole(&mut arrived).unwrap().unwrap()).unwrap();
-        let answer = api_versions(&request).concat();
-        assert_eq!(answer[4..10], [0, 0, 0, 7, 0, 35]);
-        assert_eq!(answer.len(), 4 + 4 + 2 + 4 + 6 * APIS.len());
+        let mut buffer = frame(18, 99, 11);
+        buffer.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff, 0]);
+        let request = Request::read(split_request(&mut buffer).unwrap().unwrap()).unwrap();
+        let response = api_versions(&request).concat();
+        assert_eq!(response[4..10], [0, 0, 0, 7, 0, 35]);
+        assert_eq!(response.len(), 4 + 4 + 2 + 4 + 6 * APIS.len());
     }
 }

@@ -15,21 +15,21 @@ use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
 #[derive(Default)]
 struct HeartbeatResponse {
     code: i16,
-    why: Option<String>,
+    message: Option<String>,
     member_id: String,
     epoch: i32,
-    pause_ms: i32,
-    has: Option<BTreeSet<TopicPartition>>,
+    interval_ms: i32,
+    assignment: Option<BTreeSet<TopicPartition>>,
 }
 
 impl HeartbeatResponse {
-    fn refused(code: i16, why: impl Into<String>) -> Self {
-        Self { code, why: Some(why.into()), ..Self::default() }
+    fn error(code: i16, message: impl Into<String>) -> Self {
+        Self { code, message: Some(message.into()), ..Self::default() }
     }
 }
 
 impl Kafka {
-    pub(super) async fn poll_group(
+    pub(super) async fn consumer_group_heartbeat(
         &self,
         version: i16,
         client_id: &str,
@@ -45,17 +45,17 @@ impl Kafka {
         let topics = body.nullable_list(Reader::string)?;
         let pattern = if version >= 1 { body.nullable_string()? } else { None };
         let assignor = body.nullable_string()?;
-        let has = body.nullable_list(|body| {
+        let owned = body.nullable_list(|body| {
             let topic = (body.uuid()?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
-        let place =
+        let topic_partition =
             |id: Uuid, index: i32| (id.to_string(), u32::try_from(index).unwrap_or(u32::MAX));
-        let has = has.map(|has| {
-            let places = has.into_iter().flat_map(|(id, partitions)| {
-                partitions.into_iter().map(move |index| place(id, index))
+        let owned = owned.map(|owned| {
+            let partitions = owned.into_iter().flat_map(|(id, partitions)| {
+                partitions.into_iter().map(move |index| topic_partition(id, index))
             });
-            places.collect()
+            partitions.collect()
         });
         let member_id = match member_id.is_empty() {
             // In older versions, the broker generates the member id.
@@ -64,19 +64,19 @@ impl Kafka {
         };
         let (client_id, topics) = (client_id.to_owned(), topics.map(BTreeSet::from_iter));
         let member =
-            HeartbeatRequest { group, member_id, epoch, static_id, client_id, topics, owned: has };
-        write(&self.polled(ConsumerHeartbeat { member, pattern, assignor }).await, out);
+            HeartbeatRequest { group, member_id, epoch, static_id, client_id, topics, owned };
+        write(&self.run_heartbeat(ConsumerHeartbeat { member, pattern, assignor }).await, out);
         Ok(())
     }
 
-    async fn polled(&self, heartbeat: ConsumerHeartbeat) -> HeartbeatResponse {
+    async fn run_heartbeat(&self, heartbeat: ConsumerHeartbeat) -> HeartbeatResponse {
         let member_id = heartbeat.member.member_id.clone();
         match self.service.consumer_heartbeat(&self.caller, heartbeat).await {
-            Ok(told) => HeartbeatResponse {
+            Ok(heartbeat) => HeartbeatResponse {
                 member_id,
-                epoch: told.epoch,
-                pause_ms: i32::try_from(told.interval.as_millis()).unwrap_or(i32::MAX),
-                has: told.assignment,
+                epoch: heartbeat.epoch,
+                interval_ms: i32::try_from(heartbeat.interval.as_millis()).unwrap_or(i32::MAX),
+                assignment: heartbeat.assignment,
                 ..HeartbeatResponse::default()
             },
             Err(HeartbeatError::HiddenTopic) => HeartbeatResponse {
@@ -84,15 +84,15 @@ impl Kafka {
                 ..HeartbeatResponse::default()
             },
             Err(HeartbeatError::UnsupportedPattern) => {
-                let why = "broker-side patterns are not supported: use subscribe(java.util.regex.Pattern), or list the topics";
-                HeartbeatResponse::refused(errors::INVALID_REGULAR_EXPRESSION, why)
+                let message = "broker-side patterns are not supported: use subscribe(java.util.regex.Pattern), or list the topics";
+                HeartbeatResponse::error(errors::INVALID_REGULAR_EXPRESSION, message)
             }
             Err(HeartbeatError::UnsupportedAssignor) => {
-                let why =
+                let message =
                     format!("unknown assignor; the supported ones are {}", ASSIGNORS.join(" and "));
-                HeartbeatResponse::refused(errors::UNSUPPORTED_ASSIGNOR, why)
+                HeartbeatResponse::error(errors::UNSUPPORTED_ASSIGNOR, message)
             }
-            Err(HeartbeatError::Member(why)) => match errors::of_unpolled(&why) {
+            Err(HeartbeatError::Member(error)) => match errors::of_member(&error) {
                 code @ errors::GROUP_AUTHORIZATION_FAILED => {
                     HeartbeatResponse { code, ..HeartbeatResponse::default() }
                 }
@@ -102,17 +102,17 @@ impl Kafka {
     }
 }
 
-fn write(answer: &HeartbeatResponse, out: &mut Writer) {
+fn write(response: &HeartbeatResponse, out: &mut Writer) {
     out.i32(0);
-    out.i16(answer.code);
-    out.nullable_string(answer.why.as_deref());
-    out.nullable_string(Some(&answer.member_id).filter(|id| !id.is_empty()).map(|id| &**id));
-    out.i32(answer.epoch);
-    out.i32(answer.pause_ms);
-    let Some(has) = &answer.has else { return out.i8(-1) };
+    out.i16(response.code);
+    out.nullable_string(response.message.as_deref());
+    out.nullable_string(Some(&response.member_id).filter(|id| !id.is_empty()).map(|id| &**id));
+    out.i32(response.epoch);
+    out.i32(response.interval_ms);
+    let Some(assignment) = &response.assignment else { return out.i8(-1) };
     out.i8(1);
     let mut topics: LiteMap<&str, Vec<i32>> = LiteMap::new();
-    for (id, partition) in has {
+    for (id, partition) in assignment {
         topics.entry(id).or_default().push(i32::try_from(*partition).unwrap_or(i32::MAX));
     }
     out.list(topics, |out, (id, partitions)| {

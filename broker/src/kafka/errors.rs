@@ -181,8 +181,8 @@ pub(super) fn of_group(error: &BrokerError) -> i16 {
 }
 
 /// Returns the code for a rejection in the classic group protocol.
-pub(super) fn of_refusal(refusal: &ClassicError) -> i16 {
-    match refusal {
+pub(super) fn of_classic(error: &ClassicError) -> i16 {
+    match error {
         ClassicError::NeedsId(_) => MEMBER_ID_REQUIRED,
         ClassicError::UnknownMember => UNKNOWN_MEMBER_ID,
         ClassicError::IllegalGeneration => ILLEGAL_GENERATION,
@@ -194,8 +194,8 @@ pub(super) fn of_refusal(refusal: &ClassicError) -> i16 {
 }
 
 /// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848).
-pub(super) fn of_unpolled(why: &MemberError) -> i16 {
-    match why {
+pub(super) fn of_member(error: &MemberError) -> i16 {
+    match error {
         MemberError::Unknown => UNKNOWN_MEMBER_ID,
         MemberError::Replaced => FENCED_INSTANCE_ID,
         MemberError::Fenced => FENCED_MEMBER_EPOCH,

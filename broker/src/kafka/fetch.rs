@@ -37,7 +37,7 @@ impl Kafka {
         let rack = match version {
             7.. => {
                 body.list(|body| {
-                    self.named(version >= BY_ID, body)?;
+                    self.read_topic_key(version >= BY_ID, body)?;
                     body.list(Reader::i32)?;
                     body.tags()
                 })?;
@@ -53,8 +53,8 @@ impl Kafka {
             out.list([(); 0], |_, ()| {});
             return Ok(());
         }
-        let places: Vec<FetchTarget> =
-            topics.iter().flat_map(|(_, places)| places).cloned().collect();
+        let targets: Vec<FetchTarget> =
+            topics.iter().flat_map(|(_, targets)| targets).cloned().collect();
         let bytes = |it: i32| u64::try_from(it).unwrap_or(0);
         let bounds = PollBounds {
             wait: Duration::from_millis(bytes(wait_ms.min(WAIT_MS_MAX))),
@@ -64,18 +64,18 @@ impl Kafka {
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
         let (polled, throttle) =
-            self.service.poll(&self.caller, &places, bounds, position, can_reach).await;
+            self.service.poll(&self.caller, &targets, bounds, position, can_reach).await;
         out.i32(throttle_time_ms(throttle));
         let mut polled = polled.into_iter();
         if version >= 7 {
             out.i16(errors::NONE);
             out.i32(0);
         }
-        out.list(topics, |out, (topic, places)| {
+        out.list(topics, |out, (topic, targets)| {
             topic.write(out);
-            out.list(&places, |out, place| {
+            out.list(&targets, |out, target| {
                 let found = polled.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
-                write_partition(version, &topic, place, found, reads_committed_only, out);
+                write_partition(version, &topic, target, found, reads_committed_only, out);
             });
             out.tags();
         });
@@ -92,8 +92,8 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
     ) -> Result<(TopicKey, Vec<FetchTarget>), Malformed> {
-        let topic = self.named(version >= BY_ID, body)?;
-        let places = body.list(|body| {
+        let topic = self.read_topic_key(version >= BY_ID, body)?;
+        let targets = body.list(|body| {
             let partition = u32::try_from(body.i32()?).unwrap_or(u32::MAX);
             let known_epoch = if version >= 9 { body.i32()? } else { -1 };
             let from = body.i64()?;
@@ -107,30 +107,30 @@ impl Kafka {
             Ok(FetchTarget { topic, partition, from, known_epoch, last_fetched_epoch, bytes_max })
         })?;
         body.tags()?;
-        Ok((topic, each_once(places)))
+        Ok((topic, deduplicate(targets)))
     }
 }
 
 /// Removes duplicate partitions, keeping the last of each.
-fn each_once(mut places: Vec<FetchTarget>) -> Vec<FetchTarget> {
-    if !places.is_sorted_by(|one, next| one.partition < next.partition) {
-        places.reverse();
-        let mut seen = HashSet::with_capacity(places.len());
-        places.retain(|place| seen.insert(place.partition));
-        places.reverse();
+fn deduplicate(mut targets: Vec<FetchTarget>) -> Vec<FetchTarget> {
+    if !targets.is_sorted_by(|one, next| one.partition < next.partition) {
+        targets.reverse();
+        let mut seen = HashSet::with_capacity(targets.len());
+        targets.retain(|target| seen.insert(target.partition));
+        targets.reverse();
     }
-    places
+    targets
 }
 
 fn write_partition(
     version: i16,
     topic: &TopicKey,
-    place: &FetchTarget,
+    target: &FetchTarget,
     found: Result<Polled, BrokerError>,
     reads_committed_only: bool,
     out: &mut Writer,
 ) {
-    let (code, polled, elsewhere) = match found {
+    let (code, polled, preferred_replica) = match found {
         Ok(Polled { preferred_replica: Some(node), .. }) => (errors::NONE, None, wire_id(node)),
         Ok(polled) => (errors::NONE, Some(polled), None),
         Err(error) => (topic.code(errors::of(&error)), None, None),
@@ -139,7 +139,7 @@ fn write_partition(
     // Unknown offsets are -1, because 0 would mean an empty partition.
     let offset = |it: Option<u64>| it.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
     let high_watermark = offset(known.map(|it| it.high_watermark));
-    out.i32(i32::try_from(place.partition).unwrap_or(-1));
+    out.i32(i32::try_from(target.partition).unwrap_or(-1));
     out.i16(code);
     out.i64(high_watermark);
     // Without transactions, the last stable offset equals the high watermark.
@@ -152,7 +152,7 @@ fn write_partition(
         false => out.null_list(),
     }
     if version >= 11 {
-        out.i32(elsewhere.unwrap_or(-1));
+        out.i32(preferred_replica.unwrap_or(-1));
     }
     let Polled { batches, diverging, .. } = polled.unwrap_or_default();
     out.records(batches);

@@ -20,7 +20,7 @@ struct CoordinatorResult {
     host: String,
     port: i32,
     code: i16,
-    why: Option<String>,
+    message: Option<String>,
 }
 
 impl Kafka {
@@ -33,27 +33,27 @@ impl Kafka {
         let first = if version < 4 { vec![body.string()?] } else { Vec::new() };
         let kind = if version >= 1 { body.i8()? } else { GROUP };
         let keys = if version >= 4 { body.list(Reader::string)? } else { first };
-        let mut places = Vec::with_capacity(keys.len());
+        let mut results = Vec::with_capacity(keys.len());
         for key in keys {
-            places.push(self.coordinator(kind, key).await);
+            results.push(self.coordinator(kind, key).await);
         }
         if version >= 1 {
             out.i32(0);
         }
         if version >= 4 {
-            out.list(places, |out, it| {
+            out.list(results, |out, it| {
                 out.string(&it.key);
                 out.i32(it.node_id);
                 out.string(&it.host);
                 out.i32(it.port);
                 out.i16(it.code);
-                out.nullable_string(it.why.as_deref());
+                out.nullable_string(it.message.as_deref());
                 out.tags();
             });
-        } else if let Some(it) = places.pop() {
+        } else if let Some(it) = results.pop() {
             out.i16(it.code);
             if version >= 1 {
-                out.nullable_string(it.why.as_deref());
+                out.nullable_string(it.message.as_deref());
             }
             out.i32(it.node_id);
             out.string(&it.host);
@@ -63,18 +63,18 @@ impl Kafka {
     }
 
     async fn coordinator(&self, kind: i8, key: String) -> CoordinatorResult {
-        let refused = |key, code, why: String| CoordinatorResult {
+        let failed = |key, code, message: String| CoordinatorResult {
             key,
             node_id: -1,
             host: String::new(),
             port: -1,
             code,
-            why: Some(why),
+            message: Some(message),
         };
         if kind != GROUP {
             // COORDINATOR_NOT_AVAILABLE would make the client retry forever.
-            let why = "this broker has no transactions yet: remove transactional.id from the producer's settings; it stays idempotent";
-            return refused(key, errors::INVALID_REQUEST, why.to_owned());
+            let message = "this broker has no transactions yet: remove transactional.id from the producer's settings; it stays idempotent";
+            return failed(key, errors::INVALID_REQUEST, message.to_owned());
         }
         let (found, node) = match self.service.find_coordinator(&self.caller, &key).await {
             Ok(found) => found,
@@ -83,19 +83,19 @@ impl Kafka {
                     code @ (errors::INVALID_GROUP_ID | errors::GROUP_AUTHORIZATION_FAILED) => code,
                     _ => errors::COORDINATOR_NOT_AVAILABLE,
                 };
-                return refused(key, code, error.to_string());
+                return failed(key, code, error.to_string());
             }
         };
         let address = node.and_then(|node| self.address_of(&node));
         match (wire_id(found), address) {
             (Some(node_id), Some((host, port))) => {
-                CoordinatorResult { key, node_id, host, port, code: errors::NONE, why: None }
+                CoordinatorResult { key, node_id, host, port, code: errors::NONE, message: None }
             }
             _ => {
-                let why = format!(
+                let message = format!(
                     "node {found} coordinates the group and has no listener for Kafka's protocol (kafka.listen)"
                 );
-                refused(key, errors::COORDINATOR_NOT_AVAILABLE, why)
+                failed(key, errors::COORDINATOR_NOT_AVAILABLE, message)
             }
         }
     }
@@ -138,12 +138,12 @@ impl Kafka {
         };
         let joined = match self.service.join_classic(&self.caller, &group, request).await {
             Ok(Reply::Joined(joined)) => joined,
-            Ok(Reply::Refused(refusal)) => {
-                let id = if let ClassicError::NeedsId(id) = &refusal { id } else { &member_id };
-                return join_refused(version, errors::of_refusal(&refusal), id, out);
+            Ok(Reply::Refused(error)) => {
+                let id = if let ClassicError::NeedsId(id) = &error { id } else { &member_id };
+                return write_join_error(version, errors::of_classic(&error), id, out);
             }
             Ok(Reply::Synced(_)) => {
-                return join_refused(version, errors::UNKNOWN_SERVER_ERROR, &member_id, out);
+                return write_join_error(version, errors::UNKNOWN_SERVER_ERROR, &member_id, out);
             }
             Err(error) => {
                 let code = match error {
@@ -152,7 +152,7 @@ impl Kafka {
                     JoinError::Group(error) => errors::of_group(&error),
                 };
                 let id = if code == errors::GROUP_AUTHORIZATION_FAILED { "" } else { &member_id };
-                return join_refused(version, code, id, out);
+                return write_join_error(version, code, id, out);
             }
         };
         write_joined(version, errors::NONE, &joined, out);
@@ -180,7 +180,7 @@ impl Kafka {
             .await;
         let (code, synced) = match outcome {
             Ok(Reply::Synced(synced)) => (errors::NONE, synced),
-            Ok(Reply::Refused(refusal)) => (errors::of_refusal(&refusal), Synced::default()),
+            Ok(Reply::Refused(error)) => (errors::of_classic(&error), Synced::default()),
             Ok(Reply::Joined(_)) => (errors::UNKNOWN_SERVER_ERROR, Synced::default()),
             Err(error) => (errors::of_group(&error), Synced::default()),
         };
@@ -236,18 +236,18 @@ impl Kafka {
             })?,
         };
         let outcome = self.service.leave_classic(&self.caller, &group, members.clone()).await;
-        let (whole, each) = match outcome {
-            Ok(each) => (errors::NONE, each),
+        let (group_code, member_results) = match outcome {
+            Ok(member_results) => (errors::NONE, member_results),
             Err(error) => (errors::of_group(&error), Vec::new()),
         };
-        let codes: Vec<i16> = each.into_iter().map(|outcome| code(Ok(outcome))).collect();
+        let codes: Vec<i16> = member_results.into_iter().map(|outcome| code(Ok(outcome))).collect();
         if version >= 1 {
             out.i32(0);
         }
         match version {
-            ..3 => out.i16(codes.first().copied().unwrap_or(whole)),
+            ..3 => out.i16(codes.first().copied().unwrap_or(group_code)),
             _ => {
-                out.i16(whole);
+                out.i16(group_code);
                 out.list(
                     members.into_iter().zip(codes).collect::<Vec<_>>(),
                     |out, (member, code)| {
@@ -266,12 +266,12 @@ impl Kafka {
 fn code(outcome: Result<Result<(), ClassicError>, BrokerError>) -> i16 {
     match outcome {
         Ok(Ok(())) => errors::NONE,
-        Ok(Err(refusal)) => errors::of_refusal(&refusal),
+        Ok(Err(error)) => errors::of_classic(&error),
         Err(error) => errors::of_group(&error),
     }
 }
 
-fn join_refused(
+fn write_join_error(
     version: i16,
     code: i16,
     member_id: &str,

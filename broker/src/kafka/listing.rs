@@ -25,8 +25,8 @@ fn state(phase: Phase) -> &'static str {
     }
 }
 
-fn phase(standing: GroupStatus) -> Phase {
-    match standing {
+fn phase(status: GroupStatus) -> Phase {
+    match status {
         GroupStatus::Empty => Phase::Empty,
         GroupStatus::Rebalancing => Phase::Preparing,
         GroupStatus::Stable => Phase::Stable,
@@ -76,22 +76,22 @@ impl Kafka {
             out.i32(0);
         }
         out.list(groups, |out, (name, described)| {
-            let (code, why, state, it) = match described {
+            let (code, message, state, it) = match described {
                 Ok(it) => (errors::NONE, None, state(it.phase), it),
                 // Before version 6, Kafka reports an unknown group as `Dead`, not as an error.
                 Err(BrokerError::UnknownGroup { .. }) if version < 6 => {
                     (errors::NONE, None, "Dead", ClassicDescription::default())
                 }
                 Err(error) => {
-                    let why = Some(error.to_string());
+                    let message = Some(error.to_string());
                     let is_unknown = matches!(error, BrokerError::UnknownGroup { .. });
                     let state = if is_unknown { "Dead" } else { "" };
-                    (errors::of_group(&error), why, state, ClassicDescription::default())
+                    (errors::of_group(&error), message, state, ClassicDescription::default())
                 }
             };
             out.i16(code);
             if version >= 6 {
-                out.nullable_string(why.as_deref());
+                out.nullable_string(message.as_deref());
             }
             out.string(&name);
             out.string(state);

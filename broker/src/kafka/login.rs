@@ -100,7 +100,7 @@ impl Login {
         kafka: &Arc<Kafka>,
         mut request: Request,
     ) -> Result<(), Malformed> {
-        let (out, version) = (request.answer(), request.version);
+        let (out, version) = (request.start_response(), request.version);
         self.pending = Some(if request.api.key == SASL_HANDSHAKE {
             ready(self.handshake(&request.body.string()?, version, out)).boxed()
         } else {
@@ -214,7 +214,7 @@ impl TokenCheck<'_> {
 
     /// `authzid NUL user NUL password` (RFC 4616). The password may be one of the user's API keys.
     async fn plain(&mut self, token: &str) -> Result<Principal, BrokerError> {
-        if !self.kafka.takes_secrets {
+        if !self.kafka.accepts_secrets {
             return Err(rejected(format!("{TLS_REQUIRED}; or log in with SCRAM")));
         }
         let [authzid, user, password] = token.splitn(4, '\0').collect::<Vec<_>>()[..] else {
@@ -227,7 +227,7 @@ impl TokenCheck<'_> {
 
     /// A GS2 header, then `key=value` fields that each end with byte 1 (RFC 7628, 3.1).
     async fn oauth_bearer(&self, token: &str) -> Result<Principal, BrokerError> {
-        if !self.kafka.takes_secrets {
+        if !self.kafka.accepts_secrets {
             return Err(rejected(TLS_REQUIRED));
         }
         let auth = token.split('\u{1}').find_map(|field| field.strip_prefix("auth="));

@@ -19,7 +19,7 @@ pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 /// How long a request waits for a newly started node to catch up, before the client must try
 /// another node.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 struct MetadataRequest {
     /// The requested topics, each by name or by ID. `None` requests all topics.
@@ -124,12 +124,12 @@ impl Kafka {
 
     /// Waits until this node has caught up. Until then, newer topics would appear deleted.
     async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, Malformed> {
-        let give_up_at = self.service.clock.monotonic() + CATCH_UP_MAX;
+        let deadline = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
             match self.service.current_cluster(&self.caller) {
                 Ok(cluster) => return Ok(cluster),
-                Err(_) if self.service.clock.monotonic() < give_up_at => {
-                    tokio::time::sleep(CATCH_UP_PAUSE).await;
+                Err(_) if self.service.clock.monotonic() < deadline => {
+                    tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
                 }
                 Err(_) => {
                     return Err(Malformed("this node has not caught up with the cluster yet"));
@@ -169,8 +169,8 @@ impl Kafka {
         partitions: &[PartitionView],
         out: &mut Writer,
     ) {
-        out.list(partitions.iter().zip(0_i32..).collect::<Vec<_>>(), |out, (place, index)| {
-            let leader = cluster.leader(place);
+        out.list(partitions.iter().zip(0_i32..).collect::<Vec<_>>(), |out, (partition, index)| {
+            let leader = cluster.leader(partition);
             let (leader, epoch) = match leader.filter(|(node, _)| served.contains(node)) {
                 Some((node, epoch)) => (wire_id(node), i32::try_from(epoch).ok()),
                 None => (None, None),
@@ -183,7 +183,7 @@ impl Kafka {
                 out.i32(epoch.unwrap_or(-1));
             }
             let on = |is_wanted: &dyn Fn(NodeId) -> bool| -> Vec<i32> {
-                let nodes = place.replicas.iter().map(|(_, node)| *node);
+                let nodes = partition.replicas.iter().map(|(_, node)| *node);
                 nodes.filter(|node| is_wanted(*node)).filter_map(wire_id).collect()
             };
             let is_alive = |node| cluster.is_alive(node);

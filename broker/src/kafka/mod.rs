@@ -44,7 +44,7 @@ use connection::Connection;
 
 /// The start of a Kafka connection. Java clients send no ALPN protocol; clients that do must send
 /// `kafka`.
-const OPENING: ProtocolStart = ProtocolStart {
+const PROTOCOL_START: ProtocolStart = ProtocolStart {
     protocol: b"kafka",
     // The length of the first request, its API and version.
     greeting_bytes: 8,
@@ -62,7 +62,7 @@ pub(crate) struct Kafka {
     /// Replaced together with `caller`.
     session: Arc<Session>,
     /// Whether the connection may carry passwords and tokens.
-    takes_secrets: bool,
+    accepts_secrets: bool,
 }
 
 /// Per-connection state that is valid for one principal only.
@@ -76,7 +76,7 @@ struct Session {
 struct Client {
     host: Arc<str>,
     /// Its slot in the user's connection quota.
-    seat: Arc<ConnectionSlot>,
+    slot: Arc<ConnectionSlot>,
     /// Limits its publishes in flight.
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,
@@ -98,12 +98,12 @@ pub(crate) async fn serve(
         listener,
         caller,
         session: Arc::default(),
-        takes_secrets: false,
+        accepts_secrets: false,
     });
     let until = closing.clone();
     let serve =
         |(info, socket)| Connection::new(Arc::clone(&kafka), info, socket).run(until.clone());
-    serve_each(from_clients(socket, limits, tls, OPENING), closing, serve).await;
+    serve_each(from_clients(socket, limits, tls, PROTOCOL_START), closing, serve).await;
 }
 
 /// The call name in audit records.

@@ -40,7 +40,11 @@ pub(super) fn code_of(error: TopicIdError) -> i16 {
 
 impl Kafka {
     /// Reads a topic's name or ID.
-    pub(super) fn named(&self, by_id: bool, body: &mut Reader) -> Result<TopicKey, Malformed> {
+    pub(super) fn read_topic_key(
+        &self,
+        by_id: bool,
+        body: &mut Reader,
+    ) -> Result<TopicKey, Malformed> {
         if !by_id {
             return Ok(TopicKey { name: body.string()?, ..TopicKey::default() });
         }
@@ -52,7 +56,7 @@ impl Kafka {
     }
 
     /// Builds the key of a topic for a response, looking up its ID if `by_id` is set.
-    pub(super) fn renamed(&self, by_id: bool, name: String) -> TopicKey {
+    pub(super) fn topic_key(&self, by_id: bool, name: String) -> TopicKey {
         let id = by_id.then(|| {
             let topic = self.service.visible_topic(&self.caller, &name);
             topic.and_then(|topic| Uuid::parse_str(&topic.id).ok()).unwrap_or_default()

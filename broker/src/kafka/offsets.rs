@@ -65,9 +65,9 @@ impl Kafka {
         Ok(())
     }
 
-    async fn offset(&self, version: i16, topic: &str, asked: PartitionRequest) -> Row {
-        let PartitionRequest { index, known_epoch, time } = asked;
-        let sought = match time {
+    async fn offset(&self, version: i16, topic: &str, request: PartitionRequest) -> Row {
+        let PartitionRequest { index, known_epoch, time } = request;
+        let query = match time {
             0.. => OffsetQuery::Time(time),
             -1 => OffsetQuery::End,
             -2 => OffsetQuery::Start,
@@ -78,7 +78,7 @@ impl Kafka {
             _ => return (index, errors::UNSUPPORTED_VERSION, -1, -1, -1),
         };
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
-        match self.service.locate(&self.caller, topic, partition, sought, known_epoch).await {
+        match self.service.locate(&self.caller, topic, partition, query, known_epoch).await {
             Ok(Some(FoundOffset { offset, timestamp_ms, leader_epoch })) => {
                 let offset = i64::try_from(offset).unwrap_or(i64::MAX);
                 let epoch = i32::try_from(leader_epoch).unwrap_or(-1);

@@ -27,34 +27,34 @@ struct Part {
 
 /// Why a batch was not written.
 #[derive(Clone, Debug)]
-struct Refused {
+struct Rejection {
     code: i16,
-    why: String,
+    message: String,
     /// The index of the invalid record.
     invalid_record: Option<i32>,
 }
 
-impl Refused {
-    fn new(code: i16, why: &str) -> Self {
-        Self { code, why: why.to_owned(), invalid_record: None }
+impl Rejection {
+    fn new(code: i16, message: &str) -> Self {
+        Self { code, message: message.to_owned(), invalid_record: None }
     }
 }
 
 /// A batch that was enqueued or rejected.
-type Taken = Result<Enqueued, Refused>;
+type EnqueueResult = Result<Enqueued, Rejection>;
 
-struct TakenPart {
+struct PendingPart {
     index: i32,
     log_start_offset: i64,
     received: Option<Received>,
-    taken: Taken,
+    pending: EnqueueResult,
 }
 
 /// One partition of the response.
 struct Outcome {
     index: i32,
     log_start_offset: i64,
-    written: Result<i64, Refused>,
+    written: Result<i64, Rejection>,
 }
 
 /// Enqueues the request's batches in order, and returns a future that waits for their results.
@@ -68,7 +68,7 @@ pub(super) async fn begin(
     let is_transactional = body.nullable_string()?.is_some();
     let (acks, timeout_ms) = (body.i16()?, body.i32()?);
     let topics = body.list(|body| {
-        let name = kafka.named(version >= BY_ID, body)?;
+        let name = kafka.read_topic_key(version >= BY_ID, body)?;
         let parts = body.list(|body| {
             let part = Part { index: body.i32()?, records: body.nullable_bytes()? };
             body.tags().map(|()| part)
@@ -77,11 +77,11 @@ pub(super) async fn begin(
     })?;
     let level = match acks {
         _ if is_transactional => {
-            Err(Refused::new(errors::INVALID_TXN_STATE, "transactions are not available yet"))
+            Err(Rejection::new(errors::INVALID_TXN_STATE, "transactions are not available yet"))
         }
         -1 => Ok(v1::Acks::QuorumFsync),
         0 | 1 => Ok(v1::Acks::Leader),
-        _ => Err(Refused::new(errors::INVALID_REQUIRED_ACKS, "acks is 0, 1 or all")),
+        _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks is 0, 1 or all")),
     };
     let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
     let bytes = bytes.map(|it| it.len() as u64).sum();
@@ -97,16 +97,16 @@ pub(super) async fn begin(
     // A connection admits one request at a time, so no other needs the cache meanwhile.
     let mut allowed = std::mem::take(&mut *kafka.session.allowed.lock());
     let mut seen = BTreeSet::new();
-    let mut taken = Vec::with_capacity(topics.len());
+    let mut pending = Vec::with_capacity(topics.len());
     for (topic, parts) in topics {
-        let mut taken_parts = Vec::with_capacity(parts.len());
+        let mut pending_parts = Vec::with_capacity(parts.len());
         for Part { index, records } in parts {
             let records = records.unwrap_or_default();
             let received = client.sequences.receive(&topic.name, index, &records, now);
             let partition = u32::try_from(index).unwrap_or(u32::MAX);
             let outcome = match &level {
-                Err(refusal) => Err(refusal.clone()),
-                Ok(_) if !seen.insert((topic.name.clone(), index)) => Err(Refused::new(
+                Err(rejection) => Err(rejection.clone()),
+                Ok(_) if !seen.insert((topic.name.clone(), index)) => Err(Rejection::new(
                     errors::INVALID_REQUEST,
                     "a partition is in the request twice",
                 )),
@@ -120,17 +120,17 @@ pub(super) async fn begin(
                         ..v1::ProduceBatch::default()
                     };
                     let may_resume = received.is_some_and(|batch| batch.is_oldest);
-                    let customs = BatchOrigin::Kafka { may_resume };
+                    let origin = BatchOrigin::Kafka { may_resume };
                     let appended = kafka.service.append(
                         &kafka.caller,
                         &mut allowed,
                         &client.in_flight,
                         batch,
-                        customs,
+                        origin,
                     );
                     appended.await.map_err(|error| {
-                        let refused = kafka.refused(&error);
-                        Refused { code: topic.code(refused.code), ..refused }
+                        let rejection = kafka.rejection(&error);
+                        Rejection { code: topic.code(rejection.code), ..rejection }
                     })
                 }
             };
@@ -138,18 +138,18 @@ pub(super) async fn begin(
                 Ok(enqueued) => enqueued.log_start_offset(),
                 Err(_) => kafka.log_start(&topic.name, partition),
             };
-            taken_parts.push(TakenPart { index, log_start_offset, received, taken: outcome });
+            pending_parts.push(PendingPart { index, log_start_offset, received, pending: outcome });
         }
-        taken.push((topic, taken_parts));
+        pending.push((topic, pending_parts));
     }
     *kafka.session.allowed.lock() = allowed;
-    let mut parts = taken.iter().flat_map(|(_, parts)| parts);
-    if parts.any(|part| part.taken.as_ref().is_ok_and(Enqueued::is_done)) {
+    let mut parts = pending.iter().flat_map(|(_, parts)| parts);
+    if parts.any(|part| part.pending.as_ref().is_ok_and(Enqueued::is_done)) {
         // This thread wrote the batch and woke its readers. Yield to them, or a producer that
         // always has a request ready would starve them.
         tokio::task::yield_now().await;
     }
-    Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, taken).await }.boxed())
+    Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, pending).await }.boxed())
 }
 
 async fn finish(
@@ -158,19 +158,19 @@ async fn finish(
     request: &Request,
     acks: i16,
     throttle_ms: i32,
-    taken: Vec<(TopicKey, Vec<TakenPart>)>,
+    pending: Vec<(TopicKey, Vec<PendingPart>)>,
 ) -> ResponseResult {
-    let topics = taken.into_iter().map(|(topic, parts)| async {
+    let topics = pending.into_iter().map(|(topic, parts)| async {
         let waits = parts.into_iter().map(|part| {
             let topic = topic.name.clone();
             async move {
-                let written = match part.taken {
-                    Err(refused) => Err(refused),
+                let written = match part.pending {
+                    Err(rejection) => Err(rejection),
                     Ok(enqueued) => {
                         let partition = u32::try_from(part.index).unwrap_or(u32::MAX);
                         let ack =
                             kafka.service.wait_for_append(enqueued, 0, topic, partition).await;
-                        ack.map(|ack| ack.base_offset).map_err(|error| kafka.refused(&error))
+                        ack.map(|ack| ack.base_offset).map_err(|error| kafka.rejection(&error))
                     }
                 };
                 if let (Ok(_), Some(batch)) = (&written, part.received) {
@@ -193,13 +193,15 @@ async fn finish(
         };
     }
     let version = request.version;
-    let mut out = request.answer();
+    let mut out = request.start_response();
     out.list(topics, |out, (topic, outcomes)| {
         topic.write(out);
         out.list(outcomes, |out, Outcome { index, log_start_offset, written }| {
-            let (code, base_offset, why, invalid_record) = match written {
+            let (code, base_offset, message, invalid_record) = match written {
                 Ok(base_offset) => (errors::NONE, base_offset, None, None),
-                Err(Refused { code, why, invalid_record }) => (code, -1, Some(why), invalid_record),
+                Err(Rejection { code, message, invalid_record }) => {
+                    (code, -1, Some(message), invalid_record)
+                }
             };
             out.i32(index);
             out.i16(code);
@@ -212,10 +214,10 @@ async fn finish(
             if version >= 8 {
                 out.list(invalid_record.as_slice(), |out, index| {
                     out.i32(*index);
-                    out.nullable_string(why.as_deref());
+                    out.nullable_string(message.as_deref());
                     out.tags();
                 });
-                out.nullable_string(why.as_deref());
+                out.nullable_string(message.as_deref());
             }
             out.tags();
         });
@@ -227,10 +229,10 @@ async fn finish(
 }
 
 impl Kafka {
-    fn refused(&self, error: &BrokerError) -> Refused {
+    fn rejection(&self, error: &BrokerError) -> Rejection {
         self.service.metrics.produce_failed(error.reason());
         let (code, invalid_record) = (errors::of_produce(error), errors::invalid_record(error));
-        Refused { code, why: error.to_string(), invalid_record }
+        Rejection { code, message: error.to_string(), invalid_record }
     }
 
     fn log_start(&self, topic: &str, partition: u32) -> i64 {

@@ -21,7 +21,7 @@ struct FetchedOffset {
     code: i16,
 }
 
-fn place(topic: &TopicKey, index: i32) -> TopicPartition {
+fn topic_partition(topic: &TopicKey, index: i32) -> TopicPartition {
     (topic.name.clone(), u32::try_from(index).unwrap_or(u32::MAX))
 }
 
@@ -71,7 +71,7 @@ impl Kafka {
             body.i64()?;
         }
         let topics: Topics<(i32, NewOffset)> = body.list(|body| {
-            let topic = self.named(version >= BY_ID, body)?;
+            let topic = self.read_topic_key(version >= BY_ID, body)?;
             let partitions = body.list(|body| {
                 let (index, offset) = (body.i32()?, body.i64()?);
                 let leader_epoch = if version >= 6 { body.i32()? } else { -1 };
@@ -96,11 +96,11 @@ impl Kafka {
         let others = match others {
             Ok(()) => errors::NONE,
             Err(CommitError::Group(error)) => errors::of_group(&error),
-            Err(CommitError::ClassicMember(refusal)) => errors::of_refusal(&refusal),
-            Err(CommitError::ConsumerMember(why)) => errors::of_unpolled(&why),
+            Err(CommitError::ClassicMember(error)) => errors::of_classic(&error),
+            Err(CommitError::ConsumerMember(error)) => errors::of_member(&error),
         };
         let codes = map_partitions(topics, |topic, (index, _)| {
-            let error = rejected.get(&place(topic, index));
+            let error = rejected.get(&topic_partition(topic, index));
             (index, error.map_or(others, |error| partition_code(topic, *error)))
         });
         if version >= 3 {
@@ -124,7 +124,7 @@ impl Kafka {
                 body.i32()?;
             }
             let topics = body.nullable_list(|body| {
-                let topic = (self.named(version >= BY_ID, body)?, body.list(Reader::i32)?);
+                let topic = (self.read_topic_key(version >= BY_ID, body)?, body.list(Reader::i32)?);
                 body.tags().map(|()| topic)
             })?;
             // Before version 2, a null list does not mean all topics.
@@ -140,10 +140,10 @@ impl Kafka {
         if version >= 3 {
             out.i32(0);
         }
-        let mut answers = Vec::with_capacity(groups.len());
+        let mut results = Vec::with_capacity(groups.len());
         for (group, topics) in groups {
-            let (code, rows) = self.progress(version, &group, topics).await;
-            answers.push((group, code, rows));
+            let (code, rows) = self.committed_offsets(version, &group, topics).await;
+            results.push((group, code, rows));
         }
         let write_topics = |out: &mut Writer, rows: Topics<FetchedOffset>| {
             out.list(rows, |out, (topic, partitions)| {
@@ -164,13 +164,13 @@ impl Kafka {
             });
         };
         if version >= 8 {
-            out.list(answers, |out, (group, code, rows)| {
+            out.list(results, |out, (group, code, rows)| {
                 out.string(&group);
                 write_topics(out, rows);
                 out.i16(code);
                 out.tags();
             });
-        } else if let Some((_, code, rows)) = answers.pop() {
+        } else if let Some((_, code, rows)) = results.pop() {
             write_topics(out, rows);
             if version >= 2 {
                 out.i16(code);
@@ -180,7 +180,7 @@ impl Kafka {
     }
 
     /// Returns the group's error code and its offsets in `topics`, or in all visible topics.
-    async fn progress(
+    async fn committed_offsets(
         &self,
         version: i16,
         group: &str,
@@ -202,13 +202,13 @@ impl Kafka {
         };
         let Some(topics) = topics else {
             let mut all: LiteMap<String, Vec<FetchedOffset>> = LiteMap::new();
-            for ((topic, partition), progress) in offsets {
+            for ((topic, partition), offset) in offsets {
                 let index = i32::try_from(partition).unwrap_or(-1);
-                let row = FetchedOffset { index, committed: Some(progress), code: errors::NONE };
+                let row = FetchedOffset { index, committed: Some(offset), code: errors::NONE };
                 all.entry(topic).or_default().push(row);
             }
             let by_id = version >= BY_ID;
-            let all = all.into_iter().map(|(name, rows)| (self.renamed(by_id, name), rows));
+            let all = all.into_iter().map(|(name, rows)| (self.topic_key(by_id, name), rows));
             return (errors::NONE, all.collect());
         };
         let rows = map_partitions(topics, |topic, index| {
@@ -216,7 +216,11 @@ impl Kafka {
                 true => errors::TOPIC_AUTHORIZATION_FAILED,
                 false => topic.code(errors::NONE),
             };
-            FetchedOffset { index, committed: offsets.get(&place(topic, index)).cloned(), code }
+            FetchedOffset {
+                index,
+                committed: offsets.get(&topic_partition(topic, index)).cloned(),
+                code,
+            }
         });
         (errors::NONE, rows)
     }
@@ -228,17 +232,18 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let group = body.string()?;
         let topics = body.list(|body| {
-            let topic = self.named(false, body)?;
+            let topic = self.read_topic_key(false, body)?;
             let partitions = body.list(Reader::i32)?;
             Ok((topic, partitions))
         })?;
-        let places =
-            topics.iter().flat_map(|(topic, all)| all.iter().map(move |it| place(topic, *it)));
-        let outcome = self.service.delete_offsets(&self.caller, &group, places.collect()).await;
+        let partitions = topics
+            .iter()
+            .flat_map(|(topic, all)| all.iter().map(move |it| topic_partition(topic, *it)));
+        let outcome = self.service.delete_offsets(&self.caller, &group, partitions.collect()).await;
         let (code, codes) = match outcome {
             Ok(rejected) => {
                 let code = |topic: &TopicKey, index| {
-                    let error = rejected.get(&place(topic, index));
+                    let error = rejected.get(&topic_partition(topic, index));
                     (index, error.map_or(errors::NONE, |error| partition_code(topic, *error)))
                 };
                 (errors::NONE, map_partitions(topics, code))

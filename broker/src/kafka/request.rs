@@ -36,7 +36,7 @@ impl Request {
     }
 
     /// Starts a response by writing its header.
-    pub(super) fn answer(&self) -> Writer {
+    pub(super) fn start_response(&self) -> Writer {
         let mut out = Writer::new(self.api.is_flexible(self.version));
         out.i32(self.correlation_id);
         if self.api.key != API_VERSIONS {

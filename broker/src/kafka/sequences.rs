@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_behind_an_unacknowledged_one_is_not_the_oldest() {
+    fn batch_after_an_unacknowledged_one_is_not_the_oldest() {
         let (sequences, now) = (Sequences::default(), Duration::ZERO);
         assert!(receive(&sequences, 0, i32::MAX, now).is_oldest);
         assert!(!receive(&sequences, 0, 0, now).is_oldest);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_bounded_and_makes_room_as_entries_expire() {
+    fn table_is_bounded_and_prunes_expired_entries() {
         let sequences = Sequences::default();
         for partition in 0..=i32::try_from(TRACKED_MAX).unwrap() {
             receive(&sequences, partition, 0, Duration::ZERO);

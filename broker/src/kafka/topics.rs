@@ -16,12 +16,12 @@ const REPEATED: &str = "the topic appears more than once in the request";
 const CONFIG_ERROR_TAG: u32 = 0;
 
 /// One topic of a CreateTopics request.
-struct Wanted {
+struct CreatableTopic {
     name: String,
     partitions: i32,
     replicas: i16,
     /// Manual replica assignments, by partition.
-    placed: Vec<(i32, Vec<i32>)>,
+    assignments: Vec<(i32, Vec<i32>)>,
     config: BTreeMap<String, String>,
 }
 
@@ -41,24 +41,24 @@ struct TopicRef {
 /// A topic's name and result. An error has a code and a message.
 type Outcome<T = ()> = (String, Result<T, (i16, String)>);
 
-fn refused(error: &BrokerError) -> (i16, String) {
+fn failure(error: &BrokerError) -> (i16, String) {
     (errors::of(error), error.to_string())
 }
 
 /// Separates out the topics that appear more than once, which are ambiguous and fail.
-fn once<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome<U>>) {
+fn split_duplicates<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome<U>>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for it in &wanted {
         *counts.entry(name(it).to_owned()).or_default() += 1;
     }
     let rest = wanted.into_iter().filter(|it| counts.get(name(it)) == Some(&1)).collect();
-    let why = || (errors::INVALID_REQUEST, REPEATED.to_owned());
+    let message = || (errors::INVALID_REQUEST, REPEATED.to_owned());
     let repeated = counts.into_iter().filter(|(_, count)| *count > 1);
-    (rest, repeated.map(|(name, _)| (name, Err(why()))).collect())
+    (rest, repeated.map(|(name, _)| (name, Err(message()))).collect())
 }
 
 /// Converts a count, where -1 selects the cluster's default.
-fn choice(number: i32, code: i16) -> Result<u32, (i16, String)> {
+fn count_or_default(number: i32, code: i16) -> Result<u32, (i16, String)> {
     match number {
         -1 => Ok(0),
         1.. => Ok(number.unsigned_abs()),
@@ -66,12 +66,12 @@ fn choice(number: i32, code: i16) -> Result<u32, (i16, String)> {
     }
 }
 
-fn read_wanted(body: &mut Reader) -> Result<Wanted, Malformed> {
+fn read_creatable_topic(body: &mut Reader) -> Result<CreatableTopic, Malformed> {
     let name = body.string()?;
     let (partitions, replicas) = (body.i32()?, body.i16()?);
-    let placed = body.list(|body| {
-        let placed = (body.i32()?, body.list(Reader::i32)?);
-        body.tags().map(|()| placed)
+    let assignments = body.list(|body| {
+        let assignments = (body.i32()?, body.list(Reader::i32)?);
+        body.tags().map(|()| assignments)
     })?;
     let config = body.list(|body| {
         let pair = (body.string()?, body.nullable_string()?);
@@ -80,62 +80,67 @@ fn read_wanted(body: &mut Reader) -> Result<Wanted, Malformed> {
     body.tags()?;
     // A null value selects the default.
     let config = config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-    Ok(Wanted { name, partitions, replicas, placed, config })
+    Ok(CreatableTopic { name, partitions, replicas, assignments, config })
 }
 
 impl Kafka {
     /// Validates a manual assignment and returns its replication factor. The cluster still chooses
     /// the placement.
-    fn replicas_placed<'a>(
+    fn check_assignments<'a>(
         &self,
-        placed: impl IntoIterator<Item = &'a Vec<i32>>,
+        assignments: impl IntoIterator<Item = &'a Vec<i32>>,
     ) -> Result<u32, (i16, String)> {
         let cluster = self.service.visible_cluster(&self.caller);
-        let refused = |why: &str| Err((errors::INVALID_REPLICA_ASSIGNMENT, why.to_owned()));
+        let failure = |message: &str| Err((errors::INVALID_REPLICA_ASSIGNMENT, message.to_owned()));
         let mut replicas = None;
-        for nodes in placed {
+        for nodes in assignments {
             let distinct: BTreeSet<u64> =
                 nodes.iter().filter_map(|node| u64::try_from(*node).ok()).collect();
             if distinct.len() != nodes.len() || distinct.is_empty() {
-                return refused("each partition needs replicas on different nodes");
+                return failure("each partition needs replicas on different nodes");
             }
             if !distinct.iter().all(|node| cluster.has_node(*node)) {
-                return refused("a replica is placed on a node that is not in the cluster");
+                return failure("a replica is placed on a node that is not in the cluster");
             }
             if *replicas.get_or_insert(nodes.len()) != nodes.len() {
-                return refused("all partitions have the same number of replicas here");
+                return failure("all partitions have the same number of replicas here");
             }
         }
         Ok(replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0))
     }
 
-    async fn create(&self, wanted: Wanted, is_dry: bool) -> Result<Created, (i16, String)> {
-        let Wanted { name, partitions, replicas, mut placed, config } = wanted;
+    async fn create(
+        &self,
+        wanted: CreatableTopic,
+        validate_only: bool,
+    ) -> Result<Created, (i16, String)> {
+        let CreatableTopic { name, partitions, replicas, mut assignments, config } = wanted;
         let creation = self.service.begin_topic_creation(&self.caller, &name).await;
-        let creation = creation.map_err(|error| refused(&error))?;
+        let creation = creation.map_err(|error| failure(&error))?;
         let mut request = NewTopic { config, ..NewTopic::default() };
-        if placed.is_empty() {
-            request.partitions = choice(partitions, errors::INVALID_PARTITIONS)?;
+        if assignments.is_empty() {
+            request.partitions = count_or_default(partitions, errors::INVALID_PARTITIONS)?;
             request.replication_factor =
-                choice(replicas.into(), errors::INVALID_REPLICATION_FACTOR)?;
+                count_or_default(replicas.into(), errors::INVALID_REPLICATION_FACTOR)?;
         } else {
             if (partitions, replicas) != (-1, -1) {
-                let why = "with a manual assignment, the partition count and replication factor must be -1";
-                return Err((errors::INVALID_REQUEST, why.to_owned()));
+                let message = "with a manual assignment, the partition count and replication factor must be -1";
+                return Err((errors::INVALID_REQUEST, message.to_owned()));
             }
-            placed.sort_by_key(|(index, _)| *index);
-            if !placed.iter().map(|(index, _)| *index).eq((0..).take(placed.len())) {
-                let why = "partitions must be numbered from 0, without gaps".to_owned();
-                return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));
+            assignments.sort_by_key(|(index, _)| *index);
+            if !assignments.iter().map(|(index, _)| *index).eq((0..).take(assignments.len())) {
+                let message = "partitions must be numbered from 0, without gaps".to_owned();
+                return Err((errors::INVALID_REPLICA_ASSIGNMENT, message));
             }
-            request.partitions = u32::try_from(placed.len()).unwrap_or(u32::MAX);
-            request.replication_factor = self.replicas_placed(placed.iter().map(|it| &it.1))?;
+            request.partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
+            request.replication_factor =
+                self.check_assignments(assignments.iter().map(|it| &it.1))?;
         }
-        let topic = match is_dry {
+        let topic = match validate_only {
             true => creation.plan(request),
             false => creation.create(request).await.map(|topic| summary(&topic)),
         };
-        let topic = topic.map_err(|error| refused(&error))?;
+        let topic = topic.map_err(|error| failure(&error))?;
         Ok(Created { topic, may_describe_configs: creation.may_describe_configs() })
     }
 
@@ -145,17 +150,17 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), Malformed> {
-        let wanted = body.list(read_wanted)?;
-        let (_timeout, is_dry) = (body.i32()?, body.boolean()?);
-        let (wanted, mut outcomes) = once(wanted, |it| &it.name);
+        let wanted = body.list(read_creatable_topic)?;
+        let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
+        let (wanted, mut outcomes) = split_duplicates(wanted, |it| &it.name);
         for wanted in wanted {
-            outcomes.push((wanted.name.clone(), self.create(wanted, is_dry).await));
+            outcomes.push((wanted.name.clone(), self.create(wanted, validate_only).await));
         }
         out.i32(0);
         out.list(outcomes, |out, (name, outcome)| {
-            let (code, why) = match &outcome {
+            let (code, message) = match &outcome {
                 Ok(_) => (errors::NONE, None),
-                Err((code, why)) => (*code, Some(why.as_str())),
+                Err((code, message)) => (*code, Some(message.as_str())),
             };
             out.string(&name);
             if version >= 7 {
@@ -163,7 +168,7 @@ impl Kafka {
                 out.uuid(id.and_then(|id| Uuid::parse_str(id).ok()).unwrap_or_default());
             }
             out.i16(code);
-            out.nullable_string(why);
+            out.nullable_string(message);
             if version >= 5 {
                 write_created(outcome.ok(), out);
             }
@@ -190,7 +195,8 @@ impl Kafka {
         let mut outcomes = Vec::with_capacity(counts.len());
         for topic in &topics {
             let Some(count) = counts.remove(topic) else { continue };
-            let invalid = |why: &str| (topic.clone(), Err((errors::INVALID_REQUEST, why.into())));
+            let invalid =
+                |message: &str| (topic.clone(), Err((errors::INVALID_REQUEST, message.into())));
             outcomes.push(match (&topic.name, topic.id.is_nil()) {
                 _ if count > 1 => invalid(REPEATED),
                 (Some(name), true) => self.delete_by_name(name).await,
@@ -200,14 +206,15 @@ impl Kafka {
         }
         out.i32(0);
         out.list(outcomes, |out, (TopicRef { name, id }, outcome)| {
-            let (code, why) = outcome.err().map_or((errors::NONE, None), |(c, why)| (c, Some(why)));
+            let (code, message) =
+                outcome.err().map_or((errors::NONE, None), |(c, message)| (c, Some(message)));
             out.nullable_string(name.as_deref());
             if version >= 6 {
                 out.uuid(id);
             }
             out.i16(code);
             if version >= 5 {
-                out.nullable_string(why.as_deref());
+                out.nullable_string(message.as_deref());
             }
             out.tags();
         });
@@ -221,9 +228,9 @@ impl Kafka {
         let outcome = deleted.map(drop).map_err(|error| match error {
             // Kafka checks DESCRIBE, then existence, then DELETE.
             BrokerError::NotAllowed { .. } if is_missing() => {
-                refused(&BrokerError::UnknownTopic { topic: name.to_owned() })
+                failure(&BrokerError::UnknownTopic { topic: name.to_owned() })
             }
-            error => refused(&error),
+            error => failure(&error),
         });
         (TopicRef { name: Some(name.to_owned()), id }, outcome)
     }
@@ -233,7 +240,7 @@ impl Kafka {
             let unknown = (errors::UNKNOWN_TOPIC_ID, "no topic has this ID".to_owned());
             return (TopicRef { name: None, id }, Err(unknown));
         };
-        (TopicRef { name: deletion.name, id }, deletion.outcome.map_err(|error| refused(&error)))
+        (TopicRef { name: deletion.name, id }, deletion.outcome.map_err(|error| failure(&error)))
     }
 
     pub(super) async fn create_partitions(
@@ -243,24 +250,25 @@ impl Kafka {
     ) -> Result<(), Malformed> {
         let topics = body.list(|body| {
             let (name, count) = (body.string()?, body.i32()?);
-            let placed = body.nullable_list(|body| {
+            let assignments = body.nullable_list(|body| {
                 let nodes = body.list(Reader::i32)?;
                 body.tags().map(|()| nodes)
             })?;
-            body.tags().map(|()| (name, count, placed))
+            body.tags().map(|()| (name, count, assignments))
         })?;
-        let (_timeout, is_dry) = (body.i32()?, body.boolean()?);
-        let (topics, mut outcomes) = once(topics, |(name, ..)| name);
-        for (name, count, placed) in topics {
-            let grown = self.grow(&name, count, placed, is_dry).await;
+        let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
+        let (topics, mut outcomes) = split_duplicates(topics, |(name, ..)| name);
+        for (name, count, assignments) in topics {
+            let grown = self.grow(&name, count, assignments, validate_only).await;
             outcomes.push((name, grown));
         }
         out.i32(0);
         out.list(outcomes, |out, (name, outcome)| {
-            let (code, why) = outcome.err().map_or((errors::NONE, None), |(c, why)| (c, Some(why)));
+            let (code, message) =
+                outcome.err().map_or((errors::NONE, None), |(c, message)| (c, Some(message)));
             out.string(&name);
             out.i16(code);
-            out.nullable_string(why.as_deref());
+            out.nullable_string(message.as_deref());
             out.tags();
         });
         Ok(())
@@ -270,8 +278,8 @@ impl Kafka {
         &self,
         name: &str,
         count: i32,
-        placed: Option<Vec<Vec<i32>>>,
-        is_dry: bool,
+        assignments: Option<Vec<Vec<i32>>>,
+        validate_only: bool,
     ) -> Result<(), (i16, String)> {
         // Zero would leave the count unchanged. One is rejected below, like any count that is too
         // low.
@@ -279,21 +287,22 @@ impl Kafka {
         let name = name.to_owned();
         let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
         let update = self.service.begin_topic_update(&self.caller, request).await;
-        let update = update.map_err(|error| refused(&error))?;
-        let current = update.partitions().map_err(|error| refused(&error))?;
+        let update = update.map_err(|error| failure(&error))?;
+        let current = update.partitions().map_err(|error| failure(&error))?;
         if partitions as usize <= current {
-            let why = format!("the topic has {current} partitions, and {count} is not more");
-            return Err((errors::INVALID_PARTITIONS, why));
+            let message = format!("the topic has {current} partitions, and {count} is not more");
+            return Err((errors::INVALID_PARTITIONS, message));
         }
-        if let Some(placed) = placed {
-            self.replicas_placed(&placed)?;
-            if placed.len() + current != partitions as usize {
-                let why = "the assignment must cover exactly the new partitions".to_owned();
-                return Err((errors::INVALID_REPLICA_ASSIGNMENT, why));
+        if let Some(assignments) = assignments {
+            self.check_assignments(&assignments)?;
+            if assignments.len() + current != partitions as usize {
+                let message = "the assignment must cover exactly the new partitions".to_owned();
+                return Err((errors::INVALID_REPLICA_ASSIGNMENT, message));
             }
         }
-        let outcome = if is_dry { update.plan().await.map(drop) } else { update.apply().await };
-        outcome.map_err(|error| refused(&error))
+        let outcome =
+            if validate_only { update.plan().await.map(drop) } else { update.apply().await };
+        outcome.map_err(|error| failure(&error))
     }
 
     pub(super) async fn delete_records(

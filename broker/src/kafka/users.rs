@@ -151,7 +151,7 @@ impl Kafka {
             let all = [(PUBLISH, quota.publish_bytes_per_s), (CONSUME, quota.consume_bytes_per_s)];
             all.into_iter().filter(|(_, limit)| *limit > 0).collect::<Vec<_>>()
         };
-        let shown: Vec<_> = quotas
+        let entries: Vec<_> = quotas
             .iter()
             .flatten()
             .filter(matches)
@@ -160,7 +160,7 @@ impl Kafka {
             .collect();
         out.i32(THROTTLE_TIME_MS);
         write_error(quotas.as_ref().err(), out);
-        out.list(shown, |out, (quota, limits)| {
+        out.list(entries, |out, (quota, limits)| {
             let name = Some(quota.user.clone()).filter(|user| user != DEFAULT_USER);
             write_entity(&[(USER.to_owned(), name)], out);
             out.list(limits, |out, (name, limit)| {

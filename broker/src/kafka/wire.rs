@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_in_both_encodings() {
+    fn values_round_trip_in_both_encodings() {
         for is_flexible in [false, true] {
             let bytes = written(is_flexible, |out| {
                 out.string("orders");

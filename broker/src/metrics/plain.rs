@@ -15,8 +15,8 @@ pub fn plain(openmetrics: &str) -> String {
         }
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|it| it.split_once(' ')) {
             let suffix = if kind == "counter" { "_total" } else { "" };
-            let said = help.take().and_then(|help| help.strip_prefix(name));
-            for (what, rest) in [("HELP", said), ("TYPE", Some(kind))] {
+            let description = help.take().and_then(|help| help.strip_prefix(name));
+            for (what, rest) in [("HELP", description), ("TYPE", Some(kind))] {
                 if let Some(rest) = rest {
                     let line = format!("# {what} {name}{suffix} {}\n", rest.trim_start());
                     text.push_str(&line);

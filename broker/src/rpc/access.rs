@@ -36,7 +36,7 @@ async fn set_auth(
     request: Request<v1::SetAuthRequest>,
 ) -> Result<Response<v1::SetAuthResponse>, Status> {
     let set = context.set_auth(&caller_of(&request)?, request.get_ref().state()).await;
-    context.answer(set.map(|()| v1::SetAuthResponse {}))
+    context.respond(set.map(|()| v1::SetAuthResponse {}))
 }
 
 async fn put_user(
@@ -44,7 +44,7 @@ async fn put_user(
     request: Request<v1::PutUserRequest>,
 ) -> Result<Response<v1::PutUserResponse>, Status> {
     let put = context.put_user(&caller_of(&request)?, request.into_inner()).await;
-    context.answer(put.map(|()| v1::PutUserResponse {}))
+    context.respond(put.map(|()| v1::PutUserResponse {}))
 }
 
 async fn remove_user(
@@ -52,7 +52,7 @@ async fn remove_user(
     request: Request<v1::RemoveUserRequest>,
 ) -> Result<Response<v1::RemoveUserResponse>, Status> {
     let removed = context.remove_user(&caller_of(&request)?, &request.get_ref().name).await;
-    context.answer(removed.map(|()| v1::RemoveUserResponse {}))
+    context.respond(removed.map(|()| v1::RemoveUserResponse {}))
 }
 
 async fn list_users(
@@ -60,7 +60,7 @@ async fn list_users(
     request: Request<v1::ListUsersRequest>,
 ) -> Result<Response<v1::ListUsersResponse>, Status> {
     let users = context.users(&caller_of(&request)?);
-    context.answer(users.map(|users| v1::ListUsersResponse { users }))
+    context.respond(users.map(|users| v1::ListUsersResponse { users }))
 }
 
 async fn change_right(
@@ -71,7 +71,7 @@ async fn change_right(
     let v1::ChangeRightRequest { user, right, is_withdrawn } = request.into_inner();
     let right = right.unwrap_or_default();
     let changed = context.change_right(&caller, &user, &right, is_withdrawn).await;
-    context.answer(changed.map(|()| v1::ChangeRightResponse {}))
+    context.respond(changed.map(|()| v1::ChangeRightResponse {}))
 }
 
 async fn create_key(
@@ -80,7 +80,7 @@ async fn create_key(
 ) -> Result<Response<v1::CreateKeyResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::CreateKeyRequest { user, lifetime_ms } = request.into_inner();
-    context.answer(context.create_key(&caller, &user, lifetime_ms).await)
+    context.respond(context.create_key(&caller, &user, lifetime_ms).await)
 }
 
 async fn revoke_key(
@@ -90,7 +90,7 @@ async fn revoke_key(
     let caller = caller_of(&request)?;
     let v1::RevokeKeyRequest { user, id } = request.into_inner();
     let revoked = context.revoke_key(&caller, &user, &id).await;
-    context.answer(revoked.map(|()| v1::RevokeKeyResponse {}))
+    context.respond(revoked.map(|()| v1::RevokeKeyResponse {}))
 }
 
 async fn set_quota(
@@ -103,7 +103,7 @@ async fn set_quota(
     let quota = request.into_inner().quota.unwrap_or_default();
     let set =
         async { context.alter_quota(&caller, quota_change(quota, mask.as_deref())?, false).await };
-    context.answer(set.await.map(|()| v1::SetQuotaResponse {}))
+    context.respond(set.await.map(|()| v1::SetQuotaResponse {}))
 }
 
 /// Builds a change of the limits that `mask` lists, or of all limits if there is no mask.
@@ -130,7 +130,7 @@ async fn list_quotas(
     request: Request<v1::ListQuotasRequest>,
 ) -> Result<Response<v1::ListQuotasResponse>, Status> {
     let quotas = context.quotas(&caller_of(&request)?);
-    context.answer(quotas.map(|quotas| v1::ListQuotasResponse { quotas }))
+    context.respond(quotas.map(|quotas| v1::ListQuotasResponse { quotas }))
 }
 
 async fn explain(
@@ -139,5 +139,5 @@ async fn explain(
 ) -> Result<Response<v1::ExplainResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::ExplainRequest { user, right } = request.into_inner();
-    context.answer(context.explain(&caller, &user, &right.unwrap_or_default()))
+    context.respond(context.explain(&caller, &user, &right.unwrap_or_default()))
 }

@@ -23,7 +23,7 @@ async fn list_acls(
 ) -> Result<Response<v1::ListAclsResponse>, Status> {
     let rules = context.list_acls(&caller_of(&request)?).await;
     let acls = rules.map(|rules| rules.into_iter().map(to_acl).collect());
-    context.answer(acls.map(|acls| v1::ListAclsResponse { acls }))
+    context.respond(acls.map(|acls| v1::ListAclsResponse { acls }))
 }
 
 async fn create_acls(
@@ -32,7 +32,7 @@ async fn create_acls(
 ) -> Result<Response<v1::CreateAclsResponse>, Status> {
     let caller = caller_of(&request)?;
     let created = async { context.add_acls(&caller, to_rules(request.into_inner().acls)?).await };
-    context.answer(created.await.map(|()| v1::CreateAclsResponse {}))
+    context.respond(created.await.map(|()| v1::CreateAclsResponse {}))
 }
 
 async fn delete_acls(
@@ -42,7 +42,7 @@ async fn delete_acls(
     let caller = caller_of(&request)?;
     let deleted =
         async { context.remove_acls(&caller, to_rules(request.into_inner().acls)?).await };
-    context.answer(deleted.await.map(|()| v1::DeleteAclsResponse {}))
+    context.respond(deleted.await.map(|()| v1::DeleteAclsResponse {}))
 }
 
 async fn check_acls(
@@ -57,7 +57,7 @@ async fn check_acls(
         });
         v1::CheckAclsResponse { decisions: decisions.collect() }
     });
-    context.answer(response)
+    context.respond(response)
 }
 
 async fn flush_audit(
@@ -65,7 +65,7 @@ async fn flush_audit(
     request: Request<v1::FlushAuditRequest>,
 ) -> Result<Response<v1::FlushAuditResponse>, Status> {
     let flushed = context.flush_audit(&caller_of(&request)?).await;
-    context.answer(flushed.map(|()| v1::FlushAuditResponse {}))
+    context.respond(flushed.map(|()| v1::FlushAuditResponse {}))
 }
 
 /// Stored rules and the public enums both use Kafka's numbers.

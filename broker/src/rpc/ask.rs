@@ -8,11 +8,11 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use v1::serve_request::Message as Said;
-use v1::serve_response::Message as Told;
+use v1::serve_request::Message as FromInstance;
+use v1::serve_response::Message as ToInstance;
 
 use super::calls::{Calls, ResponseStream};
-use super::listener_context::{ListenerContext, deadline, expired, rights_changed};
+use super::listener_context::{ListenerContext, deadline, expired, permissions_changed};
 use super::{caller_of, turned_on};
 use crate::access::Principal;
 use crate::error::BrokerError;
@@ -24,7 +24,7 @@ const QUEUED_MAX: usize = 4;
 pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.AskService/Serve", context, serve);
     calls.unary("/highwater.v1.AskService/Ask", context, ask);
-    calls.listing("/highwater.v1.AskService/AskAll", context, ask_all);
+    calls.server_stream("/highwater.v1.AskService/AskAll", context, ask_all);
 }
 
 async fn ask(
@@ -36,8 +36,8 @@ async fn ask(
     let bytes = Some(question.encoded_len() as u64);
     let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
-    let answer = permit.ask(question).await.map_err(|error| context.status(&error))?;
-    Ok(Response::new(answer))
+    let reply = permit.ask(question).await.map_err(|error| context.status(&error))?;
+    Ok(Response::new(reply))
 }
 
 async fn ask_all(
@@ -51,15 +51,15 @@ async fn ask_all(
     let bytes = Some(question.encoded_len() as u64);
     let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
-    let answers = permit.ask_all(question, answers_max).await;
-    let answers = answers.map_err(|error| context.status(&CallError::Local(error)))?;
+    let replies = permit.ask_all(question, answers_max).await;
+    let replies = replies.map_err(|error| context.status(&CallError::Local(error)))?;
     let guard = context.metrics.stream_opened("answers");
-    let answers = answers.map(move |message| {
+    let replies = replies.map(move |message| {
         let _open = &guard;
         Ok(v1::AskAllResponse { message: Some(message) })
     });
     // The replies end at their own timeout; this applies a shorter gRPC deadline.
-    Ok(Response::new(Box::pin(answers.take_until(Box::pin(expired(time_left))))))
+    Ok(Response::new(Box::pin(replies.take_until(Box::pin(expired(time_left))))))
 }
 
 async fn serve(
@@ -74,7 +74,7 @@ async fn serve(
 /// How a stream ends.
 enum Ended {
     /// With an error for the instance.
-    With(Status),
+    Failed(Status),
     /// The instance finished or disconnected.
     Normally,
 }
@@ -93,31 +93,31 @@ fn start(
     let tasks = context.tasks.clone();
     tasks.spawn(async move {
         let _guard = guard;
-        let refuse = |error: BrokerError| Ended::With(context.status(&CallError::Local(error)));
-        let ended = match begin(&context, &caller, &mut inbound).await {
+        let fail = |error: BrokerError| Ended::Failed(context.status(&CallError::Local(error)));
+        let ended = match register(&context, &caller, &mut inbound).await {
             Err(ended) => ended,
-            Ok((mut line, announced)) => {
+            Ok((mut session, registered)) => {
                 let mut stopping = context.watch_stopping();
                 let ended = tokio::select! {
                     // The connection dropped the receiver, so the instance has disconnected.
                     () = outbound.closed() => Ended::Normally,
                     () = expired(time_left) => {
-                        Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
+                        Ended::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
                     }
-                    () = context.access_revoked(&caller) => Ended::With(rights_changed()),
+                    () = context.access_revoked(&caller) => Ended::Failed(permissions_changed()),
                     () = turned_on(&mut stopping) => {
-                        refuse(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
+                        fail(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
-                    () = context.keep_registered(&announced) => Ended::Normally,
-                    ended = run(&context, &mut line, announced.instance(), &mut inbound, &outbound) => ended,
+                    () = context.keep_registered(&registered) => Ended::Normally,
+                    ended = run(&context, &mut session, registered.instance(), &mut inbound, &outbound) => ended,
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
-                drop(line);
-                context.deregister_responder(&announced).await;
+                drop(session);
+                context.deregister_responder(&registered).await;
                 ended
             }
         };
-        if let Ended::With(status) = ended {
+        if let Ended::Failed(status) = ended {
             // This fails only if the instance has disconnected.
             _ = outbound.send(Err(status)).await;
         }
@@ -125,46 +125,46 @@ fn start(
     Box::pin(ReceiverStream::new(responses))
 }
 
-async fn begin(
+async fn register(
     context: &ListenerContext,
     caller: &Principal,
     inbound: &mut Streaming<v1::ServeRequest>,
 ) -> Result<(ResponderSession, RegisteredInstance), Ended> {
     let init = match inbound.message().await {
-        Ok(Some(v1::ServeRequest { message: Some(Said::Init(init)) })) => init,
+        Ok(Some(v1::ServeRequest { message: Some(FromInstance::Init(init)) })) => init,
         Ok(Some(_)) => {
-            return Err(Ended::With(Status::invalid_argument("the first message must be init")));
+            return Err(Ended::Failed(Status::invalid_argument("the first message must be init")));
         }
         Ok(None) | Err(_) => return Err(Ended::Normally),
     };
-    let begun = context.register_responder(caller, init).await;
-    begun.map_err(|error| Ended::With(context.status(&CallError::Local(error))))
+    let registration = context.register_responder(caller, init).await;
+    registration.map_err(|error| Ended::Failed(context.status(&CallError::Local(error))))
 }
 
 async fn run(
     context: &ListenerContext,
-    line: &mut ResponderSession,
+    session: &mut ResponderSession,
     instance: &v1::ServiceInstance,
     inbound: &mut Streaming<v1::ServeRequest>,
     outbound: &Outbound,
 ) -> Ended {
     let (broker, instance) = (Some(context.broker_info()), Some(instance.clone()));
-    if tell(outbound, Told::Serving(v1::Serving { broker, instance })).await.is_err() {
+    if send(outbound, ToInstance::Serving(v1::Serving { broker, instance })).await.is_err() {
         return Ended::Normally;
     }
     let mut is_leaving = false;
-    while !(is_leaving && line.is_done()) {
+    while !(is_leaving && session.is_done()) {
         tokio::select! {
-            said = inbound.message() => match said {
+            received = inbound.message() => match received {
                 Ok(Some(v1::ServeRequest { message })) => match message {
-                    Some(Said::Answer(answer)) => line.answered(answer),
-                    Some(Said::Leave(_)) => {
+                    Some(FromInstance::Answer(reply)) => session.answered(reply),
+                    Some(FromInstance::Leave(_)) => {
                         is_leaving = true;
-                        line.leave();
+                        session.leave();
                     }
-                    Some(Said::Init(_)) => {
+                    Some(FromInstance::Init(_)) => {
                         let why = "init may come only once";
-                        return Ended::With(Status::invalid_argument(why));
+                        return Ended::Failed(Status::invalid_argument(why));
                     }
                     // Ignore unknown messages from newer clients.
                     None => {}
@@ -172,8 +172,8 @@ async fn run(
                 // An instance that closed its side can no longer reply.
                 Ok(None) | Err(_) => return Ended::Normally,
             },
-            message = line.next() => {
-                if tell(outbound, message).await.is_err() {
+            message = session.next() => {
+                if send(outbound, message).await.is_err() {
                     return Ended::Normally;
                 }
             }
@@ -182,7 +182,7 @@ async fn run(
     Ended::Normally
 }
 
-async fn tell(outbound: &Outbound, message: Told) -> Result<(), ()> {
+async fn send(outbound: &Outbound, message: ToInstance) -> Result<(), ()> {
     let response = v1::ServeResponse { message: Some(message) };
     outbound.send(Ok(response)).await.map_err(|_| ())
 }

@@ -68,9 +68,9 @@ impl Calls {
                 Err(error) => return ready(Err(Status::internal(error.to_string()))).boxed(),
             };
             let request = Request::from_parts(metadata, extensions, message);
-            let answer = method(service.clone(), request);
-            let encodable = |answer: Response<A>| answer.map(AnyMessage::new);
-            answer.map(move |answer| answer.map(encodable)).boxed()
+            let result = method(service.clone(), request);
+            let encodable = |response: Response<A>| response.map(AnyMessage::new);
+            result.map(move |result| result.map(encodable)).boxed()
         };
         self.add_unary(path, Unary(Arc::new(method)));
         self.methods.add(path, true)
@@ -78,11 +78,14 @@ impl Calls {
 
     fn add_unary(&mut self, path: &'static str, method: Unary) {
         let bytes_max = self.bytes_max;
-        self.add(path, Box::new(move |request| answer(method.clone(), request, bytes_max).boxed()));
+        self.add(
+            path,
+            Box::new(move |request| serve_unary(method.clone(), request, bytes_max).boxed()),
+        );
     }
 
     /// Adds a server-streaming method.
-    pub(super) fn listing<S, Q, A, F>(
+    pub(super) fn server_stream<S, Q, A, F>(
         &mut self,
         path: &'static str,
         service: &S,
@@ -118,9 +121,9 @@ impl Calls {
         let (service, bytes_max) = (service.clone(), self.bytes_max);
         let call = move |request| {
             let service = service.clone();
-            let answered =
+            let response =
                 grpc::answer(request, bytes_max, move |request| method(service, request));
-            answered.map(|response| response.map(unsent::track)).boxed()
+            response.map(|response| response.map(unsent::track)).boxed()
         };
         self.add(path, Box::new(call));
         self.methods.add(path, false)
@@ -131,7 +134,7 @@ impl Calls {
     }
 
     /// Builds the handler, which falls back to `others` for unknown paths.
-    pub(super) fn served(self, others: Routes) -> CallHandler {
+    pub(super) fn into_handler(self, others: Routes) -> CallHandler {
         let (by_path, others) = (self.by_path, others.prepare());
         Arc::new(move |request| match by_path.get(request.uri().path()) {
             Some(call) => call(request),
@@ -155,7 +158,7 @@ impl UnaryService<Bytes> for Unary {
     }
 }
 
-async fn answer(
+async fn serve_unary(
     method: Unary,
     request: http::Request<Body>,
     bytes_max: usize,

@@ -12,7 +12,7 @@ pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/GetCluster", context, get_cluster);
     calls.unary("/highwater.v1.ClusterService/GetHealth", context, get_health);
     calls.unary("/highwater.v1.ClusterService/GetMetadata", context, get_metadata);
-    calls.listing("/highwater.v1.ClusterService/WatchMetadata", context, watch_metadata);
+    calls.server_stream("/highwater.v1.ClusterService/WatchMetadata", context, watch_metadata);
     calls.unary("/highwater.v1.ClusterService/TransferLeadership", context, transfer_leadership);
     calls.unary("/highwater.v1.ClusterService/ReassignPartition", context, reassign_partition);
     calls.unary("/highwater.v1.ClusterService/AddNode", context, add_node);
@@ -34,7 +34,7 @@ async fn get_health(
     context: ListenerContext,
     request: Request<v1::GetHealthRequest>,
 ) -> Result<Response<v1::GetHealthResponse>, Status> {
-    context.answer(context.health(&caller_of(&request)?).await.map(Into::into))
+    context.respond(context.health(&caller_of(&request)?).await.map(Into::into))
 }
 
 async fn check_health(
@@ -46,7 +46,7 @@ async fn check_health(
         0 => context.health(&caller).await,
         node => context.health_without(&caller, node).await,
     };
-    context.answer(checked.map(Into::into))
+    context.respond(checked.map(Into::into))
 }
 
 async fn get_metadata(
@@ -54,7 +54,7 @@ async fn get_metadata(
     request: Request<v1::GetMetadataRequest>,
 ) -> Result<Response<v1::GetMetadataResponse>, Status> {
     let (caller, topics) = (caller_of(&request)?, &request.get_ref().topics);
-    context.answer(context.routing_metadata(&caller, topics, &|node| context.node_address(node)))
+    context.respond(context.routing_metadata(&caller, topics, &|node| context.node_address(node)))
 }
 
 async fn watch_metadata(
@@ -83,15 +83,15 @@ async fn transfer_leadership(
     request: Request<v1::TransferLeadershipRequest>,
 ) -> Result<Response<v1::TransferLeadershipResponse>, Status> {
     let leader = context.transfer_leadership(&caller_of(&request)?, request.get_ref()).await;
-    context.answer(leader.map(|leader| v1::TransferLeadershipResponse { leader }))
+    context.respond(leader.map(|leader| v1::TransferLeadershipResponse { leader }))
 }
 
 async fn reassign_partition(
     context: ListenerContext,
     request: Request<v1::ReassignPartitionRequest>,
 ) -> Result<Response<v1::ReassignPartitionResponse>, Status> {
-    let decided = context.reassign_partition(&caller_of(&request)?, request.into_inner()).await;
-    context.answer(decided.map(|()| v1::ReassignPartitionResponse {}))
+    let result = context.reassign_partition(&caller_of(&request)?, request.into_inner()).await;
+    context.respond(result.map(|()| v1::ReassignPartitionResponse {}))
 }
 
 async fn add_node(
@@ -99,28 +99,28 @@ async fn add_node(
     request: Request<v1::AddNodeRequest>,
 ) -> Result<Response<v1::AddNodeResponse>, Status> {
     let node_id = request.get_ref().node_id;
-    let decided = context.add_node(&caller_of(&request)?, node_id).await;
-    context.answer(decided.map(|()| v1::AddNodeResponse { node_id }))
+    let result = context.add_node(&caller_of(&request)?, node_id).await;
+    context.respond(result.map(|()| v1::AddNodeResponse { node_id }))
 }
 
 async fn remove_node(
     context: ListenerContext,
     request: Request<v1::RemoveNodeRequest>,
 ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
-    let decided = context.remove_node(&caller_of(&request)?, request.get_ref().node_id).await;
-    context.answer(decided.map(|()| v1::RemoveNodeResponse {}))
+    let result = context.remove_node(&caller_of(&request)?, request.get_ref().node_id).await;
+    context.respond(result.map(|()| v1::RemoveNodeResponse {}))
 }
 
 async fn recover(
     context: ListenerContext,
     request: Request<v1::RecoverRequest>,
 ) -> Result<Response<v1::RecoverResponse>, Status> {
-    context.answer(context.recover(&caller_of(&request)?, request.into_inner()).await)
+    context.respond(context.recover(&caller_of(&request)?, request.into_inner()).await)
 }
 
 async fn rebalance(
     context: ListenerContext,
     request: Request<v1::RebalanceRequest>,
 ) -> Result<Response<v1::RebalanceResponse>, Status> {
-    context.answer(context.rebalance(&caller_of(&request)?, request.get_ref().execute).await)
+    context.respond(context.rebalance(&caller_of(&request)?, request.get_ref().execute).await)
 }

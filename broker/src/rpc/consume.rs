@@ -38,5 +38,5 @@ async fn find_epoch(
     request: Request<v1::FindEpochRequest>,
 ) -> Result<Response<v1::FindEpochResponse>, Status> {
     let caller = caller_of(&request)?;
-    listener.answer(listener.find_epoch(&caller, request.get_ref()).await)
+    listener.respond(listener.find_epoch(&caller, request.get_ref()).await)
 }

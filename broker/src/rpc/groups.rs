@@ -25,8 +25,8 @@ async fn join(
 ) -> Result<Response<ResponseStream<v1::JoinResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let told = membership::serve(context, caller, request.into_inner(), time_left);
-    Ok(Response::new(told))
+    let responses = membership::serve(context, caller, request.into_inner(), time_left);
+    Ok(Response::new(responses))
 }
 
 async fn list(
@@ -46,7 +46,7 @@ async fn describe(
     request: Request<v1::GroupServiceDescribeRequest>,
 ) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.answer(context.describe_group(&caller, request.into_inner().group).await)
+    context.respond(context.describe_group(&caller, request.into_inner().group).await)
 }
 
 async fn delete(
@@ -55,7 +55,7 @@ async fn delete(
 ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
     let caller = caller_of(&request)?;
     let deleted = context.delete_group(&caller, &request.get_ref().group).await;
-    context.answer(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
+    context.respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
 }
 
 async fn commit_offsets(
@@ -63,7 +63,7 @@ async fn commit_offsets(
     request: Request<v1::CommitOffsetsRequest>,
 ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.answer(context.commit_offsets(&caller, request.into_inner()).await)
+    context.respond(context.commit_offsets(&caller, request.into_inner()).await)
 }
 
 async fn fetch_offsets(
@@ -71,7 +71,7 @@ async fn fetch_offsets(
     request: Request<v1::FetchOffsetsRequest>,
 ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.answer(context.fetch_offsets(&caller, &request.get_ref().group).await)
+    context.respond(context.fetch_offsets(&caller, &request.get_ref().group).await)
 }
 
 async fn reset_offsets(
@@ -79,5 +79,5 @@ async fn reset_offsets(
     request: Request<v1::ResetOffsetsRequest>,
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.answer(context.reset_offsets(&caller, request.into_inner()).await)
+    context.respond(context.reset_offsets(&caller, request.into_inner()).await)
 }

@@ -17,14 +17,14 @@ use crate::net::Connection;
 /// How long a quota may delay an [`Admission::Session`] call.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// Wraps `served` so that each call is authenticated and carries its `Principal`.
+/// Wraps `handler` so that each call is authenticated and carries its `Principal`.
 pub(super) fn guarded(
     context: ListenerContext,
     methods: Arc<Methods>,
-    served: CallHandler,
+    handler: CallHandler,
 ) -> CallHandler {
     Arc::new(move |request| {
-        let (context, served) = (context.clone(), Arc::clone(&served));
+        let (context, handler) = (context.clone(), Arc::clone(&handler));
         let method = methods.find(request.uri().path()).copied();
         async move {
             let (mut head, body) = request.into_parts();
@@ -33,7 +33,7 @@ pub(super) fn guarded(
                 Err(error) => return Ok(context.status(&error.into()).into_http()),
             };
             head.extensions.insert(caller);
-            served(Request::from_parts(head, body)).await
+            handler(Request::from_parts(head, body)).await
         }
         .boxed()
     })
@@ -44,12 +44,12 @@ async fn admit(
     method: Option<Method>,
     request: &Parts,
 ) -> Result<Principal, BrokerError> {
-    let shown = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
+    let authorization = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let connection = request.extensions.get::<Connection>();
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("a request without its connection".into()))?;
     let call = method.map_or("unknown", |method| method.name);
-    let caller = context.identify_on(connection, shown, call).await?;
+    let caller = context.identify_on(connection, authorization, call).await?;
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
     if admission != Admission::Open {

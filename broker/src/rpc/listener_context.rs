@@ -67,7 +67,7 @@ impl ListenerContext {
     }
 
     /// Converts a result to a gRPC response or status.
-    pub(super) fn answer<T>(
+    pub(super) fn respond<T>(
         &self,
         outcome: Result<T, impl Into<CallError>>,
     ) -> Result<Response<T>, Status> {
@@ -111,7 +111,7 @@ pub(super) fn deadline(headers: &HeaderMap) -> Option<Duration> {
 
 /// The status that ends a stream whose caller lost a permission or credential. It is retriable: the
 /// new call is authorized afresh.
-pub(super) fn rights_changed() -> Status {
+pub(super) fn permissions_changed() -> Status {
     Status::unavailable("the caller's rights have changed: call again")
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_are_read_in_every_unit_and_nonsense_is_none() {
+    fn deadline_parses_every_unit_and_ignores_invalid_values() {
         let name = http::HeaderName::from_static("grpc-timeout");
         let read = |text: &'static str| {
             deadline(&HeaderMap::from_iter([(name.clone(), text.parse().unwrap())]))

@@ -11,7 +11,7 @@ use v1::join_request::Message as Request;
 use v1::join_response::Message as Response;
 
 use super::calls::ResponseStream;
-use super::listener_context::{ListenerContext, expired, rights_changed};
+use super::listener_context::{ListenerContext, expired, permissions_changed};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::groups::{
@@ -40,17 +40,17 @@ pub(super) fn serve(
             // The connection dropped the receiver, so the client has disconnected.
             () = gone.closed() => Ended::Gone,
             () = expired(deadline) => {
-                Ended::With(Status::deadline_exceeded("the stream's deadline has passed"))
+                Ended::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
             }
             () = context.access_revoked(&caller) => {
-                Ended::With(rights_changed())
+                Ended::Failed(permissions_changed())
             }
             ended = run(&context, &caller, inbound, &outbound, &mut session) => ended,
         };
         if let Some(session) = session {
             session.disconnect().await;
         }
-        if let Ended::With(status) = ended {
+        if let Ended::Failed(status) = ended {
             // This fails only if the client has disconnected.
             let _ = gone.send(Err(status)).await;
         }
@@ -61,7 +61,7 @@ pub(super) fn serve(
 /// How a stream ends.
 enum Ended {
     /// With an error for the client.
-    With(Status),
+    Failed(Status),
     /// The client has left.
     Gone,
 }
@@ -76,17 +76,17 @@ async fn run<'a>(
     outbound: &Outbound,
     joined: &mut Option<GroupSession<'a>>,
 ) -> Ended {
-    let refuse = |error: BrokerError| Ended::With(context.status(&CallError::Local(error)));
+    let fail = |error: BrokerError| Ended::Failed(context.status(&CallError::Local(error)));
     let init = match inbound.message().await {
         Ok(Some(v1::JoinRequest { message: Some(Request::Init(init)) })) => init,
         Ok(Some(_)) => {
-            return Ended::With(Status::invalid_argument("the first message must be init"));
+            return Ended::Failed(Status::invalid_argument("the first message must be init"));
         }
         Ok(None) | Err(_) => return Ended::Gone,
     };
     let session = match context.join_group(caller, init).await {
         Ok(session) => joined.insert(session),
-        Err(error) => return refuse(error),
+        Err(error) => return fail(error),
     };
     let joined = Response::Joined(v1::Joined {
         broker: Some(context.broker_info()),
@@ -100,13 +100,13 @@ async fn run<'a>(
         tokio::select! {
             request = inbound.message() => match request {
                 Ok(Some(request)) => {
-                    let refused = match handle_request(context, session, request).await {
-                        Ok(refused) => refused,
-                        Err(error) => return Ended::With(error.unwrap_or_else(|error| {
+                    let rejection = match handle_request(context, session, request).await {
+                        Ok(rejection) => rejection,
+                        Err(error) => return Ended::Failed(error.unwrap_or_else(|error| {
                             context.status(&CallError::Local(error))
                         })),
                     };
-                    if let Some(refused) = refused && send(outbound, refused).await.is_err() {
+                    if let Some(rejection) = rejection && send(outbound, rejection).await.is_err() {
                         return Ended::Gone;
                     }
                 }
@@ -116,11 +116,11 @@ async fn run<'a>(
             message = session.receive() => {
                 let message = match message {
                     Ok(message) => session.open(message).await,
-                    Err(error) => return refuse(error),
+                    Err(error) => return fail(error),
                 };
                 let message = match response(context, message) {
                     Ok(message) => message,
-                    Err(Some(fenced)) => return refuse(fenced),
+                    Err(Some(fenced)) => return fail(fenced),
                     // The member left; the end of the stream confirms that.
                     Err(None) => return Ended::Gone,
                 };

@@ -184,10 +184,10 @@ impl Servers {
     ) -> Result<(), tonic_reflection::server::Error> {
         let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(listener));
         let sockets = from_clients(socket, self.limits(), tls, HTTP2);
-        let served = self.client_services(listener)?;
+        let handler = self.client_services(listener)?;
         let limits = self.service.config.limits.streams_per_connection;
         let limits = Http2Limits::new(limits, env::memory_bytes());
-        serve(sockets, served, limits, self.service.tasks.clone(), self.closing).await;
+        serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
         Ok(())
     }
 
@@ -230,7 +230,7 @@ impl Servers {
             traces: Arc::clone(&self.service.traces),
             methods: Arc::clone(&methods),
         };
-        Ok(observer.observed(guarded(context, methods, calls.served(others))))
+        Ok(observer.observed(guarded(context, methods, calls.into_handler(others))))
     }
 
     /// Serves other nodes until shutdown.
@@ -244,11 +244,12 @@ impl Servers {
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
         peers::Nodes { context, in_flight: Arc::clone(&in_flight) }.add_to(&mut calls);
         peers::RaftTransport::new(&self.service, closing).add_to(&mut calls);
-        let served = self.with_forwarded_admin_calls(calls.served(Routes::default()), in_flight);
+        let handler =
+            self.with_forwarded_admin_calls(calls.into_handler(Routes::default()), in_flight);
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
         // There are few nodes, and what they send is never left unread for long.
         let limits = Http2Limits::new(self.service.config.limits.streams_per_connection, None);
-        serve(sockets, served, limits, self.service.tasks.clone(), self.closing).await;
+        serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
     }
 }
 

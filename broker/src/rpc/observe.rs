@@ -31,18 +31,18 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    /// Wraps `served` with metrics and tracing.
-    pub(super) fn observed(self, served: CallHandler) -> CallHandler {
+    /// Wraps `handler` with metrics and tracing.
+    pub(super) fn observed(self, handler: CallHandler) -> CallHandler {
         Arc::new(move |request| {
             let mut call = Call::begin(self.clone(), request.uri().path());
-            call.follow(request.headers());
-            let answer = served(request);
+            call.start_trace(request.headers());
+            let response = handler(request);
             Box::pin(async move {
                 // A call that is dropped here, because the client disconnected or the deadline
                 // passed, counts as cancelled.
                 let response = match &call.traced {
-                    None => answer.await?,
-                    Some(traced) => traced.around(answer).await?,
+                    None => response.await?,
+                    Some(traced) => traced.around(response).await?,
                 };
                 Ok(call.continue_with(response))
             })
@@ -68,7 +68,7 @@ impl Call {
     }
 
     /// Starts a span for a traced unary call. Streams get none, because they span many traces.
-    fn follow(&mut self, headers: &HeaderMap) {
+    fn start_trace(&mut self, headers: &HeaderMap) {
         self.traced = self.started.and_then(|_| self.observer.traces.begin(headers));
     }
 

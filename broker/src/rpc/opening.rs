@@ -10,7 +10,7 @@ pub(super) const HTTP2: ProtocolStart = ProtocolStart {
     protocol: b"h2",
     // The preface, and the header of the SETTINGS frame that follows it.
     greeting_bytes: HTTP2_PREFACE.len() + 9,
-    rejection: farewell,
+    rejection: goaway,
 };
 
 /// The GOAWAY debug data, which clients include in their error.
@@ -18,7 +18,7 @@ const TOO_MANY: &str = "the broker has as many connections as limits.connections
 
 /// Encodes an empty SETTINGS frame and a GOAWAY with [`TOO_MANY`], before any stream is processed
 /// (RFC 9113, 6.5 and 6.8).
-fn farewell() -> Vec<u8> {
+fn goaway() -> Vec<u8> {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: u8 = 7;
     const REFUSED_STREAM: u8 = 7;

@@ -25,10 +25,11 @@ async fn produce(
     let time_left = deadline(request.metadata().as_ref());
     let mut request = request.into_inner();
     if let Some(time_left) = time_left.and_then(|left| u32::try_from(left.as_millis()).ok()) {
-        let asked = if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
-        request.timeout_ms = asked.min(time_left.max(1));
+        let requested =
+            if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
+        request.timeout_ms = requested.min(time_left.max(1));
     }
-    context.answer(context.produce(&caller, &in_flight, request).await)
+    context.respond(context.produce(&caller, &in_flight, request).await)
 }
 
 async fn produce_stream(
@@ -39,6 +40,6 @@ async fn produce_stream(
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
     let inbound = request.into_inner();
-    let answers = produce_stream::serve(context, caller, in_flight, inbound, time_left);
-    Ok(Response::new(answers))
+    let responses = produce_stream::serve(context, caller, in_flight, inbound, time_left);
+    Ok(Response::new(responses))
 }

@@ -17,7 +17,7 @@ use v1::produce_stream_request::Message as Request;
 use v1::produce_stream_response::Message as Response;
 
 use super::calls::ResponseStream;
-use super::listener_context::{ListenerContext, expired, rights_changed};
+use super::listener_context::{ListenerContext, expired, permissions_changed};
 use super::turned_on;
 use crate::access::Principal;
 use crate::error::BrokerError;
@@ -40,7 +40,7 @@ enum Queued {
     /// Sent ahead of outstanding results.
     Message(Response),
     /// Sent when it completes, in its lane's order.
-    Answer(Lane, BoxFuture<'static, Response>),
+    Pending(Lane, BoxFuture<'static, Response>),
     /// Ends the stream with this status, after all outstanding results.
     End(Status),
 }
@@ -66,7 +66,7 @@ pub(super) fn serve(
                 reader.end(Status::deadline_exceeded("the stream's deadline has passed")).await;
             }
             () = reader.context.access_revoked(&reader.caller) => {
-                reader.end(rights_changed()).await;
+                reader.end(permissions_changed()).await;
             }
             () = reader.run(inbound, &mut stopping) => {}
         }
@@ -117,7 +117,7 @@ impl Reader {
         let read = tokio::select! {
             read = self.read(&mut inbound) => read,
             () = turned_on(stopping) => {
-                self.say_goodbye(&mut inbound).await;
+                self.send_goodbye(&mut inbound).await;
                 Ok(())
             }
         };
@@ -161,7 +161,7 @@ impl Reader {
         while let Some(batch) = next_batch(inbound).await? {
             let throttle =
                 self.context.throttle_publish(&self.caller, batch.batch.len() as u64).await;
-            self.take(batch, throttle.map_err(|_| rights_changed())?, &mut allowed).await;
+            self.take(batch, throttle.map_err(|_| permissions_changed())?, &mut allowed).await;
         }
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Reader {
             .append(&self.caller, allowed, &self.in_flight, batch, BatchOrigin::Native)
             .await;
         let context = self.context.clone();
-        let answer = async move {
+        let response = async move {
             let outcome = match enqueued {
                 Ok(enqueued) => {
                     context.wait_for_append(enqueued, request_id, topic, partition).await
@@ -188,25 +188,25 @@ impl Reader {
             let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
             outcome.map_or_else(|error| failure(&context, request_id, &error), ack)
         };
-        self.send(Queued::Answer(lane, answer.boxed())).await;
+        self.send(Queued::Pending(lane, response.boxed())).await;
     }
 
     /// Sends the goodbye, then rejects batches still in flight, so the client knows that they were
     /// not written.
-    async fn say_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
+    async fn send_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
         let message = "this node is shutting down; follow the new leaders".to_owned();
         self.send(Queued::Message(Response::Goodbye(v1::Goodbye { message }))).await;
-        let refuse = async {
+        let reject = async {
             while let Ok(Some(batch)) = next_batch(inbound).await {
                 let why = "it is shutting down".to_owned();
                 let error = BrokerError::NotReady { why };
                 let response = failure(&self.context, batch.request_id, &error);
                 let lane = (Arc::from(batch.topic.as_str()), batch.partition);
-                self.send(Queued::Answer(lane, std::future::ready(response).boxed())).await;
+                self.send(Queued::Pending(lane, std::future::ready(response).boxed())).await;
             }
         };
         // The stream ends either way. A batch that arrives later is neither read nor written.
-        let _ = tokio::time::timeout(GOODBYE_LINGER, refuse).await;
+        let _ = tokio::time::timeout(GOODBYE_LINGER, reject).await;
     }
 }
 
@@ -258,18 +258,18 @@ impl Writer {
                 return self.end.take().map(Err);
             }
             tokio::select! {
-                Some(answer) = self.outstanding.next(), if !self.outstanding.is_empty() => {
-                    self.ready.push_back(answer);
+                Some(response) = self.outstanding.next(), if !self.outstanding.is_empty() => {
+                    self.ready.push_back(response);
                 }
-                queued = receive(&mut self.queued) => self.took(queued),
+                queued = receive(&mut self.queued) => self.handle_queued(queued),
             }
         }
     }
 
-    fn took(&mut self, queued: Option<Queued>) {
+    fn handle_queued(&mut self, queued: Option<Queued>) {
         match queued {
             Some(Queued::Message(message)) => self.ready.push_back(message),
-            Some(Queued::Answer(lane, answer)) => self.outstanding.push(lane, answer),
+            Some(Queued::Pending(lane, response)) => self.outstanding.push(lane, response),
             Some(Queued::End(status)) => {
                 self.end = Some(status);
                 self.queued = None;
@@ -310,8 +310,11 @@ mod tests {
         Response::Ack(v1::ProduceAck { request_id, ..Default::default() })
     }
 
-    fn answer(lane: &str, response: impl Future<Output = Response> + Send + 'static) -> Queued {
-        Queued::Answer((Arc::from(lane), 0), response.boxed())
+    fn queued_result(
+        lane: &str,
+        response: impl Future<Output = Response> + Send + 'static,
+    ) -> Queued {
+        Queued::Pending((Arc::from(lane), 0), response.boxed())
     }
 
     /// Returns the request ids of the messages that are ready; 0 for anything but an ack.
@@ -327,10 +330,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_stream_ends_only_when_every_answer_is_out() {
+    async fn stream_ends_only_after_all_results_are_sent() {
         let (queue, mut writer) = writer();
         let (late, outcome) = tokio::sync::oneshot::channel::<u64>();
-        queue.send(answer("a", async move { ack(outcome.await.unwrap()) })).await.ok().unwrap();
+        queue
+            .send(queued_result("a", async move { ack(outcome.await.unwrap()) }))
+            .await
+            .ok()
+            .unwrap();
         drop(queue);
         assert!(now(&mut writer).is_empty());
         assert!(writer.next().now_or_never().is_none(), "not ended while an answer is outstanding");
@@ -340,18 +347,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fault_of_the_client_ends_the_stream_after_the_outstanding_answers() {
+    async fn client_error_ends_the_stream_after_outstanding_results() {
         let (queue, mut writer) = writer();
-        queue.send(answer("a", ready(ack(1)))).await.ok().unwrap();
+        queue.send(queued_result("a", ready(ack(1)))).await.ok().unwrap();
         queue.send(Queued::End(Status::invalid_argument("x"))).await.ok().unwrap();
         assert_eq!(now(&mut writer), [Ok(1), Err(tonic::Code::InvalidArgument)]);
         assert!(writer.next().now_or_never().unwrap().is_none());
     }
 
     #[tokio::test]
-    async fn a_goodbye_does_not_wait_for_outstanding_answers() {
+    async fn goodbye_does_not_wait_for_outstanding_results() {
         let (queue, mut writer) = writer();
-        queue.send(answer("a", pending())).await.ok().unwrap();
+        queue.send(queued_result("a", pending())).await.ok().unwrap();
         let goodbye = Response::Goodbye(v1::Goodbye::default());
         queue.send(Queued::Message(goodbye)).await.ok().unwrap();
         assert_eq!(now(&mut writer), [Ok(0)]);

@@ -14,7 +14,7 @@ pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.RegistryService/Renew", context, renew).admit(Admission::Session);
     calls.unary("/highwater.v1.RegistryService/Deregister", context, deregister);
     calls.unary("/highwater.v1.RegistryService/List", context, list);
-    calls.listing("/highwater.v1.RegistryService/Watch", context, watch);
+    calls.server_stream("/highwater.v1.RegistryService/Watch", context, watch);
 }
 
 async fn register(
@@ -24,7 +24,7 @@ async fn register(
     let caller = caller_of(&request)?;
     let instance = request.into_inner().instance.unwrap_or_default();
     let registered = context.register_instance(&caller, instance).await;
-    context.answer(
+    context.respond(
         registered.map(|instance| v1::RegistryServiceRegisterResponse { instance: Some(instance) }),
     )
 }
@@ -33,7 +33,7 @@ async fn renew(
     context: ListenerContext,
     request: Request<v1::RegistryServiceRenewRequest>,
 ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
-    context.answer(context.renew_instance(&caller_of(&request)?, request.get_ref()).await)
+    context.respond(context.renew_instance(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn deregister(
@@ -42,9 +42,9 @@ async fn deregister(
 ) -> Result<Response<v1::RegistryServiceDeregisterResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::RegistryServiceDeregisterRequest { service, id } = request.into_inner();
-    let gone = context.deregister_instance(&caller, service, id).await;
-    let gone = gone.map(|()| v1::RegistryServiceDeregisterResponse {});
-    context.answer(gone)
+    let result = context.deregister_instance(&caller, service, id).await;
+    let result = result.map(|()| v1::RegistryServiceDeregisterResponse {});
+    context.respond(result)
 }
 
 async fn list(
@@ -52,7 +52,7 @@ async fn list(
     request: Request<v1::RegistryServiceListRequest>,
 ) -> Result<Response<v1::RegistryServiceListResponse>, Status> {
     let listed = context.list_instances(&caller_of(&request)?, &request.get_ref().service);
-    context.answer(listed)
+    context.respond(listed)
 }
 
 async fn watch(

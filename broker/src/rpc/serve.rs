@@ -28,7 +28,7 @@ use crate::net::{Accepted, Socket, run_http, serve_each};
 /// Dropping the future closes them immediately.
 pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     sockets: Accepted<I>,
-    served: CallHandler,
+    handler: CallHandler,
     limits: Http2Limits,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
@@ -36,12 +36,12 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     let http2 = settings(limits, tasks);
     let until = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
-        let served = Arc::clone(&served);
-        let informed: CallHandler = Arc::new(move |mut request| {
+        let handler = Arc::clone(&handler);
+        let with_info: CallHandler = Arc::new(move |mut request| {
             request.extensions_mut().insert(info.clone());
-            served(request)
+            handler(request)
         });
-        serve_one(&http2, socket, informed, until.clone())
+        serve_one(&http2, socket, with_info, until.clone())
     };
     serve_each(sockets, closing, serve).await;
 }
@@ -54,7 +54,7 @@ pub(crate) fn serve_http2(
     closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
     let http2 = settings(Http2Limits::PAGES, tasks);
-    serve_one(&http2, socket, Calls::new(0).served(pages.into()), closing)
+    serve_one(&http2, socket, Calls::new(0).into_handler(pages.into()), closing)
 }
 
 fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
@@ -74,25 +74,26 @@ fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
 fn serve_one(
     http2: &Builder<Tasks>,
     socket: Socket,
-    served: CallHandler,
+    handler: CallHandler,
     until: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
-    let answer = move |request: Request<Incoming>| answer(&served, request.map(Body::new));
-    run_http(http2.serve_connection(TokioIo::new(socket), service_fn(answer)), until)
+    let call =
+        move |request: Request<Incoming>| call_with_deadline(&handler, request.map(Body::new));
+    run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), until)
 }
 
 /// Runs a call under its deadline. For a stream, this covers only the response headers.
-fn answer(
-    served: &CallHandler,
+fn call_with_deadline(
+    handler: &CallHandler,
     request: Request<Body>,
 ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
     let timeout = deadline(request.headers());
-    let answer = served(request);
+    let response = handler(request);
     async move {
-        let Some(timeout) = timeout else { return answer.await };
+        let Some(timeout) = timeout else { return response.await };
         let expired =
             |_| Ok(Status::deadline_exceeded("the call's deadline has passed").into_http());
-        tokio::time::timeout(timeout, answer).await.unwrap_or_else(expired)
+        tokio::time::timeout(timeout, response).await.unwrap_or_else(expired)
     }
 }
 
@@ -103,11 +104,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_call_without_an_answer_ends_at_its_deadline() {
+    async fn hung_call_ends_at_its_deadline() {
         let hangs: CallHandler = Arc::new(|_| Box::pin(std::future::pending()));
         let call = Request::builder().header("grpc-timeout", "5m").body(Body::empty()).unwrap();
-        let answer = answer(&hangs, call).await.unwrap();
-        let status = Status::from_header_map(answer.headers()).unwrap();
+        let response = call_with_deadline(&hangs, call).await.unwrap();
+        let status = Status::from_header_map(response.headers()).unwrap();
         assert_eq!(status.code(), Code::DeadlineExceeded);
     }
 }

@@ -25,12 +25,12 @@ impl HealthReporter {
     }
 }
 
-fn answer(status: ServingStatus) -> HealthCheckResponse {
+fn response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
 fn serving(is_serving: bool) -> HealthCheckResponse {
-    answer(if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing })
+    response(if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing })
 }
 
 #[tonic::async_trait]
@@ -62,12 +62,12 @@ impl Health for HealthReporter {
             let is_serving = *states.borrow_and_update();
             Some((is_serving, states))
         });
-        let told = changes.enumerate().filter_map(move |(number, is_serving)| {
-            let unknown = (number == 0).then(|| answer(ServingStatus::ServiceUnknown));
+        let responses = changes.enumerate().filter_map(move |(number, is_serving)| {
+            let unknown = (number == 0).then(|| response(ServingStatus::ServiceUnknown));
             let now = if is_known { Some(serving(is_serving)) } else { unknown };
             std::future::ready(now.map(Ok))
         });
-        Ok(Response::new(told.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 }
 

@@ -46,9 +46,9 @@ pub(super) fn code(reason: &str) -> Code {
 /// 8 KiB.
 const MESSAGE_BYTES_MAX: usize = 2 << 10;
 /// The size limit of a metadata value.
-const FACT_BYTES_MAX: usize = 512;
+const VALUE_BYTES_MAX: usize = 512;
 
-fn cut(mut text: String, bytes_max: usize) -> String {
+fn truncated(mut text: String, bytes_max: usize) -> String {
     if text.len() > bytes_max {
         text.truncate(text.floor_char_boundary(bytes_max));
         text.push_str("...");
@@ -67,9 +67,11 @@ pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<
 
 /// Builds a status with an `ErrorInfo`, truncating long messages and metadata values.
 fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) -> Status {
-    let message = cut(message.to_owned(), MESSAGE_BYTES_MAX);
-    let metadata: HashMap<String, String> =
-        metadata.into_iter().map(|(name, value)| (name, cut(value, FACT_BYTES_MAX))).collect();
+    let message = truncated(message.to_owned(), MESSAGE_BYTES_MAX);
+    let metadata: HashMap<String, String> = metadata
+        .into_iter()
+        .map(|(name, value)| (name, truncated(value, VALUE_BYTES_MAX)))
+        .collect();
     let details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
     Status::with_error_details(code(reason), message, details)
 }
@@ -183,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_keeps_reason_message_and_facts_on_its_way_to_a_peer() {
+    fn errors_keep_reason_message_and_metadata_between_nodes() {
         for error in every_error() {
             let status = status(&error, &address_of);
             assert_eq!(status.code(), code(error.reason()), "{error}");
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_fits_into_the_headers_that_clients_take() {
+    fn status_fits_the_header_limit_of_clients() {
         let long = "x".repeat(20 << 10);
         let error = BrokerError::InvalidArgument { field: long.clone(), why: long };
         let status = status(&error, &address_of);
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_written_is_never_unavailable() {
+    fn possibly_written_errors_are_never_unavailable() {
         for error in every_error() {
             if error.may_have_been_written() {
                 assert_ne!(code(error.reason()), Code::Unavailable, "{error}");
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_passed_on_gets_the_address_of_the_clients_listener() {
+    fn forwarded_error_gets_the_address_on_the_clients_listener() {
         let there = from_peer(peer_error(
             "h:1",
             &status(&BrokerError::NotLeader { leader: Some(3) }, &|_| None),
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_the_transport_means_unreachable() {
+    fn transport_status_means_unreachable() {
         let error = peer_error("h:1", &Status::unavailable("connection refused"));
         assert!(
             matches!(&error, PeerError::Unreachable { why, .. } if why == "connection refused")

@@ -12,7 +12,7 @@ use v1::subscribe_request::Message as Request;
 use v1::subscribe_response::Message as Response;
 
 use super::calls::ResponseStream;
-use super::listener_context::{ListenerContext, expired, rights_changed};
+use super::listener_context::{ListenerContext, expired, permissions_changed};
 use super::turned_on;
 use super::unsent::Unsent;
 use crate::access::Principal;
@@ -40,13 +40,13 @@ pub(super) fn serve(
         let ended = tokio::select! {
             // The connection dropped the receiver, so the client has disconnected.
             () = client.outbound.closed() => return,
-            () = expired(deadline) => Err(Ended::With(Status::deadline_exceeded(
+            () = expired(deadline) => Err(Ended::Failed(Status::deadline_exceeded(
                 "the stream's deadline has passed",
             ))),
-            () = client.context.access_revoked(&caller) => Err(Ended::With(rights_changed())),
+            () = client.context.access_revoked(&caller) => Err(Ended::Failed(permissions_changed())),
             ended = client.run(caller.clone(), inbound) => ended,
         };
-        if let Err(Ended::With(status)) = ended {
+        if let Err(Ended::Failed(status)) = ended {
             // This fails only if the client has disconnected.
             let _ = client.outbound.send(Err(status)).await;
         }
@@ -66,14 +66,14 @@ pub(super) fn serve(
 /// Why a stream ends other than by a drain.
 enum Ended {
     /// With an error for the client.
-    With(Status),
+    Failed(Status),
     /// The client has left.
     Gone,
 }
 
 impl From<Status> for Ended {
     fn from(status: Status) -> Self {
-        Self::With(status)
+        Self::Failed(status)
     }
 }
 
@@ -99,7 +99,7 @@ impl Client {
         let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
         let can_reach = Box::new(move |node| context.address_of(node).is_some());
         let mut subscription = Subscription::new(service, caller, &init, can_reach)
-            .map_err(|error| self.refusal(error))?;
+            .map_err(|error| self.status(error))?;
         self.assign(&mut subscription, init.partitions).await?;
         let mut stopping = self.context.watch_stopping();
         let mut is_inbound_open = true;
@@ -108,7 +108,7 @@ impl Client {
             tokio::select! {
                 biased;
                 request = inbound.message(), if is_inbound_open => match request? {
-                    Some(request) => next = self.took(&mut subscription, request).await?,
+                    Some(request) => next = self.handle_request(&mut subscription, request).await?,
                     // A receive-only client, such as grpcurl, closes its side immediately.
                     None => is_inbound_open = false,
                 },
@@ -123,7 +123,7 @@ impl Client {
         Ok(())
     }
 
-    async fn took(
+    async fn handle_request(
         &self,
         subscription: &mut Subscription,
         request: v1::SubscribeRequest,
@@ -134,7 +134,7 @@ impl Client {
             }
             Some(Request::Credit(credit)) => subscription.add_credit(&credit),
             Some(Request::Seek(wanted)) => {
-                subscription.check_room(&wanted).map_err(|error| self.refusal(error))?;
+                subscription.check_room(&wanted).map_err(|error| self.status(error))?;
                 self.assign(subscription, vec![wanted]).await?;
             }
             // Offsets are stored only for group members. Unknown messages from newer clients are
@@ -217,7 +217,7 @@ impl Client {
         }
     }
 
-    fn refusal(&self, error: BrokerError) -> Status {
+    fn status(&self, error: BrokerError) -> Status {
         self.context.status(&error.into())
     }
 }

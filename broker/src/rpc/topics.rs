@@ -28,7 +28,7 @@ async fn create(
     request: Request<v1::TopicServiceCreateRequest>,
 ) -> Result<Response<v1::TopicServiceCreateResponse>, Status> {
     let created = context.create_topic(&caller_of(&request)?, request.into_inner()).await;
-    context.answer(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
+    context.respond(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
 }
 
 async fn update(
@@ -36,7 +36,7 @@ async fn update(
     request: Request<v1::TopicServiceUpdateRequest>,
 ) -> Result<Response<v1::TopicServiceUpdateResponse>, Status> {
     let updated = context.update_topic(&caller_of(&request)?, request.into_inner()).await;
-    context.answer(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
+    context.respond(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
 }
 
 async fn get(
@@ -44,7 +44,7 @@ async fn get(
     request: Request<v1::TopicServiceGetRequest>,
 ) -> Result<Response<v1::TopicServiceGetResponse>, Status> {
     let topic = context.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
-    context.answer(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
+    context.respond(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
 }
 
 async fn list(
@@ -52,7 +52,7 @@ async fn list(
     request: Request<v1::TopicServiceListRequest>,
 ) -> Result<Response<v1::TopicServiceListResponse>, Status> {
     let topics = context.list_topics(&caller_of(&request)?, request.get_ref().include_internal);
-    context.answer(topics.map(|topics| v1::TopicServiceListResponse { topics }))
+    context.respond(topics.map(|topics| v1::TopicServiceListResponse { topics }))
 }
 
 async fn delete(
@@ -60,14 +60,14 @@ async fn delete(
     request: Request<v1::TopicServiceDeleteRequest>,
 ) -> Result<Response<v1::TopicServiceDeleteResponse>, Status> {
     let deleted = context.delete_topic(&caller_of(&request)?, &request.get_ref().name).await;
-    context.answer(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
+    context.respond(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
 }
 
 async fn trim(
     context: ListenerContext,
     request: Request<v1::TopicServiceTrimRequest>,
 ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-    context.answer(context.trim(&caller_of(&request)?, request.get_ref()).await)
+    context.respond(context.trim(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn restore(
@@ -75,7 +75,7 @@ async fn restore(
     request: Request<v1::TopicServiceRestoreRequest>,
 ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
-    context.answer(context.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
+    context.respond(context.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
 }
 
 async fn plan(

@@ -52,9 +52,9 @@ pub(super) async fn ask(
     };
     if parameters.boolean("all")? {
         let answers = permit.ask_all(question, 0).await?;
-        return web.stream(&caller, answers.map(|heard| event(&heard)));
+        return web.stream(&caller, answers.map(|message| event(&message)));
     }
-    answer(permit.ask(question).await?)
+    to_response(permit.ask(question).await?)
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<v1::Header> {
@@ -65,16 +65,16 @@ fn passed_on(headers: &HeaderMap) -> Vec<v1::Header> {
     PASSED_ON.into_iter().filter_map(header).collect()
 }
 
-fn answer(said: v1::AskResponse) -> Result<Response, HttpError> {
-    let reply = match said.answer.and_then(|answer| answer.outcome) {
+fn to_response(ask_response: v1::AskResponse) -> Result<Response, HttpError> {
+    let reply = match ask_response.answer.and_then(|answer| answer.outcome) {
         Some(Outcome::Reply(reply)) => reply,
         error => {
             let v1::ServiceError { reason, message } = match error {
                 Some(Outcome::Error(error)) => error,
                 _ => v1::ServiceError::default(),
             };
-            let refusal = HttpError::new(StatusCode::BAD_GATEWAY, "SERVICE_ERROR", message);
-            return Err(refusal.with_field("service_reason", reason));
+            let error = HttpError::new(StatusCode::BAD_GATEWAY, "SERVICE_ERROR", message);
+            return Err(error.with_field("service_reason", reason));
         }
     };
     let content_type = reply.headers.iter().find(|it| it.key.eq_ignore_ascii_case("content-type"));
@@ -85,16 +85,18 @@ fn answer(said: v1::AskResponse) -> Result<Response, HttpError> {
     headers.insert(header::CONTENT_TYPE, content_type);
     // The service controls this content, so browsers must not render it under our origin.
     headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
-    if let Ok(instance) = HeaderValue::from_str(&said.instance_id) {
+    if let Ok(instance) = HeaderValue::from_str(&ask_response.instance_id) {
         headers.insert(INSTANCE, instance);
     }
     Ok(response)
 }
 
 /// Converts one instance's reply, or the end of the replies, to a server-sent event.
-fn event(heard: &AskAllMessage) -> Event {
-    match heard {
-        AskAllMessage::Answer(said) => written(Event::default(), &ReplyShape::new(said)),
+fn event(message: &AskAllMessage) -> Event {
+    match message {
+        AskAllMessage::Answer(ask_response) => {
+            written(Event::default(), &ReplyShape::new(ask_response))
+        }
         AskAllMessage::End(v1::AskAllEnd { silent_ids }) => {
             written(Event::default().event("end"), &SilentShape { silent: silent_ids })
         }

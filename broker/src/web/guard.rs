@@ -106,12 +106,12 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
     let mut response = match (allowed, &traced) {
         (Ok(()), None) => next.run(request).await,
         (Ok(()), Some(call)) => call.around(next.run(request)).await,
-        (Err(refusal), _) => axum::response::IntoResponse::into_response(refusal),
+        (Err(error), _) => axum::response::IntoResponse::into_response(error),
     };
-    if let Some(refusal) = response.extensions_mut().remove::<HttpError>() {
-        let told = if is_api { refusal.as_problem() } else { web.refused(&refusal) };
+    if let Some(error) = response.extensions_mut().remove::<HttpError>() {
+        let rendered = if is_api { error.as_problem() } else { web.refused(&error) };
         let (head, _) = response.into_parts();
-        response = told;
+        response = rendered;
         for name in [header::ALLOW, header::RETRY_AFTER, header::WWW_AUTHENTICATE] {
             if let Some(value) = head.headers.get(&name) {
                 response.headers_mut().insert(name, value.clone());

@@ -122,11 +122,11 @@ impl From<CallError> for HttpError {
         match error {
             CallError::Local(error) => error.into(),
             CallError::Remote { reason, message, metadata: mut facts } => {
-                let mut says = |name| facts.remove(name).is_some_and(|said| said == "true");
+                let mut take_flag = |name| facts.remove(name).is_some_and(|value| value == "true");
                 let (retriable, may_have_been_written) =
-                    (says("retriable"), says("may_have_been_written"));
-                let refusal = Self::new(status(&reason), &reason, message);
-                Self { retriable, may_have_been_written, facts, ..refusal }
+                    (take_flag("retriable"), take_flag("may_have_been_written"));
+                let error = Self::new(status(&reason), &reason, message);
+                Self { retriable, may_have_been_written, facts, ..error }
             }
         }
     }

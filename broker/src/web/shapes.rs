@@ -94,8 +94,8 @@ struct ErrorShape<'a> {
 }
 
 impl<'a> ReplyShape<'a> {
-    pub(super) fn new(said: &'a v1::AskResponse) -> Self {
-        let outcome = said.answer.as_ref().and_then(|answer| answer.outcome.as_ref());
+    pub(super) fn new(response: &'a v1::AskResponse) -> Self {
+        let outcome = response.answer.as_ref().and_then(|answer| answer.outcome.as_ref());
         let (value, error) = match outcome {
             Some(v1::answer::Outcome::Reply(reply)) => (Some(Text::from(&reply.value)), None),
             Some(v1::answer::Outcome::Error(error)) => {
@@ -103,7 +103,7 @@ impl<'a> ReplyShape<'a> {
             }
             None => (None, None),
         };
-        Self { instance: &said.instance_id, value, error }
+        Self { instance: &response.instance_id, value, error }
     }
 }
 

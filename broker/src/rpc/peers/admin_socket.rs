@@ -72,7 +72,7 @@ impl Servers {
             local: self.client_services(FORWARDING_LISTENER)?,
             untargeted: self.client_services(&listener)?,
         };
-        let served: CallHandler = Arc::new(move |request| match router.route(request) {
+        let handler: CallHandler = Arc::new(move |request| match router.route(request) {
             Ok(response) => response,
             Err(status) => ready(Ok(status.into_http())).boxed(),
         });
@@ -81,7 +81,7 @@ impl Servers {
         });
         let limits = self.service.config.limits.streams_per_connection;
         let limits = Http2Limits::new(limits, crate::env::memory_bytes());
-        serve(sockets.boxed(), served, limits, self.service.tasks.clone(), self.closing).await;
+        serve(sockets.boxed(), handler, limits, self.service.tasks.clone(), self.closing).await;
         Ok(())
     }
 
@@ -118,13 +118,13 @@ impl Router {
     fn route(&self, mut request: Request<Body>) -> Result<ResponseFuture, Status> {
         let socket = request.extensions_mut().remove::<SocketConnection>();
         let socket = socket.ok_or_else(|| Status::internal("a request without its connection"))?;
-        let served = match target_node(request.headers())? {
+        let handler = match target_node(request.headers())? {
             None => &self.untargeted,
             Some(node) if node == 0 || node == self.service.node_id() => &self.local,
             Some(node) => return self.forward(&socket, node, request),
         };
         request.extensions_mut().insert(socket.connection);
-        Ok(served(request))
+        Ok(handler(request))
     }
 
     fn forward(

@@ -82,8 +82,8 @@ impl Dialer {
         // The server name is neither sent nor verified: the node id in the certificate is checked
         // instead.
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
-        let shaken = tls.connector().connect(name, stream);
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, shaken).await??;
+        let handshake = tls.connector().connect(name, stream);
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await??;
         let wire = PlainOrTls::Tls(Box::new(TlsStream::Client(stream)));
         let found = wire.node().map_err(io::Error::other)?;
         match found {
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_finds_no_connection_is_known_not_to_have_been_sent() {
+    async fn connect_failure_is_classified_as_not_sent() {
         // Bound but not listening: connections are refused, and no other test gets the port.
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -142,32 +142,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_node_that_answers_must_be_the_one_that_was_meant() {
+    async fn peer_certificate_must_match_the_expected_node() {
         let dir = tempfile::tempdir().unwrap();
         let authority = certs::Authority::new(dir.path(), "authority");
         let node = |id: u64| authority.issue(dir.path(), &format!("node-{id}"), &certs::node(id));
         let ninth = load(&authority, &node(9));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let answering = async {
+        let server = async {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 // The dialer may hang up first.
                 let _ = ninth.acceptor().accept(stream).await;
             }
         };
-        let asking = async {
+        let client = async {
             let tasks = Tasks::new(tokio::runtime::Handle::current());
             let dialer = Dialer::new(Some(load(&authority, &node(1))), tasks);
-            for fine in [&[9][..], &[3, 9], &[]] {
-                dialer.open(&address, fine).await.unwrap();
+            for accepted in [&[9][..], &[3, 9], &[]] {
+                dialer.open(&address, accepted).await.unwrap();
             }
             let why = dialer.open(&address, &[3]).await.unwrap_err().to_string();
             assert!(why.contains("is node 9's"), "{why}");
         };
         tokio::select! {
-            () = answering => {}
-            () = asking => {}
+            () = server => {}
+            () = client => {}
         }
     }
 }

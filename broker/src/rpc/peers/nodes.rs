@@ -39,7 +39,7 @@ impl Nodes {
 }
 
 /// Converts a result to a response. Errors carry no addresses, which nodes already know.
-fn answer<T>(outcome: Result<T, BrokerError>) -> Result<Response<T>, Status> {
+fn respond<T>(outcome: Result<T, BrokerError>) -> Result<Response<T>, Status> {
     outcome.map(Response::new).map_err(|error| status::status(&error, &|_| None))
 }
 
@@ -97,7 +97,7 @@ impl Nodes {
     ) -> Result<Response<internal::PromiseFoundingResponse>, Status> {
         self.check(&request)?;
         let promised = self.node().promise_founding(request.into_inner()).await;
-        answer(promised.map(|()| internal::PromiseFoundingResponse {}))
+        respond(promised.map(|()| internal::PromiseFoundingResponse {}))
     }
 
     async fn confirm_founding(
@@ -106,7 +106,7 @@ impl Nodes {
     ) -> Result<Response<internal::ConfirmFoundingResponse>, Status> {
         self.check(&request)?;
         let confirmed = self.node().confirm_founding(request.into_inner()).await;
-        answer(confirmed.map(|()| internal::ConfirmFoundingResponse {}))
+        respond(confirmed.map(|()| internal::ConfirmFoundingResponse {}))
     }
 
     async fn join_cluster(
@@ -117,12 +117,12 @@ impl Nodes {
         sender.check(&self.node().shared_view().cluster_id)?;
         let certified = sender.certified;
         let join = request.into_inner();
-        let asks_for = join.node.as_ref().map_or(0, |node| node.node_id);
-        if let Err(why) = check_node(certified, asks_for) {
+        let requested_id = join.node.as_ref().map_or(0, |node| node.node_id);
+        if let Err(why) = check_node(certified, requested_id) {
             let field = "node id".to_owned();
-            return answer(Err(BrokerError::InvalidArgument { field, why }));
+            return respond(Err(BrokerError::InvalidArgument { field, why }));
         }
-        answer(self.node().join_cluster(join).await)
+        respond(self.node().join_cluster(join).await)
     }
 
     async fn propose_metadata(
@@ -141,7 +141,7 @@ impl Nodes {
             Ok(command) => self.node().propose_metadata_here(command).await,
             Err(error) => Err(error),
         };
-        answer(outcome.map(|outcome| internal::ProposeMetadataResponse { outcome: Some(outcome) }))
+        respond(outcome.map(|outcome| internal::ProposeMetadataResponse { outcome: Some(outcome) }))
     }
 
     async fn fetch_entries(
@@ -151,7 +151,7 @@ impl Nodes {
         self.check(&request)?;
         let node = self.node().clone();
         let fetch = move || node.fetch_entries(request.get_ref());
-        answer(self.context.run_blocking("reading entries", fetch).await)
+        respond(self.context.run_blocking("reading entries", fetch).await)
     }
 
     async fn read_compacted(
@@ -161,7 +161,7 @@ impl Nodes {
         self.check(&request)?;
         let node = self.node().clone();
         let read = move || node.read_compacted(request.get_ref());
-        answer(self.context.run_blocking("reading compacted segments", read).await)
+        respond(self.context.run_blocking("reading compacted segments", read).await)
     }
 
     async fn get_partitions(
@@ -204,7 +204,7 @@ impl Nodes {
     ) -> Result<Response<internal::RecoverGroupResponse>, Status> {
         self.check(&request)?;
         let recovered = self.node().recover_here(request.get_ref()).await;
-        answer(recovered.map(|()| internal::RecoverGroupResponse {}))
+        respond(recovered.map(|()| internal::RecoverGroupResponse {}))
     }
 
     async fn get_members(
@@ -212,9 +212,9 @@ impl Nodes {
         request: Request<internal::GetMembersRequest>,
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
-        let mut told = self.node().members_of_led(request.get_ref()).await;
-        told.problems.extend(self.context.internals_for_node().groups.problems());
-        Ok(Response::new(told))
+        let mut members = self.node().members_of_led(request.get_ref()).await;
+        members.problems.extend(self.context.internals_for_node().groups.problems());
+        Ok(Response::new(members))
     }
 
     async fn forward_produce(
@@ -222,7 +222,7 @@ impl Nodes {
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
+        respond(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
     }
 
     async fn forward_fetch(
@@ -231,7 +231,7 @@ impl Nodes {
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
         let (response, memory) =
-            answer(self.context.fetch_here(request.get_ref()).await)?.into_inner();
+            respond(self.context.fetch_here(request.get_ref()).await)?.into_inner();
         Ok(crate::rpc::unsent::response(response, memory))
     }
 
@@ -240,7 +240,7 @@ impl Nodes {
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.commit_offsets_here(request.into_inner()).await)
+        respond(self.context.commit_offsets_here(request.into_inner()).await)
     }
 
     async fn forward_fetch_offsets(
@@ -248,7 +248,7 @@ impl Nodes {
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.fetch_offsets_here(&request.get_ref().group).await)
+        respond(self.context.fetch_offsets_here(&request.get_ref().group).await)
     }
 
     async fn forward_ask(
@@ -256,7 +256,7 @@ impl Nodes {
         request: Request<internal::ForwardAskRequest>,
     ) -> Result<Response<v1::AskResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.ask_here(request.into_inner()).await)
+        respond(self.context.ask_here(request.into_inner()).await)
     }
 
     async fn forward_find_epoch(
@@ -264,7 +264,7 @@ impl Nodes {
         request: Request<v1::FindEpochRequest>,
     ) -> Result<Response<v1::FindEpochResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.find_epoch_here(request.get_ref()).await)
+        respond(self.context.find_epoch_here(request.get_ref()).await)
     }
 
     async fn forward_trim(
@@ -272,7 +272,7 @@ impl Nodes {
         request: Request<v1::TopicServiceTrimRequest>,
     ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.trim_here(request.get_ref()).await)
+        respond(self.context.trim_here(request.get_ref()).await)
     }
 
     async fn forward_restore(
@@ -280,7 +280,7 @@ impl Nodes {
         request: Request<v1::TopicServiceRestoreRequest>,
     ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.restore_here(&self.in_flight, request.get_ref()).await)
+        respond(self.context.restore_here(&self.in_flight, request.get_ref()).await)
     }
 
     async fn forward_renew(
@@ -288,7 +288,7 @@ impl Nodes {
         request: Request<v1::RegistryServiceRenewRequest>,
     ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.renew_here(request.get_ref()))
+        respond(self.context.renew_here(request.get_ref()))
     }
 
     async fn transfer_group(
@@ -298,7 +298,7 @@ impl Nodes {
         self.check(&request)?;
         let internal::TransferGroupRequest { group_id, to_node_id } = request.into_inner();
         let chosen = self.context.transfer_here(group_id, to_node_id).await;
-        answer(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
+        respond(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
     }
 
     async fn list_groups(
@@ -306,7 +306,7 @@ impl Nodes {
         request: Request<v1::GroupServiceListRequest>,
     ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.groups_here().await)
+        respond(self.context.groups_here().await)
     }
 
     async fn describe_groups(
@@ -314,7 +314,7 @@ impl Nodes {
         request: Request<internal::DescribeGroupsRequest>,
     ) -> Result<Response<internal::DescribeGroupsResponse>, Status> {
         self.check(&request)?;
-        answer(self.context.describe_groups_here(request.get_ref()).await)
+        respond(self.context.describe_groups_here(request.get_ref()).await)
     }
 
     async fn preview_retention(

@@ -59,8 +59,8 @@ impl GrpcPeerCalls {
 
     fn channel(&self, address: &str, expected: Expected) -> Result<Channel, PeerError> {
         let mut channels = self.channels.lock();
-        let place = (address.to_owned(), expected);
-        if let Some(channel) = channels.get(&place) {
+        let key = (address.to_owned(), expected);
+        if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
         if channels.len() >= CHANNELS_MAX {
@@ -74,7 +74,7 @@ impl GrpcPeerCalls {
         let channel = self.dialer.channel(address, nodes_at).map_err(|error| {
             PeerError::Unreachable { address: address.to_owned(), why: error.to_string() }
         })?;
-        channels.insert(place, channel.clone());
+        channels.insert(key, channel.clone());
         Ok(channel)
     }
 
@@ -84,11 +84,11 @@ impl GrpcPeerCalls {
         method: &'static str,
         request: impl Message + 'static,
     ) -> Result<A, PeerError> {
-        self.call_that_waits(address, method, request, Duration::ZERO).await
+        self.call_with_wait(address, method, request, Duration::ZERO).await
     }
 
     /// Makes a call whose timeout is extended by `wait`.
-    async fn call_that_waits<A: Message + Default>(
+    async fn call_with_wait<A: Message + Default>(
         &self,
         address: &str,
         method: &'static str,
@@ -96,8 +96,8 @@ impl GrpcPeerCalls {
         wait: Duration,
     ) -> Result<A, PeerError> {
         let channel = self.channel(address, Expected::Known)?;
-        let answer = self.exchange(channel, method, AnyMessage::new(request), wait).await;
-        read(address, answer)
+        let response = self.exchange(channel, method, AnyMessage::new(request), wait).await;
+        decode(address, response)
     }
 
     /// Makes one call with a deadline, which is also sent to the peer.
@@ -117,24 +117,24 @@ impl GrpcPeerCalls {
         let mut grpc = Grpc::new(channel)
             .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-        let answered = async {
+        let call = async {
             let ready = grpc.ready().await;
             ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
             grpc.unary(request, PathAndQuery::from_static(method), Untyped).await
         };
-        match tokio::time::timeout(deadline, answered).await {
-            Ok(answer) => Ok(answer?.into_inner()),
+        match tokio::time::timeout(deadline, call).await {
+            Ok(response) => Ok(response?.into_inner()),
             Err(_) => Err(Status::deadline_exceeded(format!("no answer within {deadline:?}"))),
         }
     }
 }
 
-fn read<A: Message + Default>(
+fn decode<A: Message + Default>(
     address: &str,
-    answer: Result<Bytes, Status>,
+    response: Result<Bytes, Status>,
 ) -> Result<A, PeerError> {
     let decoded = |bytes| A::decode(bytes).map_err(|error| Status::internal(error.to_string()));
-    answer.and_then(decoded).map_err(|status| peer_error(address, &status))
+    response.and_then(decoded).map_err(|status| peer_error(address, &status))
 }
 
 #[async_trait]
@@ -146,7 +146,10 @@ impl PeerCalls for GrpcPeerCalls {
     ) -> Result<internal::GetFoundingStateResponse, PeerError> {
         let channel = self.channel(address, Expected::Any)?;
         let (message, wait) = (AnyMessage::new(request), Duration::ZERO);
-        read(address, self.exchange(channel, node_methods::GET_FOUNDING_STATE, message, wait).await)
+        decode(
+            address,
+            self.exchange(channel, node_methods::GET_FOUNDING_STATE, message, wait).await,
+        )
     }
 
     async fn promise_founding(
@@ -154,8 +157,8 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::PromiseFoundingRequest,
     ) -> Result<(), PeerError> {
-        let answer = self.call(address, node_methods::PROMISE_FOUNDING, request).await;
-        answer.map(|_: internal::PromiseFoundingResponse| ())
+        let response = self.call(address, node_methods::PROMISE_FOUNDING, request).await;
+        response.map(|_: internal::PromiseFoundingResponse| ())
     }
 
     async fn confirm_founding(
@@ -163,8 +166,8 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::ConfirmFoundingRequest,
     ) -> Result<(), PeerError> {
-        let answer = self.call(address, node_methods::CONFIRM_FOUNDING, request).await;
-        answer.map(|_: internal::ConfirmFoundingResponse| ())
+        let response = self.call(address, node_methods::CONFIRM_FOUNDING, request).await;
+        response.map(|_: internal::ConfirmFoundingResponse| ())
     }
 
     async fn join_cluster(
@@ -220,7 +223,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::RecoverGroupRequest,
     ) -> Result<internal::RecoverGroupResponse, PeerError> {
-        self.call_that_waits(address, node_methods::RECOVER_GROUP, request, RECOVERY_MAX).await
+        self.call_with_wait(address, node_methods::RECOVER_GROUP, request, RECOVERY_MAX).await
     }
 
     async fn get_members(
@@ -248,7 +251,7 @@ impl PeerCalls for GrpcPeerCalls {
             0 => u64::from(crate::service::TIMEOUT_MS_DEFAULT),
             ms => u64::from(ms),
         });
-        self.call_that_waits(address, node_methods::FORWARD_PRODUCE, request, wait).await
+        self.call_with_wait(address, node_methods::FORWARD_PRODUCE, request, wait).await
     }
 
     async fn forward_commit_offsets(
@@ -277,13 +280,13 @@ impl PeerCalls for GrpcPeerCalls {
         let service = question.map(|question| question.service.clone()).unwrap_or_default();
         let channel = self.channel(address, Expected::Known)?;
         let (message, wait) = (AnyMessage::new(request), Duration::from_millis(wait));
-        let answer = self.exchange(channel, node_methods::FORWARD_ASK, message, wait).await;
-        let answer = answer.map_err(|status| match was_not_sent(&status) {
+        let response = self.exchange(channel, node_methods::FORWARD_ASK, message, wait).await;
+        let response = response.map_err(|status| match was_not_sent(&status) {
             // The request was not delivered, so it can be retried on another node.
             true => status_of(&BrokerError::NoResponders { service }, &|_| None),
             false => status,
         });
-        read(address, answer)
+        decode(address, response)
     }
 
     async fn forward_fetch(
@@ -292,7 +295,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        self.call_that_waits(address, node_methods::FORWARD_FETCH, request, wait).await
+        self.call_with_wait(address, node_methods::FORWARD_FETCH, request, wait).await
     }
 
     async fn forward_find_epoch(
@@ -317,7 +320,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(crate::service::TIMEOUT_MS_DEFAULT));
-        self.call_that_waits(address, node_methods::FORWARD_RESTORE, request, wait).await
+        self.call_with_wait(address, node_methods::FORWARD_RESTORE, request, wait).await
     }
 
     async fn forward_renew(

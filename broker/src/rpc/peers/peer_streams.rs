@@ -92,11 +92,11 @@ impl Queue {
             return false;
         }
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let is_taken = self.batches.try_send((bytes, batch)).is_ok();
-        if !is_taken {
+        let is_queued = self.batches.try_send((bytes, batch)).is_ok();
+        if !is_queued {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
-        is_taken
+        is_queued
     }
 }
 
@@ -133,7 +133,7 @@ impl GrpcPeerStreams {
             slot: Arc::clone(&slot),
             events: self.events.subscribe(),
         };
-        let task = self.tasks.spawn(connection.keep()).abort_handle();
+        let task = self.tasks.spawn(connection.run()).abort_handle();
         Peer { address, slot, task }
     }
 }
@@ -173,20 +173,20 @@ struct Connection {
 
 impl Connection {
     /// Reconnects until the task is aborted or the transport is dropped.
-    async fn keep(mut self) {
+    async fn run(mut self) {
         let Ok(events) = self.events.wait_for(Option::is_some).await.map(|events| events.clone())
         else {
             return;
         };
         let Some(events) = events else { return };
         let (first, longest) = BACKOFF;
-        let mut pause = first;
+        let mut backoff = first;
         let mut last_error = String::new();
         loop {
-            let outcome = self.exchange(events.as_ref(), &mut pause).await;
-            let stood = self.slot.lock().take().is_some();
+            let outcome = self.exchange(events.as_ref(), &mut backoff).await;
+            let was_connected = self.slot.lock().take().is_some();
             events.unreachable(self.node);
-            if stood {
+            if was_connected {
                 events.broke(self.node);
             }
             let why = outcome.map_or_else(|why| why, |()| "the peer closed the stream".to_owned());
@@ -200,34 +200,38 @@ impl Connection {
                 );
                 last_error = why;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(longest);
         }
     }
 
     /// Connects, performs the handshake, and runs the stream until it ends.
-    async fn exchange(&self, events: &dyn PeerEvents, pause: &mut Duration) -> Result<(), String> {
+    async fn exchange(
+        &self,
+        events: &dyn PeerEvents,
+        backoff: &mut Duration,
+    ) -> Result<(), String> {
         let connected = self.dialer.connect(&self.address, self.node).await;
         let channel = connected.map_err(|error| describe(&error))?;
         let (queue, batches) = Queue::new();
         let outbound = outbound(events.own_hello(self.node), batches, Arc::clone(&queue.bytes));
-        let answer = async {
+        let handshake = async {
             let inbound = grpc::open(channel, grpc::EXCHANGE, outbound, INTERNAL_MESSAGE_BYTES_MAX);
             let mut inbound: Streaming<internal::ExchangeResponse> = inbound.await?;
-            let answer = inbound.message().await?;
-            let hello = answer.and_then(|answer| answer.hello);
+            let response = inbound.message().await?;
+            let hello = response.and_then(|response| response.hello);
             let hello = hello.ok_or_else(|| Status::unavailable("no answer to hello"))?;
             Ok::<_, Status>((hello, inbound))
         };
-        let answered = tokio::time::timeout(HELLO_TIMEOUT, answer).await;
-        let answered = answered.map_err(|_| "no answer to hello in time".to_owned())?;
-        let (hello, mut inbound) = answered.map_err(|status| status.message().to_owned())?;
+        let result = tokio::time::timeout(HELLO_TIMEOUT, handshake).await;
+        let result = result.map_err(|_| "no answer to hello in time".to_owned())?;
+        let (hello, mut inbound) = result.map_err(|status| status.message().to_owned())?;
         if hello.node_id != self.node {
             return Err(format!("node {} answered instead", hello.node_id));
         }
         events.hello_answered(&hello).map_err(|error| error.to_string())?;
         tracing::info!(node = self.node, address = self.address, "stream to a peer established");
-        *pause = BACKOFF.0;
+        *backoff = BACKOFF.0;
         *self.slot.lock() = Some(queue);
         loop {
             match inbound.message().await {
@@ -323,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_batch_is_cut_between_messages_and_keeps_its_order() {
+    fn large_batch_is_split_between_messages_in_order() {
         let mut whole = batch((0..10).map(|group| message(group, 1 << 20)).collect());
         whole.leaders.push(internal::LeaderStatus { group_id: 1, term: 2 });
         let parts = split(whole.clone());
@@ -335,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_large_message_is_not_cut() {
+    fn single_large_message_is_not_split() {
         let whole = batch(vec![message(1, 5 << 20)]);
         assert_eq!(split(whole.clone()), vec![whole]);
     }

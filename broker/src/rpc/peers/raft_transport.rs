@@ -55,11 +55,11 @@ impl RaftTransport {
         };
         // Polling the response stream drives the receiver, so it is dropped with the connection and
         // no task leaks.
-        let answers = futures::stream::unfold(receiver, |mut receiver| async {
-            let answer = receiver.next().await?;
-            Some((answer, receiver))
+        let responses = futures::stream::unfold(receiver, |mut receiver| async {
+            let response = receiver.next().await?;
+            Some((response, receiver))
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 

@@ -41,10 +41,10 @@ impl<'a> Sender<'a> {
     }
 
     fn read(metadata: &'a MetadataMap, extensions: &Extensions) -> Self {
-        let said = |name| metadata.get(name).and_then(|value| value.to_str().ok());
+        let header = |name| metadata.get(name).and_then(|value| value.to_str().ok());
         Self {
-            cluster: said(CLUSTER),
-            node: said(NODE).and_then(|text| text.parse().ok()),
+            cluster: header(CLUSTER),
+            node: header(NODE).and_then(|text| text.parse().ok()),
             certified: extensions.get::<Caller>().and_then(|caller| caller.node),
         }
     }
@@ -52,7 +52,7 @@ impl<'a> Sender<'a> {
     /// Rejects a sender from another cluster, or whose claimed id differs from its certificate.
     /// `own` is this node's cluster id, or empty.
     pub(super) fn check(&self, own: &str) -> Result<(), Status> {
-        let refuse = |why: String| {
+        let reject = |why: String| {
             let error = BrokerError::InvalidArgument { field: "sender".to_owned(), why };
             Err(status::status(&error, &|_| None))
         };
@@ -60,10 +60,10 @@ impl<'a> Sender<'a> {
             && !own.is_empty()
             && cluster != own
         {
-            return refuse(format!("cluster {cluster} is not this one, {own}"));
+            return reject(format!("cluster {cluster} is not this one, {own}"));
         }
         match self.node {
-            Some(node) => check_node(self.certified, node).or_else(refuse),
+            Some(node) => check_node(self.certified, node).or_else(reject),
             None => Ok(()),
         }
     }
@@ -110,8 +110,8 @@ mod tests {
     }
 
     #[test]
-    fn a_call_of_another_cluster_or_under_another_nodes_name_is_refused() {
-        for (cluster, node, certified, own, is_let_in) in [
+    fn wrong_cluster_or_node_id_is_rejected() {
+        for (cluster, node, certified, own, is_accepted) in [
             ("a", 3, Some(3), "a", true),
             ("a", 3, None, "a", true),
             // One of the two belongs to no cluster yet.
@@ -123,22 +123,22 @@ mod tests {
             ("a", 4, Some(3), "a", false),
         ] {
             let outcome = Sender::of(&request(cluster, node, certified)).check(own);
-            assert_eq!(outcome.is_ok(), is_let_in, "{cluster} {node} {certified:?} {own}");
+            assert_eq!(outcome.is_ok(), is_accepted, "{cluster} {node} {certified:?} {own}");
         }
     }
 
     #[test]
-    fn a_removed_node_is_refused_though_its_certificate_is_good() {
+    fn removed_node_is_rejected_despite_a_valid_certificate() {
         let mut view = SharedView::default();
         (view.cluster_id, view.removed_nodes) = ("a".into(), vec![4]);
-        for (node, certified, is_let_in) in
+        for (node, certified, is_accepted) in
             [(4, Some(4), false), (0, Some(4), false), (4, None, false), (3, Some(3), true)]
         {
             let request = request("a", node, certified);
             let sender = Sender::of(&request);
             assert!(sender.check("a").is_ok(), "it may ask to join, and is told why it cannot");
             let outcome = sender.check_member(&view);
-            assert_eq!(outcome.is_ok(), is_let_in, "{node} {certified:?}");
+            assert_eq!(outcome.is_ok(), is_accepted, "{node} {certified:?}");
             if let Err(status) = outcome {
                 assert!(status.message().contains("node 4 was removed"), "{status}");
             }

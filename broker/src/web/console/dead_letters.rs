@@ -43,17 +43,17 @@ impl Origin {
     /// Reads the origin from the headers. Returns `None` if they are missing: a large event may
     /// leave no room for them.
     pub(super) fn of(record: &v1::FetchedRecord) -> Option<Self> {
-        let said = |name: &str| {
+        let header_value = |name: &str| {
             let header = record.headers.iter().find(|header| header.key == name)?;
             Some(String::from_utf8_lossy(header.value.as_deref()?).into_owned())
         };
         Some(Self {
-            topic: said("dead-letter-topic")?,
-            partition: said("dead-letter-partition")?.parse().ok()?,
-            offset: said("dead-letter-offset")?.parse().ok()?,
-            group: said("dead-letter-group").unwrap_or_default(),
-            reason: said("dead-letter-reason").unwrap_or_else(|| "unknown".to_owned()),
-            attempts: said("dead-letter-attempts").unwrap_or_else(|| "?".to_owned()),
+            topic: header_value("dead-letter-topic")?,
+            partition: header_value("dead-letter-partition")?.parse().ok()?,
+            offset: header_value("dead-letter-offset")?.parse().ok()?,
+            group: header_value("dead-letter-group").unwrap_or_default(),
+            reason: header_value("dead-letter-reason").unwrap_or_else(|| "unknown".to_owned()),
+            attempts: header_value("dead-letter-attempts").unwrap_or_else(|| "?".to_owned()),
         })
     }
 }
@@ -115,8 +115,8 @@ async fn send_back(
 ) -> Result<usize, HttpError> {
     match event::copy_all(web, caller, topic, records.clone()).await {
         Ok(_) => return Ok(0),
-        Err(refusal) if refusal.reason == "UNKNOWN_TOPIC" => return Ok(records.len()),
-        Err(refusal) if !refusal.is_invalid_record() => return Err(refusal),
+        Err(error) if error.reason == "UNKNOWN_TOPIC" => return Ok(records.len()),
+        Err(error) if !error.is_invalid_record() => return Err(error),
         Err(_) => {}
     }
     // Some records are invalid. Retry one at a time to find them.
@@ -124,8 +124,8 @@ async fn send_back(
     for record in records {
         match event::copy(web, caller, topic, record).await {
             Ok(_) => {}
-            Err(refusal) if refusal.is_invalid_record() => refused += 1,
-            Err(refusal) => return Err(refusal),
+            Err(error) if error.is_invalid_record() => refused += 1,
+            Err(error) => return Err(error),
         }
     }
     Ok(refused)

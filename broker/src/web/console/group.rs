@@ -174,8 +174,8 @@ impl Reset {
     fn read(web: &Web, text: &[u8]) -> Result<Self, HttpError> {
         let fields = Parameters::read(text, &["topic", "to"])?;
         let needed = |name: &str| {
-            let said = fields.non_empty(name).map(str::to_owned);
-            said.ok_or_else(|| HttpError::invalid(name, "is required"))
+            let value = fields.non_empty(name).map(str::to_owned);
+            value.ok_or_else(|| HttpError::invalid(name, "is required"))
         };
         let (topic, to) = (needed("topic")?, needed("to")?);
         match positions::place(&topic, &to, web.service.clock.wall_ms())? {

@@ -115,8 +115,8 @@ impl Web {
     }
 
     /// Renders an error page.
-    pub(super) fn refused(&self, refusal: &HttpError) -> Response {
-        let status = refusal.status();
+    pub(super) fn refused(&self, error: &HttpError) -> Response {
+        let status = error.status();
         let title = match status {
             StatusCode::NOT_FOUND => "Not found",
             StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
@@ -125,8 +125,8 @@ impl Web {
         };
         let main = html! {
             h1 { (title) }
-            p.notice.bad role="alert" { (refusal.detail) }
-            p { "Reason code: " code { (refusal.reason) } ". Use your browser's back button to return." }
+            p.notice.bad role="alert" { (error.detail) }
+            p { "Reason code: " code { (error.reason) } ". Use your browser's back button to return." }
         };
         (status, self.page("", title, main)).into_response()
     }

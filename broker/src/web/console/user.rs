@@ -54,17 +54,17 @@ pub(super) fn right_fields() -> Markup {
 /// Parses the permission in a form. Returns `None` if no topic or group name was entered.
 pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, HttpError> {
     let name = fields.non_empty("name").unwrap_or_default().to_owned();
-    let said = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
-    let kind = KINDS.iter().find(|(kind, _)| *kind == said("kind")).map(|(_, kind)| *kind);
-    let word = WORDS.iter().find(|(word, _)| *word == said("word")).map(|(_, word)| *word);
+    let value_of = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
+    let kind = KINDS.iter().find(|(kind, _)| *kind == value_of("kind")).map(|(_, kind)| *kind);
+    let word = WORDS.iter().find(|(word, _)| *word == value_of("word")).map(|(_, word)| *word);
     let (Some(word), Some(kind)) = (word, kind) else {
         return Err(HttpError::invalid(
             "right",
             "needs an action (publish, consume, see, admin) and a resource (topic, group, cluster)",
         ));
     };
-    let is_said = !name.is_empty() || kind == v1::ResourceKind::Cluster;
-    Ok(is_said.then(|| v1::Right { word: word.into(), kind: kind.into(), name }))
+    let is_complete = !name.is_empty() || kind == v1::ResourceKind::Cluster;
+    Ok(is_complete.then(|| v1::Right { word: word.into(), kind: kind.into(), name }))
 }
 
 pub(super) async fn show(
@@ -130,15 +130,15 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
             (head(&[Text("Permission"), Text("")]))
             tbody {
                 @for right in &user.rights {
-                    @let spoken = rights::format_permission(right);
+                    @let label = rights::format_permission(right);
                     tr {
-                        th scope="row" { (spoken) }
+                        th scope="row" { (label) }
                         td { @if may_change {
                             form method="post" {
-                                input type="hidden" name="word" value=(said(&WORDS, right.word()));
-                                input type="hidden" name="kind" value=(said(&KINDS, right.kind()));
+                                input type="hidden" name="word" value=(form_value(&WORDS, right.word()));
+                                input type="hidden" name="kind" value=(form_value(&KINDS, right.kind()));
                                 input type="hidden" name="name" value=(right.name);
-                                button name="do" value="take" aria-label={ "Revoke " (spoken) } { "Revoke" }
+                                button name="do" value="take" aria-label={ "Revoke " (label) } { "Revoke" }
                             }
                         } }
                     }
@@ -149,7 +149,7 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
     }
 }
 
-fn said<T: PartialEq>(words: &[(&'static str, T)], wanted: T) -> &'static str {
+fn form_value<T: PartialEq>(words: &[(&'static str, T)], wanted: T) -> &'static str {
     words.iter().find(|(_, it)| *it == wanted).map_or("", |(word, _)| word)
 }
 

@@ -740,7 +740,11 @@ fn scrape_registry(figures: &ScrapeFigures) -> Registry {
     registry.register("leaders", "Replicas on this node that lead", count(leaders));
     if let Some(DiskSpace { free_bytes, total_bytes }) = figures.disk {
         let (free, total) = (single(gauge_value(free_bytes)), single(gauge_value(total_bytes)));
-        registry.register("disk_free_bytes", "Room for data on this node", free);
+        registry.register(
+            "disk_free_bytes",
+            "Free space on the data directory's file system",
+            free,
+        );
         registry.register("disk_total_bytes", "Size of the file system that data is on", total);
     }
     registry.register(

@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(next(&mut unknown).await, ServingStatus::ServiceUnknown);
         switch.send(true).unwrap();
         assert_eq!(next(&mut known).await, ServingStatus::Serving);
-        assert!(unknown.next().now_or_never().is_none(), "it stays open and says nothing new");
+        assert!(unknown.next().now_or_never().is_none(), "the stream stays open without updates");
         let refused = health.check(request("nobody.v1.Nothing")).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::NotFound);
         drop(switch);

@@ -136,7 +136,7 @@ mod tests {
         {
             let request = request("a", node, certified);
             let sender = Sender::of(&request);
-            assert!(sender.check("a").is_ok(), "it may ask to join, and is told why it cannot");
+            assert!(sender.check("a").is_ok(), "a join request must get as far as its rejection");
             let outcome = sender.check_member(&view);
             assert_eq!(outcome.is_ok(), is_accepted, "{node} {certified:?}");
             if let Err(status) = outcome {

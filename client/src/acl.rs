@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_of_a_later_version_is_an_error() {
+    fn rule_from_a_newer_version_is_an_error() {
         let known = Acl::deny("User:a", AclOperation::Read, AclResourceType::Topic, "t");
         assert_eq!(Acl::from_wire(known.to_wire()).unwrap(), known);
         let error = Acl::from_wire(v1::Acl { operation: 99, ..known.to_wire() }).unwrap_err();

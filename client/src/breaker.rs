@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn half_open_lets_a_few_through_and_closes_when_all_succeed() {
+    fn half_open_admits_probes_and_closes_when_all_succeed() {
         let mut case = Case::new();
         case.open();
         case.later(5);

@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn backoff_doubles_from_the_first_to_the_longest_and_never_waits_less_than_half() {
+    async fn backoff_doubles_up_to_the_maximum_with_at_most_half_jitter() {
         let env = Env::new(tokio::runtime::Handle::current(), Some(1));
         let policy = RetryPolicy::default();
         for (failures, longest_ms) in [(1, 20), (2, 40), (4, 160), (7, 1000), (400, 1000)] {

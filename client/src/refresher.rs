@@ -37,7 +37,7 @@ pub(crate) struct Refresher {
     client: Client,
     topic: String,
     generation: u64,
-    wanted: bool,
+    is_requested: bool,
     is_in_flight: bool,
     not_before: Instant,
     /// The time of the next periodic refresh.
@@ -75,7 +75,7 @@ impl Refresher {
             client,
             topic,
             generation: 0,
-            wanted: false,
+            is_requested: false,
             is_in_flight: false,
             not_before: now,
             due,
@@ -88,7 +88,7 @@ impl Refresher {
 
     /// Requests a refresh as soon as the backoff allows.
     pub(crate) fn request_refresh(&mut self) {
-        self.wanted = true;
+        self.is_requested = true;
     }
 
     /// Records that the owner already has this view.
@@ -106,13 +106,13 @@ impl Refresher {
         if self.is_in_flight {
             return None;
         }
-        if !self.wanted && now < self.due {
+        if !self.is_requested && now < self.due {
             return Some(self.due);
         }
         if now < self.not_before {
             return Some(self.not_before);
         }
-        self.wanted = false;
+        self.is_requested = false;
         self.is_in_flight = true;
         let (client, topic) = (self.client.clone(), self.topic.clone());
         let (seen, reply) = (self.generation, Reply(Some(self.results_tx.clone())));
@@ -149,7 +149,7 @@ impl Refresher {
             }
             Err(refusal) => refusal,
         };
-        self.wanted = true;
+        self.is_requested = true;
         if refusal.reason() != reason::UNKNOWN_TOPIC {
             self.unknown_since = None;
             return MetadataUpdate::Failed(refusal);

@@ -187,13 +187,13 @@ mod tests {
             internal_address: address.to_owned(),
             ..FoundingMember::default()
         };
-        for (stranger, boots) in [
+        for (unknown, boots) in [
             (member("another", 1, "bad"), 9),
             (member("directory-1", 2, "bad"), 9),
             (member("directory-1", 1, "bad"), 4),
             (member("directory-1", 1, ""), 9),
         ] {
-            assert_eq!(book.introduce(&known, &stranger, boots), None);
+            assert_eq!(book.introduce(&known, &unknown, boots), None);
         }
         assert_eq!(addresses(&book, &known), listed(&[(1, "old"), (2, "h2")]));
         let moved = member("directory-1", 0, "new");

@@ -50,13 +50,13 @@ impl Node {
         for topic in metadata.topics.values() {
             for (number, partition) in (0u32..).zip(&topic.partitions) {
                 if partition.target.is_empty() {
-                    let place = PartitionRef {
+                    let partition_ref = PartitionRef {
                         topic: topic.name.clone(),
                         partition: number,
                         group: partition.group,
                         reassignments: partition.reassignments,
                     };
-                    partitions.push((place, partition.destined().collect()));
+                    partitions.push((partition_ref, partition.destined().collect()));
                 }
             }
         }

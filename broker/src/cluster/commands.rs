@@ -307,10 +307,10 @@ impl Node {
     }
 }
 
-/// Returns how many partitions to add to reach `wanted`. Fails if the topic already has more.
-pub(crate) fn check_partitions(topic: &TopicView, wanted: u32) -> Result<u32, BrokerError> {
+/// Returns how many partitions to add to reach `requested`. Fails if the topic already has more.
+pub(crate) fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, BrokerError> {
     let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-    wanted.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
+    requested.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
         field: Argument::Partitions.name().into(),
         why: format!(
             "topic '{}' has {has}; partitions can be added, not taken away: their records would be lost",
@@ -411,7 +411,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_waits_for_the_level_that_all_nodes_understand() {
+    fn command_requires_feature_level_supported_by_all_nodes() {
         let raise = internal::RaiseFeatureLevel::default();
         let command = command(Command::RaiseFeatureLevel(raise));
         // A node without metadata assumes level 1.

@@ -65,10 +65,10 @@ impl Node {
         }
     }
 
-    /// Records that the view holds every change that was acknowledged before `asked_at`.
-    pub(super) fn note_confirmed(&self, asked_at: Duration) {
+    /// Records that the view holds every change that was acknowledged before `requested_at`.
+    pub(super) fn note_confirmed(&self, requested_at: Duration) {
         if !self.has_abandoned_metadata() {
-            self.inner.confirmation.renew(asked_at);
+            self.inner.confirmation.renew(requested_at);
         }
     }
 
@@ -87,13 +87,13 @@ impl Node {
     }
 
     async fn try_confirm(&self) -> Option<()> {
-        let asked_at = self.inner.deps.clock.monotonic();
+        let requested_at = self.inner.deps.clock.monotonic();
         let index = tokio::time::timeout(ATTEMPT_TIMEOUT, self.read_index()).await.ok()??;
         // Publishing a view wakes all of its watchers, which an idle node must not do.
         if self.shared_view().metadata_index < index {
             self.wait_applied(index).await.ok()?;
         }
-        self.note_confirmed(asked_at);
+        self.note_confirmed(requested_at);
         (!self.has_abandoned_metadata()).then_some(())
     }
 

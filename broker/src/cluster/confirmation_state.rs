@@ -39,9 +39,9 @@ impl Confirmation {
         Duration::from_millis(self.expires_at_ms.load(Ordering::Acquire))
     }
 
-    /// Records a confirmation that was requested at `asked_at`.
-    pub(super) fn renew(&self, asked_at: Duration) {
-        let until = asked_at + self.policy.age_max;
+    /// Records a confirmation that was requested at `requested_at`.
+    pub(super) fn renew(&self, requested_at: Duration) {
+        let until = requested_at + self.policy.age_max;
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
     }

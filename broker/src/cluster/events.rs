@@ -88,13 +88,13 @@ impl PeerEvents for Node {
         }
     }
 
-    fn hello_answered(&self, answer: &PeerHello) -> Result<(), BrokerError> {
-        self.admit(answer)?;
+    fn hello_answered(&self, response: &PeerHello) -> Result<(), BrokerError> {
+        self.admit(response)?;
         // A peer that has just connected does not know the current leaders.
         let leaders = self.inner.leadership.own();
         if !leaders.is_empty() {
             let batch = PeerBatch { leaders, ..PeerBatch::default() };
-            self.inner.deps.streams.send(answer.node_id, batch);
+            self.inner.deps.streams.send(response.node_id, batch);
         }
         Ok(())
     }

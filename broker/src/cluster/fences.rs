@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn restarted_node_receives_nothing_until_it_has_asked_for_fences() {
+    fn restarted_node_receives_nothing_until_it_has_fetched_fences() {
         let fences = open(&SimDisk::new(1), true);
         assert_eq!(delivered(&fences, 7, 4, 5), 0);
         fences.set_checked();

@@ -54,11 +54,12 @@ impl Node {
         if let Some(replica) = self.replica(METADATA_GROUP) {
             let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.replayed()).await;
         }
-        let mut asked = BTreeSet::new();
+        let mut queried = BTreeSet::new();
         loop {
             // Responses name further nodes and newer addresses.
             let known = self.other_nodes().into_values().chain(self.inner.config.seeds.clone());
-            let new: Vec<String> = known.filter(|address| asked.insert(address.clone())).collect();
+            let new: Vec<String> =
+                known.filter(|address| queried.insert(address.clone())).collect();
             if new.is_empty() {
                 break;
             }
@@ -80,7 +81,7 @@ impl Node {
     }
 
     async fn ask_for_state(&self, address: String) -> Option<GetFoundingStateResponse> {
-        let response = self.inner.deps.calls.get_founding_state(&address, self.introduction());
+        let response = self.inner.deps.calls.get_founding_state(&address, self.state_request());
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
         self.learn(&response);
         (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)

@@ -38,11 +38,14 @@ impl Deletions {
     /// index of its deletion.
     fn update(&mut self, metadata: &Metadata, now: Duration) -> Vec<(String, u64)> {
         let just_now = FirstSeen { at: now, index: metadata.applied_index };
-        let noticed = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
-        self.0 = metadata.deleted_topic_ids.keys().map(noticed).collect();
-        let is_old = |noticed: &FirstSeen| now.saturating_sub(noticed.at) >= TOMBSTONE_AGE_MIN;
-        let old = self.0.iter().filter(|(_, noticed)| is_old(noticed));
-        old.take(IDS_PER_COMMAND_MAX).map(|(id, noticed)| (id.clone(), noticed.index)).collect()
+        let first_seen = |id: &String| (id.clone(), self.0.get(id).copied().unwrap_or(just_now));
+        self.0 = metadata.deleted_topic_ids.keys().map(first_seen).collect();
+        let is_old =
+            |first_seen: &FirstSeen| now.saturating_sub(first_seen.at) >= TOMBSTONE_AGE_MIN;
+        let old = self.0.iter().filter(|(_, first_seen)| is_old(first_seen));
+        old.take(IDS_PER_COMMAND_MAX)
+            .map(|(id, first_seen)| (id.clone(), first_seen.index))
+            .collect()
     }
 }
 
@@ -72,8 +75,8 @@ impl Node {
 
     async fn forget(&self, old: Vec<(String, u64)>) {
         let clean_index = self.clean_index_of_all().await;
-        let gone = old.into_iter().filter(|(_, index)| *index <= clean_index);
-        let topic_ids: Vec<String> = gone.map(|(id, _)| id).collect();
+        let expired = old.into_iter().filter(|(_, index)| *index <= clean_index);
+        let topic_ids: Vec<String> = expired.map(|(id, _)| id).collect();
         if topic_ids.is_empty() {
             return;
         }

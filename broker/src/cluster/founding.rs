@@ -23,7 +23,7 @@ use crate::join::join_all;
 pub const FEATURE_LEVEL: u32 = 6;
 
 /// Maximum number of members to which a join request is sent, in turn.
-const MEMBERS_ASKED_MAX: usize = 8;
+const JOIN_TARGETS_MAX: usize = 8;
 
 /// Magic bytes of the promise file.
 pub(super) const MAGIC: [u8; 8] = *b"HWFOUNDG";
@@ -39,7 +39,7 @@ pub(crate) struct Founder {
     /// Whether the cluster starts with authorization enforced.
     pub(crate) auth_is_on: bool,
     /// The seeds as resolved by the last round; `None` until all have responded.
-    pub(crate) seats: Mutex<Option<ResolvedSeeds>>,
+    pub(crate) resolved: Mutex<Option<ResolvedSeeds>>,
 }
 
 /// The outcome of one bootstrap round.
@@ -61,7 +61,7 @@ pub(crate) enum BootstrapOutcome {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ResolvedSeeds {
     /// Each distinct node, in list order, with the seed address at which it responded.
-    taken: Vec<(String, FoundingMember)>,
+    members: Vec<(String, FoundingMember)>,
     /// Whether every seed address equals its node's advertised address.
     is_plain: bool,
 }
@@ -69,7 +69,7 @@ pub(crate) struct ResolvedSeeds {
 impl ResolvedSeeds {
     /// Returns the incarnations of the nodes' data directories.
     fn incarnations(&self) -> Vec<String> {
-        self.taken.iter().map(|(_, member)| member.incarnation.clone()).collect()
+        self.members.iter().map(|(_, member)| member.incarnation.clone()).collect()
     }
 }
 
@@ -93,26 +93,26 @@ impl Founder {
             return self.cluster_exists(&responses);
         }
         if !missing.is_empty() {
-            *self.seats.lock() = None;
+            *self.resolved.lock() = None;
             return BootstrapOutcome::Waiting(format!(
                 "waiting for every seed: {}",
                 missing.join("; ")
             ));
         }
-        let seats = self.seats(&responses);
-        if !seats.is_plain
-            && let Err(why) = self.check_advertised(&seats).await
+        let resolved = self.resolve_seeds(&responses);
+        if !resolved.is_plain
+            && let Err(why) = self.check_advertised(&resolved).await
         {
-            *self.seats.lock() = None;
+            *self.resolved.lock() = None;
             return BootstrapOutcome::Waiting(why);
         }
-        *self.seats.lock() = Some(seats.clone());
-        if let Err(why) = self.check_agreement(&seats, &responses) {
+        *self.resolved.lock() = Some(resolved.clone());
+        if let Err(why) = self.check_agreement(&resolved, &responses) {
             return BootstrapOutcome::Waiting(why);
         }
-        match seats.taken.first() {
+        match resolved.members.first() {
             Some((_, first)) if first.incarnation == self.own.incarnation => {
-                self.coordinate(&seats, &responses, new_cluster_id).await
+                self.coordinate(&resolved, &responses, new_cluster_id).await
             }
             _ => BootstrapOutcome::Waiting(format!(
                 "all seeds answer; waiting for the first of them, {}, to found the cluster",
@@ -166,31 +166,31 @@ impl Founder {
             reported.map(|node| &node.internal_address).filter(|it| !self.seeds.contains(it));
         let seeds = members.iter().map(|(seed, _)| *seed);
         BootstrapOutcome::Exists {
-            members: seeds.chain(reported).take(MEMBERS_ASKED_MAX).cloned().collect(),
+            members: seeds.chain(reported).take(JOIN_TARGETS_MAX).cloned().collect(),
             cluster_id: first.cluster_id.clone(),
         }
     }
 
     /// Resolves the seeds to distinct nodes.
-    fn seats(&self, responses: &[SeedResponse<'_>]) -> ResolvedSeeds {
-        let mut seats = ResolvedSeeds { taken: Vec::new(), is_plain: true };
-        for ((seed, response), place) in responses.iter().zip(1u64..) {
+    fn resolve_seeds(&self, responses: &[SeedResponse<'_>]) -> ResolvedSeeds {
+        let mut resolved = ResolvedSeeds { members: Vec::new(), is_plain: true };
+        for ((seed, response), position) in responses.iter().zip(1u64..) {
             let mut member = response.member.clone().unwrap_or_default();
-            seats.is_plain &= member.internal_address == **seed;
+            resolved.is_plain &= member.internal_address == **seed;
             if member.node_id == 0 {
-                member.node_id = place;
+                member.node_id = position;
             }
-            if seats.taken.iter().all(|(_, other)| other.incarnation != member.incarnation) {
-                seats.taken.push(((*seed).clone(), member));
+            if resolved.members.iter().all(|(_, other)| other.incarnation != member.incarnation) {
+                resolved.members.push(((*seed).clone(), member));
             }
         }
-        seats
+        resolved
     }
 
     /// Checks that a node whose advertised address differs from its seed address is reachable there
     /// too, because the cluster will use the advertised one.
-    async fn check_advertised(&self, seats: &ResolvedSeeds) -> Result<(), String> {
-        for (seed, member) in &seats.taken {
+    async fn check_advertised(&self, resolved: &ResolvedSeeds) -> Result<(), String> {
+        for (seed, member) in &resolved.members {
             let advertised = &member.internal_address;
             if advertised == seed || member.incarnation == self.own.incarnation {
                 continue;
@@ -213,12 +213,12 @@ impl Founder {
     /// nodes.
     fn check_agreement(
         &self,
-        seats: &ResolvedSeeds,
+        resolved: &ResolvedSeeds,
         responses: &[SeedResponse<'_>],
     ) -> Result<(), String> {
-        let own = seats.incarnations();
+        let own = resolved.incarnations();
         let agrees = |response: &GetFoundingStateResponse| {
-            response.founders == own || (seats.is_plain && response.seeds == self.seeds)
+            response.founders == own || (resolved.is_plain && response.seeds == self.seeds)
         };
         let mut others = responses.iter().filter(|(_, response)| !self.is_own(response));
         match others.find(|(_, response)| !agrees(response)) {
@@ -238,11 +238,11 @@ impl Founder {
     /// Runs the coordinator's step: persists its own promise, then collects the others.
     async fn coordinate(
         &self,
-        seats: &ResolvedSeeds,
+        resolved: &ResolvedSeeds,
         responses: &[SeedResponse<'_>],
         new_cluster_id: String,
     ) -> BootstrapOutcome {
-        let founding = match self.founding(seats, responses, new_cluster_id) {
+        let founding = match self.founding(resolved, responses, new_cluster_id) {
             Ok(founding) => founding,
             Err(why) => return BootstrapOutcome::Waiting(why),
         };
@@ -251,7 +251,7 @@ impl Founder {
                 "cannot write the bootstrap promise: {error}"
             ));
         }
-        for seed in self.others(seats) {
+        for seed in self.others(resolved) {
             let request = PromiseFoundingRequest { founding: Some(founding.clone()) };
             if let Err(error) = self.calls.promise_founding(seed, request).await {
                 return BootstrapOutcome::Waiting(format!("waiting for a promise: {error}"));
@@ -261,9 +261,9 @@ impl Founder {
     }
 
     /// Returns the seed addresses of the other bootstrap members.
-    fn others<'a>(&self, seats: &'a ResolvedSeeds) -> impl Iterator<Item = &'a String> {
+    fn others<'a>(&self, resolved: &'a ResolvedSeeds) -> impl Iterator<Item = &'a String> {
         let own = self.own.incarnation.clone();
-        let others = seats.taken.iter().filter(move |(_, member)| member.incarnation != own);
+        let others = resolved.members.iter().filter(move |(_, member)| member.incarnation != own);
         others.map(|(seed, _)| seed)
     }
 
@@ -271,26 +271,26 @@ impl Founder {
     /// one.
     fn founding(
         &self,
-        seats: &ResolvedSeeds,
+        resolved: &ResolvedSeeds,
         responses: &[SeedResponse<'_>],
         new_cluster_id: String,
     ) -> Result<Founding, String> {
         let members: Vec<FoundingMember> =
-            seats.taken.iter().map(|(_, member)| member.clone()).collect();
+            resolved.members.iter().map(|(_, member)| member.clone()).collect();
         let mut ids = BTreeSet::new();
         if let Some(twice) = members.iter().find(|member| !ids.insert(member.node_id)) {
             return Err(format!("two seeds have the node id {}", twice.node_id));
         }
-        let begun = self.promises.held();
-        if let Some(begun) = begun.as_ref().filter(|_| !seats.is_plain)
-            && let Some(other) = begun.members.iter().find(|it| !is_in(&members, it))
+        let earlier = self.promises.held();
+        if let Some(earlier) = earlier.as_ref().filter(|_| !resolved.is_plain)
+            && let Some(other) = earlier.members.iter().find(|it| !is_in(&members, it))
         {
             // Names may resolve differently on other nodes, so the earlier bootstrap may have
             // completed without this node's knowledge.
             return Err(format!(
                 "this node has promised to found cluster {} with the one at {}, which its seeds do not name now. Write every node's address as \
                  all others reach it; or start with an empty data directory, if that cluster was never created",
-                begun.cluster_id, other.internal_address
+                earlier.cluster_id, other.internal_address
             ));
         }
         let lowest = responses.iter().map(|(_, response)| response.feature_level).min();
@@ -301,8 +301,8 @@ impl Founder {
             feature_level: lowest.unwrap_or(self.own.feature_level),
             auth_is_on: self.auth_is_on,
         };
-        match begun {
-            Some(begun) if begun.members == founding.members => Ok(begun),
+        match earlier {
+            Some(earlier) if earlier.members == founding.members => Ok(earlier),
             _ => Ok(founding),
         }
     }
@@ -310,8 +310,8 @@ impl Founder {
     /// Notifies the other seeds that the cluster exists. A seed that misses this finds out in its
     /// next round.
     pub(crate) async fn confirm(&self, cluster_id: &str) {
-        let Some(seats) = self.seats.lock().clone() else { return };
-        for seed in self.others(&seats) {
+        let Some(resolved) = self.resolved.lock().clone() else { return };
+        for seed in self.others(&resolved) {
             let request = ConfirmFoundingRequest { cluster_id: cluster_id.to_owned() };
             if let Err(error) = self.calls.confirm_founding(seed, request).await {
                 tracing::debug!(%error, "cannot notify a seed that the cluster is founded; it will poll");
@@ -330,19 +330,22 @@ impl Founder {
 
     /// Returns the incarnations of the seeds; empty until all have responded.
     pub(crate) fn founders(&self) -> Vec<String> {
-        self.seats.lock().as_ref().map(ResolvedSeeds::incarnations).unwrap_or_default()
+        self.resolved.lock().as_ref().map(ResolvedSeeds::incarnations).unwrap_or_default()
     }
 
     /// Checks a coordinator's request for a promise and persists it.
     pub(crate) fn promise(&self, founding: Founding) -> Result<(), BrokerError> {
         let refuse = |why: String| BrokerError::InvalidArgument { field: "founding".into(), why };
         // Hold the lock until the promise is persisted, so that a concurrent round cannot miss it.
-        let seats = self.seats.lock();
-        let named = founding.members.iter().map(|member| &member.incarnation);
-        let is_meant = |seats: &ResolvedSeeds| seats.incarnations().iter().eq(named.clone());
-        let agrees = match &*seats {
-            Some(seats) if !seats.is_plain => is_meant(seats),
-            seats => founding.seeds == self.seeds || seats.as_ref().is_some_and(is_meant),
+        let resolved = self.resolved.lock();
+        let proposed = founding.members.iter().map(|member| &member.incarnation);
+        let matches_proposal =
+            |resolved: &ResolvedSeeds| resolved.incarnations().iter().eq(proposed.clone());
+        let agrees = match &*resolved {
+            Some(resolved) if !resolved.is_plain => matches_proposal(resolved),
+            resolved => {
+                founding.seeds == self.seeds || resolved.as_ref().is_some_and(matches_proposal)
+            }
         };
         if !agrees {
             let why =

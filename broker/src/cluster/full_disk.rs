@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn recent_failure_counts_whatever_the_disk_reports() {
+    fn recent_write_failure_overrides_reported_free_space() {
         for free_bytes in [PLENTY, None] {
             let disk = FullDisk::default();
             assert!(disk.update(1, Duration::ZERO, || free_bytes));

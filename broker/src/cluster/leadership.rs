@@ -57,9 +57,9 @@ impl Leadership {
         let before = known.leaders.get(&group).copied();
         let before = before.or_else(|| Some((0, *known.leaderless.get(&group)?)));
         let (led_by, in_term) = before.unwrap_or_default();
-        let is_news = term > in_term || (term == in_term && led_by != leader);
+        let is_update = term > in_term || (term == in_term && led_by != leader);
         // Within a term, keep a known leader even if one replica does not know it yet.
-        if !is_news || (term == in_term && leader == 0 && !self.is_own(led_by)) {
+        if !is_update || (term == in_term && leader == 0 && !self.is_own(led_by)) {
             return;
         }
         if leader == 0 {

@@ -116,19 +116,19 @@ impl Node {
             seeds: config.seeds.clone(),
             own,
             auth_is_on: config.auth_is_on,
-            seats: Mutex::default(),
+            resolved: Mutex::default(),
         };
         let is_member = !identity.cluster_id.is_empty();
         let fences = Fences::open(Arc::clone(&deps.disk), &data_dir, is_member).map_err(failed)?;
         let leadership = Arc::new(Leadership::new(id));
         let fault = watch::Sender::new(None);
-        let (pulls, wanted) = mpsc::unbounded_channel();
+        let (pulls, transfers) = mpsc::unbounded_channel();
         let engine =
             Engine::start(engine_config(id, &config, &deps, &reserve, &leadership, &fault, pulls))
                 .map_err(failed)?;
-        let place = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
+        let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
-            membership: Membership::new(place, identity, founder, joined),
+            membership: Membership::new(directory, identity, founder, joined),
             metadata: MetadataClient::default(),
             confirmation: Confirmation::new(confirmation),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
@@ -155,7 +155,7 @@ impl Node {
         } else if node.inner.config.seeds.is_empty() {
             node.found_alone().map_err(failed)?;
         }
-        node.start_tasks(wanted, is_member);
+        node.start_tasks(transfers, is_member);
         Ok(node)
     }
 
@@ -732,9 +732,9 @@ fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, Ident
         incarnation: uuid::Uuid::new_v4().to_string(),
         boot_counter: 0,
     });
-    let place = config.seeds.iter().position(|seed| *seed == config.internal_advertise);
-    let by_place = match (place, config.seeds.is_empty()) {
-        (Some(place), _) => place as u64 + 1,
+    let seed_index = config.seeds.iter().position(|seed| *seed == config.internal_advertise);
+    let default_id = match (seed_index, config.seeds.is_empty()) {
+        (Some(seed_index), _) => seed_index as u64 + 1,
         (None, true) => 1,
         (None, false) => 0,
     };
@@ -753,7 +753,7 @@ fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, Ident
         )));
     }
     if identity.node_id == 0 {
-        identity.node_id = config.node_id.unwrap_or(by_place);
+        identity.node_id = config.node_id.unwrap_or(default_id);
     }
     identity.boot_counter += 1;
     identity.store(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;

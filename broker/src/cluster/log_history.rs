@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_still_counts_after_its_name_was_evicted() {
+    fn deletion_still_applies_after_its_name_is_evicted() {
         let mut history = LogHistory::default();
         for number in 0..=i64::try_from(FLOORS_MAX).unwrap() {
             history.topic_deleted(&format!("t{number}"), [].into_iter(), 10 + number);

@@ -25,7 +25,7 @@ pub(super) const GET_MEMBERS_LEVEL: u32 = 4;
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of partitions listed as depending on a node. The rest are only counted.
-const NEEDS_SHOWN_MAX: usize = 10;
+const NEEDS_LISTED_MAX: usize = 10;
 
 /// What the leaders of some groups reported.
 pub(super) struct MemberReports {
@@ -39,7 +39,7 @@ pub(super) struct MemberReports {
 fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
     let assigned = match group {
         METADATA_GROUP => metadata.nodes.get(&node).map(|known| known.metadata_replica_id),
-        _ => metadata.topics.partition(group).and_then(|place| place.assigned_to(node)),
+        _ => metadata.topics.partition(group).and_then(|partition| partition.assigned_to(node)),
     };
     is_given_up_for(metadata, assigned, replica, node)
 }
@@ -102,18 +102,18 @@ impl Node {
         complete: bool,
     ) -> Vec<BTreeSet<NodeId>> {
         let metadata = self.metadata();
-        let standing = |leader: &PartitionHandle| {
+        let voters_of = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
             let holds_all = completeness_check(leader);
-            let stands = |id: &u64, node: &u64| {
+            let is_usable = |id: &u64, node: &u64| {
                 members.voters.contains(id)
                     && !is_given_up(&metadata, group, *id, *node)
                     && (!complete || holds_all(*id))
             };
-            let standing = members.nodes.iter().filter(|(id, node)| stands(id, node));
-            standing.map(|(_, node)| *node).collect()
+            let usable = members.nodes.iter().filter(|(id, node)| is_usable(id, node));
+            usable.map(|(_, node)| *node).collect()
         };
-        leaders.iter().map(standing).collect()
+        leaders.iter().map(voters_of).collect()
     }
 
     /// Fails with a human-readable reason unless the group would keep a majority of complete, live
@@ -125,11 +125,11 @@ impl Node {
     ) -> Result<(), String> {
         let metadata = self.metadata();
         let report = self.fetch_members_at_index(group, metadata.applied_index).await?;
-        let is_gone = |member: &GroupMember| {
+        let is_removed = |member: &GroupMember| {
             nodes.contains(&member.node_id)
                 || is_given_up(&metadata, group, member.replica_id, member.node_id)
         };
-        quorum_shortfall(&report, is_gone).map_or(Ok(()), Err)
+        quorum_shortfall(&report, is_removed).map_or(Ok(()), Err)
     }
 
     /// Waits until this node has applied all metadata committed before the call. Returns a
@@ -196,9 +196,9 @@ impl Node {
         let metadata = self.metadata();
         let mut names = BTreeMap::from([(METADATA_GROUP, "the metadata group".to_owned())]);
         for topic in metadata.topics.values() {
-            for (number, place) in topic.partitions.iter().enumerate() {
-                if place.assigned_to(node).is_some() {
-                    names.insert(place.group, format!("{}/{number}", name(&topic.name)));
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                if partition.assigned_to(node).is_some() {
+                    names.insert(partition.group, format!("{}/{number}", name(&topic.name)));
                 }
             }
         }
@@ -209,18 +209,19 @@ impl Node {
             let Some(report) = report.get(group) else {
                 return Some(format!("{name} has no leader"));
             };
-            let is_gone = |member: &GroupMember| {
+            let is_removed = |member: &GroupMember| {
                 member.node_id == node
                     || nodes.unreachable.contains(&member.node_id)
                     || nodes.stopping.contains(&member.node_id)
                     || is_given_up(&metadata, *group, member.replica_id, member.node_id)
             };
-            quorum_shortfall(report, is_gone).map(|why| format!("{name} needs node {node}: {why}"))
+            quorum_shortfall(report, is_removed)
+                .map(|why| format!("{name} needs node {node}: {why}"))
         };
         let mut needs: Vec<String> = names.iter().filter_map(why).collect();
-        if needs.len() > NEEDS_SHOWN_MAX {
-            let more = needs.len() - NEEDS_SHOWN_MAX;
-            needs.truncate(NEEDS_SHOWN_MAX);
+        if needs.len() > NEEDS_LISTED_MAX {
+            let more = needs.len() - NEEDS_LISTED_MAX;
+            needs.truncate(NEEDS_LISTED_MAX);
             needs.push(format!("and {more} more partitions"));
         }
         needs
@@ -342,11 +343,11 @@ fn first(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
     report.groups.into_iter().next().map(|group| (group, report.metadata_index))
 }
 
-/// Describes the group's quorum shortfall without the members that match `is_gone`; `None` if it
+/// Describes the group's quorum shortfall without the members that match `is_removed`; `None` if it
 /// keeps a quorum.
 pub(super) fn quorum_shortfall(
     report: &GroupMembers,
-    is_gone: impl Fn(&GroupMember) -> bool,
+    is_removed: impl Fn(&GroupMember) -> bool,
 ) -> Option<String> {
     let ids = |votes: fn(&GroupMember) -> bool| {
         report
@@ -361,7 +362,7 @@ pub(super) fn quorum_shortfall(
         outgoing: ids(|member| member.is_outgoing),
         ..Members::default()
     };
-    let left = report.members.iter().filter(|member| member.is_complete && !is_gone(member));
+    let left = report.members.iter().filter(|member| member.is_complete && !is_removed(member));
     let left: BTreeMap<ReplicaId, NodeId> =
         left.map(|member| (member.replica_id, member.node_id)).collect();
     if members.has_complete_majority(|id| left.contains_key(&id)) {
@@ -422,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_copy_stays() {
+    fn sole_replica_cannot_be_removed() {
         let why = without(&group(&[(1, true, false, true)]), &[1]).unwrap();
         assert_eq!(why, "no other replicas are in sync, and one is needed");
     }

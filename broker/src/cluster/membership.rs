@@ -28,7 +28,7 @@ pub(super) struct Membership {
     waiting: Mutex<String>,
     /// Outcome of the last search for the other nodes; empty while the metadata leader is
     /// reachable.
-    unheard: Mutex<String>,
+    unreachable_reason: Mutex<String>,
     /// Whether this start is registered with the metadata group.
     is_registered: AtomicBool,
     /// Notified when the node has to register again.
@@ -52,7 +52,7 @@ impl Membership {
             id: AtomicU64::new(identity.node_id),
             identity: Mutex::new(identity),
             waiting: Mutex::new("starting".into()),
-            unheard: Mutex::default(),
+            unreachable_reason: Mutex::default(),
             is_registered: AtomicBool::new(false),
             unregistered: Notify::new(),
             lock: Mutex::new(Some(lock)),
@@ -118,12 +118,12 @@ impl Membership {
 
     /// Returns the human-readable reason why the other nodes are unreachable; empty if they are
     /// reachable.
-    pub(super) fn unheard(&self) -> String {
-        self.unheard.lock().clone()
+    pub(super) fn unreachable_reason(&self) -> String {
+        self.unreachable_reason.lock().clone()
     }
 
-    pub(super) fn note_unheard(&self, why: String) {
-        *self.unheard.lock() = why;
+    pub(super) fn set_unreachable_reason(&self, why: String) {
+        *self.unreachable_reason.lock() = why;
     }
 
     /// Whether this start is registered, and the node has applied the metadata up to that point.

@@ -570,14 +570,14 @@ mod tests {
     }
 
     #[test]
-    fn five_founders_vote_and_the_others_follow() {
+    fn five_founders_are_voters_and_the_rest_are_learners() {
         let (voters, learners) = Metadata::metadata_members(&founding());
         assert_eq!(voters.values().copied().collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
         assert_eq!(learners.values().copied().collect::<Vec<_>>(), [6, 7]);
     }
 
     #[test]
-    fn ids_of_groups_and_replicas_are_never_used_again() {
+    fn group_and_replica_ids_are_never_reused() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
         let first = machine.state.topics["a"].partitions[0].clone();
@@ -595,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_topic_does_not_come_back_when_its_creation_is_sent_again() {
+    fn retried_creation_does_not_revive_a_deleted_topic() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
         let delete =
@@ -644,7 +644,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassigned_partition_keeps_replicas_where_they_are_and_gives_new_ones_new_ids() {
+    fn reassignment_keeps_existing_replica_ids_and_allocates_new_ones() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
         let founded = machine.state.topics["a"].partitions[0].clone();

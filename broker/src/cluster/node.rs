@@ -122,9 +122,9 @@ impl Node {
 
     fn behind(&self) -> BrokerError {
         let mut why = "the node is still catching up with the cluster's metadata".to_owned();
-        let unheard = self.inner.membership.unheard();
-        if !unheard.is_empty() {
-            why = format!("{why}; {unheard}");
+        let unreachable_reason = self.inner.membership.unreachable_reason();
+        if !unreachable_reason.is_empty() {
+            why = format!("{why}; {unreachable_reason}");
         }
         BrokerError::NotReady { why }
     }
@@ -184,9 +184,9 @@ impl Node {
         }
         let registered = self.is_caught_up();
         let mut detail = if registered { "caught up" } else { "not caught up yet" }.to_owned();
-        let unheard = self.inner.membership.unheard();
-        if !registered && !unheard.is_empty() {
-            detail = format!("{detail}; {unheard}");
+        let unreachable_reason = self.inner.membership.unreachable_reason();
+        if !registered && !unreachable_reason.is_empty() {
+            detail = format!("{detail}; {unreachable_reason}");
         }
         check(registered, "registration", detail);
         if let Some(why) = self.unconfirmed() {

@@ -214,7 +214,7 @@ pub trait PeerEvents: Send + Sync + 'static {
     fn own_hello(&self, to: NodeId) -> internal::PeerHello;
     /// Validates a peer's response to this node's handshake, as `hello` does. On error the stream
     /// is closed and retried later.
-    fn hello_answered(&self, answer: &internal::PeerHello) -> Result<(), BrokerError>;
+    fn hello_answered(&self, response: &internal::PeerHello) -> Result<(), BrokerError>;
     /// Delivers a batch from a peer that has completed the handshake. Blocks only that stream's
     /// task while inboxes are full.
     fn deliver(&self, from: NodeId, batch: internal::PeerBatch);

@@ -15,7 +15,7 @@ use crate::env::Clock;
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
     /// Monotonic time of each peer's last message.
-    heard: Mutex<LiteMap<NodeId, Duration>>,
+    last_seen: Mutex<LiteMap<NodeId, Duration>>,
     /// Each peer's incarnation, and its highest boot counter seen by this process.
     starts: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level in each peer's last handshake.
@@ -24,19 +24,24 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, heard: Mutex::default(), starts: Mutex::default(), levels: Mutex::default() }
+        Self {
+            clock,
+            last_seen: Mutex::default(),
+            starts: Mutex::default(),
+            levels: Mutex::default(),
+        }
     }
 
     /// Records that a message arrived from a node.
     pub(super) fn record_message(&self, node: NodeId) {
         let now = self.clock.monotonic();
-        self.heard.lock().insert(node, now);
+        self.last_seen.lock().insert(node, now);
     }
 
     /// Whether a message arrived from a node within `time`.
     pub(super) fn was_seen_within(&self, node: NodeId, time: Duration) -> bool {
-        let heard = self.heard.lock().get(&node).copied();
-        heard.is_some_and(|heard| self.clock.monotonic().saturating_sub(heard) < time)
+        let last_seen = self.last_seen.lock().get(&node).copied();
+        last_seen.is_some_and(|last_seen| self.clock.monotonic().saturating_sub(last_seen) < time)
     }
 
     /// Records a node's boot counter. A lower one than before means a stale copy of the data
@@ -74,7 +79,7 @@ mod tests {
     use crate::env::SystemClock;
 
     #[test]
-    fn an_old_copy_of_a_directory_is_refused_and_a_new_directory_counts_from_one() {
+    fn stale_directory_copy_is_rejected_and_new_directory_resets_boot_counter() {
         let peers = Peers::new(Arc::new(SystemClock::new()));
         let node = |incarnation: &str, boot_counter| NodeImage {
             id: 2,

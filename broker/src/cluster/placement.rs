@@ -106,8 +106,8 @@ pub(crate) fn place(
             if let Some(leader) = leader {
                 chosen.swap(0, leader);
             }
-            for (place, node) in chosen.iter().enumerate() {
-                loads.count(*node, place == 0);
+            for (position, node) in chosen.iter().enumerate() {
+                loads.count(*node, position == 0);
             }
             chosen
         })

@@ -23,13 +23,13 @@ const PULLS_MAX: usize = 4;
 
 impl Node {
     /// Runs requested transfers until the node stops.
-    pub(super) async fn pull_loop(self, mut wanted: mpsc::UnboundedReceiver<SegmentTransfer>) {
+    pub(super) async fn pull_loop(self, mut transfers: mpsc::UnboundedReceiver<SegmentTransfer>) {
         let slots = Arc::new(Semaphore::new(PULLS_MAX));
         let mut pulls = FuturesUnordered::new();
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                pull = wanted.recv() => match pull {
+                pull = transfers.recv() => match pull {
                     Some(pull) => pulls.push(self.pull(pull, &slots)),
                     None => return,
                 },

@@ -144,15 +144,20 @@ impl Node {
         let Some(found) = view.topics.get(topic) else {
             return Err(self.unknown_topic(topic));
         };
-        let place = usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
-        let Some(place) = place else {
+        let partition_view =
+            usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
+        let Some(partition_view) = partition_view else {
             return Err(BrokerError::UnknownPartition {
                 topic: topic.to_owned(),
                 partition,
                 partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
             });
         };
-        let current = if place.target.is_empty() { &place.replicas } else { &place.target };
+        let current = if partition_view.target.is_empty() {
+            &partition_view.replicas
+        } else {
+            &partition_view.target
+        };
         let holders: Vec<NodeId> = current.iter().map(|(_, node)| *node).collect();
         let nodes = if nodes.is_empty() { holders.clone() } else { nodes };
         if let Some(node) = replace.iter().find(|node| !nodes.contains(node)) {
@@ -164,7 +169,7 @@ impl Node {
         }
         self.check_destination(&holders, &nodes, &replace)?;
         if !replace.is_empty()
-            && let Err(why) = self.check_quorum_with_retries(place.group, &replace).await
+            && let Err(why) = self.check_quorum_with_retries(partition_view.group, &replace).await
         {
             return Err(BrokerError::InvalidArgument {
                 field: "replace_node_ids".into(),
@@ -176,10 +181,10 @@ impl Node {
             });
         }
         let reassign = ReassignPartition {
-            group_id: place.group,
+            group_id: partition_view.group,
             node_ids: nodes,
             replace_node_ids: replace,
-            reassignments: place.reassignments,
+            reassignments: partition_view.reassignments,
         };
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
     }

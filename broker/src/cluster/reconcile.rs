@@ -412,7 +412,7 @@ mod tests {
         let mut now = Metadata::clone(&before);
         now.topics.config_mut("altered").unwrap().insert("retention.ms".into(), "1".into());
         now.topics.insert(topic("new", 3));
-        let looked_at = |complete_at, is_unfinished| {
+        let visited = |complete_at, is_unfinished| {
             let last = LastPass {
                 metadata: Some(Arc::clone(&before)),
                 complete_at,
@@ -422,11 +422,11 @@ mod tests {
             let topics = last.topics_to_reconcile(&now, 5);
             topics.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>()
         };
-        assert_eq!(looked_at(Some(5), false), ["altered", "new"]);
+        assert_eq!(visited(Some(5), false), ["altered", "new"]);
         let all = ["altered", "new", "same"];
-        assert_eq!(looked_at(None, false), all, "a replica was missing");
-        assert_eq!(looked_at(Some(4), false), all, "one was taken out since");
-        assert_eq!(looked_at(Some(5), true), all, "one could not be removed");
+        assert_eq!(visited(None, false), all, "a replica was missing");
+        assert_eq!(visited(Some(4), false), all, "one was taken out since");
+        assert_eq!(visited(Some(5), true), all, "one could not be removed");
     }
 
     #[test]

@@ -90,15 +90,24 @@ impl Node {
         }
         let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else { return Err(self.unknown_topic(topic)) };
-        let place = usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
-        let place = place.ok_or_else(|| BrokerError::UnknownPartition {
+        let partition_view =
+            usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
+        let partition_view = partition_view.ok_or_else(|| BrokerError::UnknownPartition {
             topic: topic.to_owned(),
             partition,
             partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
         })?;
-        let all = place.replicas.iter().chain(&place.target).chain(&place.leaving);
+        let all = partition_view
+            .replicas
+            .iter()
+            .chain(&partition_view.target)
+            .chain(&partition_view.leaving);
         let holders = all.map(|(_, node)| *node).collect();
-        Ok(LostGroup { group: place.group, holders, partition: Some(place.clone()) })
+        Ok(LostGroup {
+            group: partition_view.group,
+            holders,
+            partition: Some(partition_view.clone()),
+        })
     }
 
     /// Lists the copies on all nodes that respond, because a replica may have been set aside on any
@@ -183,12 +192,12 @@ impl Node {
                     && !copy.is_set_aside
             })
         };
-        let stands = |node: &NodeId| holds(node) && !given_up.contains(node);
-        let standing: Vec<NodeId> = voters.iter().copied().filter(stands).collect();
-        if standing.len() > voters.len() / 2 {
+        let is_usable = |node: &NodeId| holds(node) && !given_up.contains(node);
+        let usable: Vec<NodeId> = voters.iter().copied().filter(is_usable).collect();
+        if usable.len() > voters.len() / 2 {
             return Err(refuse(format!(
                 "a majority of its replicas is there (on node {}), and will elect a leader; 'cluster health' shows what it is waiting for",
-                list(&standing)
+                list(&usable)
             )));
         }
         Ok(())
@@ -220,7 +229,10 @@ impl Node {
         };
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await?;
         let metadata = self.metadata();
-        let assigned = metadata.topics.partition(group).and_then(|place| place.assigned_to(from));
+        let assigned = metadata
+            .topics
+            .partition(group)
+            .and_then(|partition_view| partition_view.assigned_to(from));
         assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic is gone".into() })
     }
 

@@ -155,8 +155,8 @@ impl Node {
         }
         self.inner.replicas.note_repair(group, "scanning for damage".into());
         let engine = self.engine().clone();
-        let begun = self.off_thread(move || engine.begin_repair(group)).await;
-        let mut repair = begun.map_err(|error| plan::after_failed_start(&error))?;
+        let started = self.off_thread(move || engine.begin_repair(group)).await;
+        let mut repair = started.map_err(|error| plan::after_failed_start(&error))?;
         let mut entries = 0;
         while repair.gap().is_some() {
             // The topic may also have been deleted meanwhile.

@@ -24,7 +24,7 @@ impl Node {
     /// Searches whenever the node is out of contact, until it stops.
     pub(super) async fn search_loop(self) {
         let mut backoff = BACKOFF.0;
-        let mut turn = 0;
+        let mut round = 0;
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
@@ -34,31 +34,31 @@ impl Node {
                 || (self.is_caught_up() && self.is_alive(self.metadata_leader()))
             {
                 backoff = BACKOFF.0;
-                self.inner.membership.note_unheard(String::new());
+                self.inner.membership.set_unreachable_reason(String::new());
                 continue;
             }
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                results = self.search(turn) => self.inner.membership.note_unheard(self.unheard(&results)),
+                results = self.search(round) => self.inner.membership.set_unreachable_reason(self.describe_unreachable(&results)),
             }
-            turn += 1;
+            round += 1;
             backoff = (backoff * 2).min(BACKOFF.1);
         }
     }
 
     /// Queries the seeds and other nodes, and merges the addresses that they report. In a large
-    /// cluster, `turn` selects the subset.
-    pub(super) async fn search(&self, turn: usize) -> Vec<SearchResult> {
+    /// cluster, `round` selects the subset.
+    pub(super) async fn search(&self, round: usize) -> Vec<SearchResult> {
         let config = &self.inner.config;
         let mut addresses = config.seeds.clone();
         let known: Vec<String> = self.other_nodes().into_values().collect();
-        let from = turn.wrapping_mul(QUERIED_MAX) % known.len().max(1);
+        let from = round.wrapping_mul(QUERIED_MAX) % known.len().max(1);
         addresses
             .extend(known.iter().cycle().skip(from).take(known.len().min(QUERIED_MAX)).cloned());
         addresses.sort_unstable();
         addresses.dedup();
         addresses.retain(|address| *address != config.internal_advertise);
-        let request = self.introduction();
+        let request = self.state_request();
         let requests = addresses.into_iter().map(|address| async {
             let response =
                 self.inner.deps.calls.get_founding_state(&address, request.clone()).await;
@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// Builds a state request that also announces this node's address.
-    pub(super) fn introduction(&self) -> GetFoundingStateRequest {
+    pub(super) fn state_request(&self) -> GetFoundingStateRequest {
         let identity = self.inner.membership.identity();
         GetFoundingStateRequest {
             seeds: self.inner.config.seeds.clone(),
@@ -101,14 +101,15 @@ impl Node {
     /// Records the address that a member reports for itself.
     pub(super) fn record_member_address(&self, member: Option<&FoundingMember>, boot_counter: u64) {
         let metadata = self.metadata();
-        let met = member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
-        if let Some((node, address)) = met {
+        let changed =
+            member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
+        if let Some((node, address)) = changed {
             tracing::info!(node, address, "a node's address changed");
         }
     }
 
     /// Describes the nodes that a search failed to reach; empty if there are none.
-    fn unheard(&self, results: &[SearchResult]) -> String {
+    fn describe_unreachable(&self, results: &[SearchResult]) -> String {
         let own = self.inner.membership.cluster_id();
         let silent = results.iter().filter_map(|(address, response)| match response {
             Ok(response) if response.cluster_id == own => None,

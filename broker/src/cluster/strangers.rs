@@ -22,13 +22,13 @@ const REMEMBERED_MAX: usize = 100;
 impl Node {
     /// Returns a human-readable warning for each foreign cluster at a former address of this one.
     pub fn other_clusters(&self) -> Vec<String> {
-        let sentence = |(address, cluster): (&String, &String)| {
+        let describe = |(address, cluster): (&String, &String)| {
             format!(
                 "another cluster, {cluster}, answers at {address}, where a node of this one was: stop what runs there, or give it the \
                  --seeds of this cluster and an empty data directory; clients that use its address write to the other cluster"
             )
         };
-        self.inner.foreign_clusters.lock().iter().map(sentence).collect()
+        self.inner.foreign_clusters.lock().iter().map(describe).collect()
     }
 
     /// Polls former addresses until the node stops.
@@ -77,10 +77,10 @@ impl Node {
         let response = self.inner.deps.calls.get_founding_state(address, request).await;
         let cluster = response.map(|response| response.cluster_id).unwrap_or_default();
         let own = self.inner.membership.cluster_id();
-        let mut strangers = self.inner.foreign_clusters.lock();
+        let mut foreign = self.inner.foreign_clusters.lock();
         if cluster.is_empty() || cluster == own {
-            strangers.remove(address);
-        } else if strangers.insert(address.to_owned(), cluster.clone()).as_ref() != Some(&cluster) {
+            foreign.remove(address);
+        } else if foreign.insert(address.to_owned(), cluster.clone()).as_ref() != Some(&cluster) {
             tracing::warn!(
                 address,
                 cluster,

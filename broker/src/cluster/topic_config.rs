@@ -205,10 +205,10 @@ impl TopicKey {
         if self.holds(value) {
             return Ok(value.to_owned());
         }
-        let meant = match self.kind {
+        let normalized = match self.kind {
             Kind::Word { accepted, later } => {
-                let word = plain_word(value);
-                if later.iter().any(|later| plain_word(later) == word) {
+                let word = normalize_word(value);
+                if later.iter().any(|later| normalize_word(later) == word) {
                     return Err(format!("'{}' comes with a later version", excerpt(value)));
                 }
                 let known = accepted.iter().find(|known| known.eq_ignore_ascii_case(&word));
@@ -221,7 +221,7 @@ impl TopicKey {
                 self.number(value).map(|number| number.to_string())
             }
         };
-        meant.filter(|meant| self.holds(meant)).ok_or_else(|| {
+        normalized.filter(|normalized| self.holds(normalized)).ok_or_else(|| {
             let example = Quantity::of(self.name).example();
             format!("'{}' is not one of {}{example}", excerpt(value), self.bounds)
         })
@@ -234,7 +234,7 @@ impl TopicKey {
 
 /// Normalizes a word or list of words: lowercase, sorted, and without the brackets that Kafka
 /// prints.
-fn plain_word(value: &str) -> String {
+fn normalize_word(value: &str) -> String {
     let value = value.trim().trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
     let mut words: Vec<&str> = value.split(',').map(str::trim).collect();
     words.sort_unstable();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_those_of_the_documentation() {
+    fn defaults_match_the_documentation() {
         let week_ms = 7 * 24 * 3_600_000;
         let expected = TopicConfig {
             retention_ms: Some(week_ms),
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_topic_sets_wins_over_the_default() {
+    fn topic_setting_overrides_the_default() {
         let config = TopicConfig::read(&one("retention.ms", "-1"));
         assert_eq!(config.retention_ms, None);
         let config = TopicConfig::read(&one("compression.type", "zstd"));
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_stored_value_counts_as_not_set() {
+    fn unreadable_stored_value_is_treated_as_unset() {
         let config = TopicConfig::read(&one("segment.bytes", "many"));
         assert_eq!(config.segment_bytes, 64 << 20);
     }
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cleanup_policy_stays_what_it_was_when_the_topic_was_created() {
+    fn cleanup_policy_is_fixed_at_creation() {
         let (plain, compacted) = (BTreeMap::new(), one("cleanup.policy", "compact"));
         assert!(TopicConfig::read(&compacted).compact);
         check_change(&compacted, &one("delete.retention.ms", "5"), &[]).unwrap();

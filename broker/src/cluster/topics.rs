@@ -17,7 +17,7 @@ use crate::shared_map::SharedMap;
 pub(crate) struct Topics {
     by_name: SharedMap<Arc<str>, Arc<TopicView>>,
     /// The topic and the partition number of each group.
-    places: SharedMap<GroupId, (Arc<str>, u32)>,
+    by_group: SharedMap<GroupId, (Arc<str>, u32)>,
     tally: Tally,
 }
 
@@ -97,7 +97,7 @@ impl Topics {
 
     /// Returns the groups that are absent from `other`.
     pub(super) fn groups_not_in(&self, other: &Self) -> Vec<GroupId> {
-        let only_here = self.places.difference(&other.places, |_, _| true);
+        let only_here = self.by_group.difference(&other.by_group, |_, _| true);
         only_here.into_iter().map(|(group, _)| *group).collect()
     }
 
@@ -107,7 +107,7 @@ impl Topics {
     }
 
     pub(crate) fn partition_count(&self) -> usize {
-        self.places.len()
+        self.by_group.len()
     }
 
     /// Looks up a partition by its Raft group.
@@ -117,7 +117,7 @@ impl Topics {
 
     /// Looks up a Raft group's topic, partition number and partition.
     pub(super) fn locate(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
-        let (name, number) = self.places.get(&group)?;
+        let (name, number) = self.by_group.get(&group)?;
         let topic = self.get(name)?;
         Some((topic, *number, topic.partitions.get(*number as usize)?))
     }
@@ -143,7 +143,7 @@ impl Topics {
     pub(super) fn remove(&mut self, name: &str) {
         let Some(topic) = self.by_name.remove(name) else { return };
         for partition in &topic.partitions {
-            self.places.remove(&partition.group);
+            self.by_group.remove(&partition.group);
             self.tally.subtract(partition);
         }
     }
@@ -154,7 +154,7 @@ impl Topics {
         let name: Arc<str> = name.into();
         let first = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         for (partition, number) in partitions.iter().zip(first..) {
-            self.places.insert(partition.group, (Arc::clone(&name), number));
+            self.by_group.insert(partition.group, (Arc::clone(&name), number));
             self.tally.add(partition);
         }
         topic.partitions.reserve_exact(partitions.len());
@@ -163,12 +163,12 @@ impl Topics {
 
     /// Replaces the partition with the same Raft group, if it exists.
     pub(super) fn replace_partition(&mut self, partition: PartitionView) {
-        let Some((name, number)) = self.places.get(&partition.group) else { return };
+        let Some((name, number)) = self.by_group.get(&partition.group) else { return };
         let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
-        let place = &mut topic.partitions[*number as usize];
-        self.tally.subtract(place);
+        let slot = &mut topic.partitions[*number as usize];
+        self.tally.subtract(slot);
         self.tally.add(&partition);
-        *place = partition;
+        *slot = partition;
     }
 
     pub(super) fn config_mut(&mut self, name: &str) -> Option<&mut BTreeMap<String, String>> {

@@ -50,7 +50,7 @@ pub(crate) struct Activity(pub(crate) i32);
 /// A member's status report for one partition.
 #[derive(Debug)]
 pub(crate) struct Report {
-    pub(crate) place: TopicPartition,
+    pub(crate) topic_partition: TopicPartition,
     pub(crate) activity: Activity,
 }
 
@@ -75,7 +75,7 @@ pub(crate) enum GroupStatus {
 #[derive(Debug)]
 pub(crate) struct GroupSummary {
     pub(crate) group: String,
-    pub(crate) standing: GroupStatus,
+    pub(crate) status: GroupStatus,
     pub(crate) members: usize,
     /// The classic protocol's state, if the group uses it.
     pub(crate) classic: Option<ClassicDescription>,
@@ -84,7 +84,7 @@ pub(crate) struct GroupSummary {
 /// The description of a group.
 #[derive(Debug)]
 pub(crate) struct DescribedGroup {
-    pub(crate) standing: GroupStatus,
+    pub(crate) status: GroupStatus,
     pub(crate) epoch: u64,
     pub(crate) members: Vec<DescribedMember>,
     pub(crate) partitions: Vec<DescribedPartition>,
@@ -111,7 +111,7 @@ pub(crate) struct DescribedMember {
 /// The description of one of a group's partitions.
 #[derive(Debug)]
 pub(crate) struct DescribedPartition {
-    pub(crate) place: TopicPartition,
+    pub(crate) topic_partition: TopicPartition,
     /// Empty while it is unassigned.
     pub(crate) member_id: String,
     pub(crate) epoch: u64,
@@ -121,9 +121,9 @@ pub(crate) struct DescribedPartition {
 }
 
 impl DescribedPartition {
-    pub(super) fn unassigned(place: TopicPartition) -> Self {
+    pub(super) fn unassigned(topic_partition: TopicPartition) -> Self {
         Self {
-            place,
+            topic_partition,
             member_id: String::new(),
             epoch: 0,
             is_moving: false,
@@ -152,7 +152,7 @@ pub(super) enum Command {
         spec: JoinSpec,
         returns: bool,
         outbox: mpsc::Sender<ToMember>,
-        answer: ResponseSender<()>,
+        reply_to: ResponseSender<()>,
     },
     Heartbeat(MemberSession, Heartbeat),
     Release(MemberSession, Vec<OwnedPartition>),
@@ -168,39 +168,39 @@ pub(super) enum Command {
     CommitUnowned {
         group: String,
         offsets: Vec<NewOffset>,
-        answer: ResponseSender<()>,
+        reply_to: ResponseSender<()>,
     },
     Reset {
         group: String,
         offsets: Vec<NewOffset>,
         dry_run: bool,
-        answer: ResponseSender<()>,
+        reply_to: ResponseSender<()>,
     },
     Fetch {
         group: String,
-        answer: ResponseSender<Vec<(TopicPartition, CommittedOffset)>>,
+        reply_to: ResponseSender<Vec<(TopicPartition, CommittedOffset)>>,
     },
     Describe {
         group: String,
-        answer: ResponseSender<DescribedGroup>,
+        reply_to: ResponseSender<DescribedGroup>,
     },
     Delete {
         group: String,
-        answer: ResponseSender<()>,
+        reply_to: ResponseSender<()>,
     },
     List {
-        answer: ResponseSender<Vec<GroupSummary>>,
+        reply_to: ResponseSender<Vec<GroupSummary>>,
     },
     /// Reads every group's committed offsets, for monitoring.
     Observe {
-        answer: ResponseSender<Vec<GroupOffsets>>,
+        reply_to: ResponseSender<Vec<GroupOffsets>>,
     },
     /// Deletes committed offsets. Returns the partitions that were skipped because members
     /// subscribe to their topics.
     DeleteOffsets {
         group: String,
-        places: Vec<TopicPartition>,
-        answer: ResponseSender<Vec<TopicPartition>>,
+        topic_partitions: Vec<TopicPartition>,
+        reply_to: ResponseSender<Vec<TopicPartition>>,
     },
     Classic {
         group: String,
@@ -216,7 +216,7 @@ pub(crate) type MemberName = (String, Option<String>);
 pub(super) enum ClassicCall {
     Join {
         request: JoinRequest,
-        answer: ResponseSender<Reply>,
+        reply_to: ResponseSender<Reply>,
     },
     Sync {
         member: MemberName,
@@ -224,23 +224,23 @@ pub(super) enum ClassicCall {
         /// Protocol type and name, if the member sent them.
         protocol: Option<(String, String)>,
         assignments: Vec<(String, bytes::Bytes)>,
-        answer: ResponseSender<Reply>,
+        reply_to: ResponseSender<Reply>,
     },
     Heartbeat {
         member: MemberName,
         generation: i32,
-        answer: ResponseSender<Result<(), ClassicError>>,
+        reply_to: ResponseSender<Result<(), ClassicError>>,
     },
     Leave {
         members: Vec<MemberName>,
-        answer: ResponseSender<Vec<Result<(), ClassicError>>>,
+        reply_to: ResponseSender<Vec<Result<(), ClassicError>>>,
     },
     /// Returns the offsets that were not stored.
     Commit {
         member: MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-        answer: ResponseSender<Result<Vec<(TopicPartition, NotStored)>, ClassicError>>,
+        reply_to: ResponseSender<Result<Vec<(TopicPartition, NotStored)>, ClassicError>>,
     },
 }
 

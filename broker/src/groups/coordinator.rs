@@ -48,7 +48,7 @@ struct Running {
 }
 
 struct Inner {
-    surroundings: CoordinatorDeps,
+    deps: CoordinatorDeps,
     tasks: Tasks,
     shards: Mutex<HashMap<u32, Running>>,
     sessions: AtomicU64,
@@ -76,17 +76,16 @@ impl Groups {
         metrics: Arc<Metrics>,
         options: GroupOptions,
     ) -> Self {
-        let surroundings =
-            CoordinatorDeps { node, clock, metrics, options, refused: Arc::default() };
+        let deps = CoordinatorDeps { node, clock, metrics, options, refused: Arc::default() };
         let (shards, sessions) = (Mutex::default(), AtomicU64::new(0));
         let polled = HeartbeatSessions::default();
-        Self { inner: Arc::new(Inner { surroundings, tasks, shards, sessions, polled }) }
+        Self { inner: Arc::new(Inner { deps, tasks, shards, sessions, polled }) }
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a
     /// limit.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let CoordinatorDeps { refused, clock, .. } = &self.inner.surroundings;
+        let CoordinatorDeps { refused, clock, .. } = &self.inner.deps;
         refused.problems(clock.monotonic())
     }
 
@@ -100,13 +99,13 @@ impl Groups {
         &self,
         topics: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, BrokerError> {
-        let view = self.inner.surroundings.node.shared_member_view()?;
+        let view = self.inner.deps.node.shared_member_view()?;
         Ok(topics.iter().filter(|it| view.topics.contains_key(it)).cloned().collect())
     }
 
     /// Returns the group configuration.
     pub(crate) fn options(&self) -> &GroupOptions {
-        &self.inner.surroundings.options
+        &self.inner.deps.options
     }
 
     /// Joins a member to a group; `returns` is set if it was a member before. The receiver yields
@@ -129,9 +128,9 @@ impl Groups {
             let why = format!("{} given; 1 to {MEMBER_TOPICS_MAX} are allowed", spec.topics.len());
             return Err(BrokerError::InvalidArgument { field: "topics".into(), why });
         }
-        let view = self.inner.surroundings.node.shared_member_view()?;
+        let view = self.inner.deps.node.shared_member_view()?;
         if let Some(topic) = spec.topics.iter().find(|topic| !view.topics.contains_key(topic)) {
-            return Err(self.inner.surroundings.node.unknown_topic(topic));
+            return Err(self.inner.deps.node.unknown_topic(topic));
         }
         spec.client_id.truncate(spec.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));
         let commands = self.coordinator(group).await?;
@@ -142,12 +141,12 @@ impl Groups {
         };
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
         let line = MemberConnection { ticket: ticket.clone(), commands: commands.clone() };
-        call_coordinator(&commands, |answer| Command::Join {
+        call_coordinator(&commands, |reply_to| Command::Join {
             ticket,
             spec,
             returns,
             outbox,
-            answer,
+            reply_to,
         })
         .await?;
         Ok((line, inbox))
@@ -163,7 +162,7 @@ impl Groups {
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::CommitUnowned { group, offsets, answer })
+        call_coordinator(&commands, |reply_to| Command::CommitUnowned { group, offsets, reply_to })
             .await
     }
 
@@ -179,7 +178,7 @@ impl Groups {
         check_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Reset { group, offsets, dry_run, answer })
+        call_coordinator(&commands, |reply_to| Command::Reset { group, offsets, dry_run, reply_to })
             .await
     }
 
@@ -190,28 +189,29 @@ impl Groups {
     ) -> Result<Vec<(TopicPartition, CommittedOffset)>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Fetch { group, answer }).await
+        call_coordinator(&commands, |reply_to| Command::Fetch { group, reply_to }).await
     }
 
     /// Describes a group with its members and partitions.
     pub(crate) async fn describe(&self, group: &str) -> Result<DescribedGroup, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Describe { group, answer }).await
+        call_coordinator(&commands, |reply_to| Command::Describe { group, reply_to }).await
     }
 
     /// Deletes a group without members.
     pub(crate) async fn delete(&self, group: &str) -> Result<(), BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Delete { group, answer }).await
+        call_coordinator(&commands, |reply_to| Command::Delete { group, reply_to }).await
     }
 
     /// Lists the groups that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = Vec::new();
         for commands in self.shards_here()? {
-            listed.extend(call_coordinator(&commands, |answer| Command::List { answer }).await?);
+            listed
+                .extend(call_coordinator(&commands, |reply_to| Command::List { reply_to }).await?);
         }
         listed.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(listed)
@@ -222,15 +222,16 @@ impl Groups {
     pub(crate) async fn observe(&self) -> Result<Vec<GroupOffsets>, BrokerError> {
         let mut observed = Vec::new();
         for commands in self.shards_here()? {
-            observed
-                .extend(call_coordinator(&commands, |answer| Command::Observe { answer }).await?);
+            observed.extend(
+                call_coordinator(&commands, |reply_to| Command::Observe { reply_to }).await?,
+            );
         }
         Ok(observed)
     }
 
     /// Returns the command queues of all coordinators on this node.
     fn shards_here(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
-        let view = self.inner.surroundings.node.shared_member_view()?;
+        let view = self.inner.deps.node.shared_member_view()?;
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
         let all = (0..u32::try_from(partitions).unwrap_or(u32::MAX)).map(|it| self.shard(it));
         let is_elsewhere =
@@ -243,18 +244,23 @@ impl Groups {
     pub(crate) async fn delete_offsets(
         &self,
         group: &str,
-        places: Vec<TopicPartition>,
+        topic_partitions: Vec<TopicPartition>,
     ) -> Result<Vec<TopicPartition>, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::DeleteOffsets { group, places, answer }).await
+        call_coordinator(&commands, |reply_to| Command::DeleteOffsets {
+            group,
+            topic_partitions,
+            reply_to,
+        })
+        .await
     }
 
     /// Returns the node that coordinates a group.
     pub(crate) async fn find(&self, group: &str) -> Result<NodeId, BrokerError> {
         check_name(Argument::Group.name(), group)?;
         match self.coordinator(group).await {
-            Ok(_) => Ok(self.inner.surroundings.node.id()),
+            Ok(_) => Ok(self.inner.deps.node.id()),
             Err(BrokerError::NotCoordinator { leader: Some(leader) }) => Ok(leader),
             Err(error) => Err(error),
         }
@@ -276,7 +282,7 @@ impl Groups {
                 setting: "fixed",
             });
         }
-        self.call_classic(group, |answer| ClassicCall::Join { request, answer }).await
+        self.call_classic(group, |reply_to| ClassicCall::Join { request, reply_to }).await
     }
 
     /// Handles `SyncGroup` for a classic member. The leader's request carries every member's
@@ -289,7 +295,8 @@ impl Groups {
         protocol: Option<(String, String)>,
         assignments: Vec<(String, bytes::Bytes)>,
     ) -> Result<Reply, BrokerError> {
-        let call = |answer| ClassicCall::Sync { member, generation, protocol, assignments, answer };
+        let call =
+            |reply_to| ClassicCall::Sync { member, generation, protocol, assignments, reply_to };
         self.call_classic(group, call).await
     }
 
@@ -300,7 +307,7 @@ impl Groups {
         member: MemberName,
         generation: i32,
     ) -> Result<Result<(), ClassicError>, BrokerError> {
-        let call = |answer| ClassicCall::Heartbeat { member, generation, answer };
+        let call = |reply_to| ClassicCall::Heartbeat { member, generation, reply_to };
         self.call_classic(group, call).await
     }
 
@@ -310,7 +317,7 @@ impl Groups {
         group: &str,
         members: Vec<MemberName>,
     ) -> Result<Vec<Result<(), ClassicError>>, BrokerError> {
-        self.call_classic(group, |answer| ClassicCall::Leave { members, answer }).await
+        self.call_classic(group, |reply_to| ClassicCall::Leave { members, reply_to }).await
     }
 
     /// Commits offsets for a classic member, or for a non-member while the group is empty. Returns
@@ -324,7 +331,7 @@ impl Groups {
     ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
         check_name(Argument::Group.name(), group)?;
         check_count(offsets.len())?;
-        let call = |answer| ClassicCall::Commit { member, generation, offsets, answer };
+        let call = |reply_to| ClassicCall::Commit { member, generation, offsets, reply_to };
         self.call_classic(group, call).await
     }
 
@@ -335,13 +342,14 @@ impl Groups {
     ) -> Result<T, BrokerError> {
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |answer| Command::Classic { group, call: call(answer) }).await
+        call_coordinator(&commands, |reply_to| Command::Classic { group, call: call(reply_to) })
+            .await
     }
 
     /// Returns the command queue of a group's coordinator. The first request for any group creates
     /// the offsets topic.
     async fn coordinator(&self, group: &str) -> Result<mpsc::Sender<Command>, BrokerError> {
-        let node = &self.inner.surroundings.node;
+        let node = &self.inner.deps.node;
         let view = node.shared_member_view()?;
         if !node.is_caught_up() {
             // Topics that this node has not seen yet would appear deleted.
@@ -357,7 +365,7 @@ impl Groups {
 
     /// Creates the offsets topic, and returns its number of partitions.
     async fn create_topic(&self) -> Result<usize, BrokerError> {
-        let CoordinatorDeps { node, options, .. } = &self.inner.surroundings;
+        let CoordinatorDeps { node, options, .. } = &self.inner.deps;
         let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
         let replicas = options.offsets_replication_factor.min(nodes);
         // Small segments bound the uncompacted tail that a new coordinator must read.
@@ -381,14 +389,14 @@ impl Groups {
     /// Returns the command queue of one partition's coordinator, starting one if none runs in the
     /// current leader epoch.
     fn shard(&self, partition: u32) -> Result<mpsc::Sender<Command>, BrokerError> {
-        let Inner { surroundings, tasks, shards, .. } = &*self.inner;
-        let (_, handle) = match surroundings.node.route(OFFSETS_TOPIC, "", partition) {
+        let Inner { deps, tasks, shards, .. } = &*self.inner;
+        let (_, handle) = match deps.node.route(OFFSETS_TOPIC, "", partition) {
             Err(BrokerError::NotLeader { leader }) => {
                 return Err(BrokerError::NotCoordinator { leader });
             }
             routed => routed?,
         };
-        if surroundings.node.is_stopping() {
+        if deps.node.is_stopping() {
             return Err(BrokerError::NotCoordinator { leader: None });
         }
         let leader_epoch = handle.leader_epoch();
@@ -400,7 +408,7 @@ impl Groups {
             return Ok(running.commands.clone());
         }
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
-        let shard = Shard::new(surroundings.clone(), handle, leader_epoch);
+        let shard = Shard::new(deps.clone(), handle, leader_epoch);
         tasks.spawn(shard.run(received));
         shards.insert(partition, Running { leader_epoch, commands: commands.clone() });
         Ok(commands)
@@ -451,9 +459,9 @@ async fn call_coordinator<T>(
     commands: &mpsc::Sender<Command>,
     command: impl FnOnce(ResponseSender<T>) -> Command,
 ) -> Result<T, BrokerError> {
-    let (answer, response) = oneshot::channel();
+    let (reply_to, response) = oneshot::channel();
     let none = || BrokerError::NotCoordinator { leader: None };
-    commands.send(command(answer)).await.map_err(|_| none())?;
+    commands.send(command(reply_to)).await.map_err(|_| none())?;
     response.await.map_err(|_| none())?
 }
 

@@ -43,7 +43,7 @@ impl CommittedOffset {
         }
     }
 
-    fn is_somewhere(&self) -> bool {
+    fn has_topic(&self) -> bool {
         !self.topic_id.is_empty()
     }
 }
@@ -63,14 +63,18 @@ pub(crate) struct NewOffset {
 /// All committed offsets of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
-    by_place: BTreeMap<TopicPartition, CommittedOffset>,
+    by_partition: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
 impl Offsets {
     /// Stores an offset unless it is lower than the current one, or identical to it. Returns
     /// whether anything changed.
-    pub(super) fn advance(&mut self, place: TopicPartition, progress: CommittedOffset) -> bool {
-        let known = self.by_place.get(&place);
+    pub(super) fn advance(
+        &mut self,
+        topic_partition: TopicPartition,
+        progress: CommittedOffset,
+    ) -> bool {
+        let known = self.by_partition.get(&topic_partition);
         let known = known.filter(|known| known.topic_id == progress.topic_id);
         if known.is_some_and(|known| {
             known.offset > progress.offset
@@ -78,13 +82,13 @@ impl Offsets {
         }) {
             return false;
         }
-        self.by_place.insert(place, progress);
+        self.by_partition.insert(topic_partition, progress);
         true
     }
 
     /// Stores an offset unconditionally.
-    pub(super) fn set(&mut self, place: TopicPartition, progress: CommittedOffset) {
-        self.by_place.insert(place, progress);
+    pub(super) fn set(&mut self, topic_partition: TopicPartition, progress: CommittedOffset) {
+        self.by_partition.insert(topic_partition, progress);
     }
 
     /// Updates the offsets of a topic that changed from `known` to `now`. New partitions start at
@@ -98,24 +102,26 @@ impl Offsets {
     ) -> Vec<(TopicPartition, Option<CommittedOffset>)> {
         let id = now.map_or("", |now| &now.id);
         let of_topic = (name.to_owned(), 0)..=(name.to_owned(), u32::MAX);
-        let stale = self.by_place.range(of_topic).filter(|(_, progress)| progress.topic_id != id);
-        let stale: Vec<TopicPartition> = stale.map(|(place, _)| place.clone()).collect();
+        let stale =
+            self.by_partition.range(of_topic).filter(|(_, progress)| progress.topic_id != id);
+        let stale: Vec<TopicPartition> =
+            stale.map(|(topic_partition, _)| topic_partition.clone()).collect();
         let known = known.filter(|known| known.id == id).map_or(0, |known| known.partitions);
-        let young = match now {
+        let new_partitions = match now {
             Some(now) => known..now.partitions,
             // If the deleted topic had offsets, keep one marker in partition 0.
             None => 0..u32::from(!stale.is_empty()),
         };
         let mut changes = LiteMap::new_vec();
-        for place in stale {
-            self.by_place.remove(&place);
-            changes.insert(place, None);
+        for topic_partition in stale {
+            self.by_partition.remove(&topic_partition);
+            changes.insert(topic_partition, None);
         }
-        for place in young.map(|partition| (name.to_owned(), partition)) {
-            if !self.by_place.contains_key(&place) {
+        for topic_partition in new_partitions.map(|partition| (name.to_owned(), partition)) {
+            if !self.by_partition.contains_key(&topic_partition) {
                 let progress = CommittedOffset::none(id, now_ms);
-                self.by_place.insert(place.clone(), progress.clone());
-                changes.insert(place, Some(progress));
+                self.by_partition.insert(topic_partition.clone(), progress.clone());
+                changes.insert(topic_partition, Some(progress));
             }
         }
         changes.into_tuple_vec()
@@ -123,29 +129,32 @@ impl Offsets {
 
     /// Returns the names and ids of the topics with offsets or deletion markers.
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.by_place.iter().map(|(place, it)| (&*place.0, &*it.topic_id));
+        let all = self
+            .by_partition
+            .iter()
+            .map(|(topic_partition, it)| (&*topic_partition.0, &*it.topic_id));
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
-    pub(super) fn get(&self, place: &TopicPartition) -> Option<&CommittedOffset> {
-        self.by_place.get(place).filter(|progress| progress.is_somewhere())
+    pub(super) fn get(&self, topic_partition: &TopicPartition) -> Option<&CommittedOffset> {
+        self.by_partition.get(topic_partition).filter(|progress| progress.has_topic())
     }
 
-    pub(super) fn remove(&mut self, place: &TopicPartition) {
-        self.by_place.remove(place);
+    pub(super) fn remove(&mut self, topic_partition: &TopicPartition) {
+        self.by_partition.remove(topic_partition);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &CommittedOffset)> {
-        self.by_place.iter().filter(|(_, progress)| progress.is_somewhere())
+        self.by_partition.iter().filter(|(_, progress)| progress.has_topic())
     }
 
     /// Returns every partition with a stored record, including deletion markers.
-    pub(super) fn places(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.by_place.keys()
+    pub(super) fn topic_partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.by_partition.keys()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.by_place.is_empty()
+        self.by_partition.is_empty()
     }
 }
 
@@ -167,40 +176,56 @@ mod tests {
 
     #[test]
     fn offset_only_increases_until_topic_is_recreated() {
-        let place = || ("orders".to_owned(), 0);
+        let topic_partition = || ("orders".to_owned(), 0);
         let mut offsets = Offsets::default();
-        assert!(offsets.advance(place(), progress(5, "a")));
-        assert!(!offsets.advance(place(), progress(4, "a")));
-        assert!(!offsets.advance(place(), progress(5, "a")));
-        assert!(offsets.advance(place(), progress(2, "b")));
-        assert_eq!(offsets.get(&place()).unwrap().offset, 2);
-        offsets.set(place(), progress(1, "b"));
-        assert_eq!(offsets.get(&place()).unwrap().offset, 1);
+        assert!(offsets.advance(topic_partition(), progress(5, "a")));
+        assert!(!offsets.advance(topic_partition(), progress(4, "a")));
+        assert!(!offsets.advance(topic_partition(), progress(5, "a")));
+        assert!(offsets.advance(topic_partition(), progress(2, "b")));
+        assert_eq!(offsets.get(&topic_partition()).unwrap().offset, 2);
+        offsets.set(topic_partition(), progress(1, "b"));
+        assert_eq!(offsets.get(&topic_partition()).unwrap().offset, 1);
         assert!(!offsets.is_empty());
     }
 
     #[test]
     fn partition_newer_than_group_starts_at_first_event() {
-        let place = |partition| ("orders".to_owned(), partition);
+        let topic_partition = |partition| ("orders".to_owned(), partition);
         let topic = |id: &str, partitions| Topic { id: id.to_owned(), partitions };
-        let begun = |id: &str| progress(0, id);
+        let at_start = |id: &str| progress(0, id);
         let mut offsets = Offsets::default();
-        offsets.set(place(0), progress(5, "a"));
+        offsets.set(topic_partition(0), progress(5, "a"));
         let (two, four) = (topic("a", 2), topic("a", 4));
         assert_eq!(offsets.follow("orders", Some(&two), Some(&two), 0), []);
         // Partition 1 existed from the start, so it gets no offset.
         let grown = offsets.follow("orders", Some(&two), Some(&four), 0);
-        assert_eq!(grown, [(place(2), Some(begun("a"))), (place(3), Some(begun("a")))]);
+        assert_eq!(
+            grown,
+            [(topic_partition(2), Some(at_start("a"))), (topic_partition(3), Some(at_start("a")))]
+        );
         let gone = offsets.follow("orders", Some(&four), None, 0);
-        assert_eq!(gone, [(place(0), Some(begun(""))), (place(2), None), (place(3), None)]);
-        assert_eq!((offsets.iter().count(), offsets.get(&place(0))), (0, None));
+        assert_eq!(
+            gone,
+            [
+                (topic_partition(0), Some(at_start(""))),
+                (topic_partition(2), None),
+                (topic_partition(3), None)
+            ]
+        );
+        assert_eq!((offsets.iter().count(), offsets.get(&topic_partition(0))), (0, None));
         assert_eq!(offsets.follow("orders", None, None, 0), [], "it is known already");
         let again = topic("b", 2);
-        let made_again = offsets.follow("orders", None, Some(&again), 0);
-        assert_eq!(made_again, [(place(0), Some(begun("b"))), (place(1), Some(begun("b")))]);
+        let recreated = offsets.follow("orders", None, Some(&again), 0);
+        assert_eq!(
+            recreated,
+            [(topic_partition(0), Some(at_start("b"))), (topic_partition(1), Some(at_start("b")))]
+        );
         // Recreated so quickly that the deletion was never observed.
         let next = topic("c", 1);
         let replaced = offsets.follow("orders", Some(&again), Some(&next), 0);
-        assert_eq!(replaced, [(place(0), Some(begun("c"))), (place(1), None)]);
+        assert_eq!(
+            replaced,
+            [(topic_partition(0), Some(at_start("c"))), (topic_partition(1), None)]
+        );
     }
 }

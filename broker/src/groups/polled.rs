@@ -92,19 +92,19 @@ struct Session {
     /// lost.
     epoch: i32,
     epoch_before: i32,
-    told: BTreeSet<TopicPartition>,
+    last_sent: BTreeSet<TopicPartition>,
     commits: u64,
 }
 
 /// Returns a partition's topic id and number.
-fn place(assigned: &AssignedPartition) -> TopicPartition {
+fn partition_key(assigned: &AssignedPartition) -> TopicPartition {
     (assigned.topic_id.clone(), assigned.owned.partition)
 }
 
 impl Session {
     /// Whether the coordinator has closed the connection.
     fn is_over(&self) -> bool {
-        self.connection.as_ref().is_some_and(|(_, told)| told.is_closed())
+        self.connection.as_ref().is_some_and(|(_, messages)| messages.is_closed())
     }
 
     /// Joins or rejoins if the set of existing subscribed topics has changed.
@@ -122,8 +122,8 @@ impl Session {
 
     /// Processes the coordinator's pending messages.
     fn receive_pending(&mut self) -> Result<(), MemberError> {
-        while let Some((_, told)) = &mut self.connection {
-            match told.try_recv() {
+        while let Some((_, messages)) = &mut self.connection {
+            match messages.try_recv() {
                 Ok(message) => self.take(&message)?,
                 Err(mpsc::error::TryRecvError::Empty) => break,
                 Err(mpsc::error::TryRecvError::Disconnected) => {
@@ -137,14 +137,14 @@ impl Session {
     /// Processes the coordinator's messages until one matches, and returns it.
     async fn receive_until(
         &mut self,
-        is_it: impl Fn(&ToMember) -> bool,
+        is_match: impl Fn(&ToMember) -> bool,
     ) -> Result<Option<ToMember>, MemberError> {
         let receive_pending = async {
-            while let Some((_, told)) = &mut self.connection {
+            while let Some((_, messages)) = &mut self.connection {
                 let none = || BrokerError::NotCoordinator { leader: None };
-                let message = told.recv().await.ok_or_else(none)?;
+                let message = messages.recv().await.ok_or_else(none)?;
                 self.take(&message)?;
-                if is_it(&message) {
+                if is_match(&message) {
                     return Ok(Some(message));
                 }
             }
@@ -173,16 +173,16 @@ impl Session {
     /// Releases revoked partitions that the member no longer owns or was never sent.
     async fn release(&mut self, has: Option<&BTreeSet<TopicPartition>>) {
         let Some((connection, _)) = &self.connection else { return };
-        let is_given_up = |it: &AssignedPartition| {
-            let place = place(it);
-            let is_left = has.is_some_and(|has| !has.contains(&place));
-            it.is_wanted_back && (is_left || !self.told.contains(&place))
+        let is_released = |it: &AssignedPartition| {
+            let key = partition_key(it);
+            let is_dropped = has.is_some_and(|has| !has.contains(&key));
+            it.is_wanted_back && (is_dropped || !self.last_sent.contains(&key))
         };
-        let (given_up, kept): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.owned).into_iter().partition(is_given_up);
+        let (released, kept): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.owned).into_iter().partition(is_released);
         self.owned = kept;
-        if !given_up.is_empty() {
-            connection.release(given_up.into_iter().map(|it| it.owned).collect()).await;
+        if !released.is_empty() {
+            connection.release(released.into_iter().map(|it| it.owned).collect()).await;
         }
     }
 
@@ -199,12 +199,16 @@ impl Session {
             (self.epoch_before, self.epoch) = (self.epoch, epoch);
         }
         let kept = self.owned.iter().filter(|it| !it.is_wanted_back);
-        let has = kept.filter(|it| is_visible(&it.owned.topic)).map(place).collect();
-        let is_news = is_full_request || self.told != has;
-        self.told.clone_from(&has);
+        let has = kept.filter(|it| is_visible(&it.owned.topic)).map(partition_key).collect();
+        let must_send = is_full_request || self.last_sent != has;
+        self.last_sent.clone_from(&has);
         let pause =
             (self.spec.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_INTERVAL_MAX);
-        HeartbeatResponse { epoch: self.epoch, interval: pause, assignment: is_news.then_some(has) }
+        HeartbeatResponse {
+            epoch: self.epoch,
+            interval: pause,
+            assignment: must_send.then_some(has),
+        }
     }
 
     /// Commits the offsets of owned partitions, and returns the others.
@@ -216,10 +220,10 @@ impl Session {
         let mut not_stored = Vec::new();
         let mut own = Vec::new();
         for new in offsets {
-            let is_it = |it: &&AssignedPartition| {
+            let is_match = |it: &&AssignedPartition| {
                 it.owned.topic == new.topic && it.owned.partition == new.partition
             };
-            match self.owned.iter().find(is_it) {
+            match self.owned.iter().find(is_match) {
                 Some(it) => own.push(MemberOffset {
                     owned: it.owned.clone(),
                     offset: new.offset,
@@ -236,8 +240,8 @@ impl Session {
         self.commits += 1;
         let number = self.commits;
         connection.commit(number, own).await;
-        let is_it = |message: &ToMember| matches!(message, ToMember::Committed { request_id, .. } if *request_id == number);
-        if let Some(ToMember::Committed { outcome, .. }) = self.receive_until(is_it).await? {
+        let is_match = |message: &ToMember| matches!(message, ToMember::Committed { request_id, .. } if *request_id == number);
+        if let Some(ToMember::Committed { outcome, .. }) = self.receive_until(is_match).await? {
             let fenced = |it: OwnedPartition| ((it.topic, it.partition), NotStored::NotOwned);
             not_stored.extend(outcome?.into_iter().map(fenced));
         }
@@ -323,7 +327,7 @@ impl Groups {
             group_epoch: 0,
             epoch: JOIN_EPOCH,
             epoch_before: JOIN_EPOCH,
-            told: BTreeSet::new(),
+            last_sent: BTreeSet::new(),
             commits: 0,
         }
     }

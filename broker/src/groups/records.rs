@@ -20,7 +20,7 @@ use super::options::GROUP_BYTES_MAX;
 /// Format version of keys and values.
 const VERSION: u32 = 1;
 /// Maximum encoded size of one owned partition: its number and epoch.
-const PLACE_BYTES_MAX: usize = 5 + 10;
+const PARTITION_BYTES_MAX: usize = 5 + 10;
 /// Maximum encoded overhead of one topic in a member's assignment.
 const OWNED_TOPIC_BYTES_MAX: usize = 24;
 
@@ -74,16 +74,20 @@ pub(super) fn partitions_max(group: &Group) -> Option<usize> {
     }
     let topics: usize = members.members.iter().map(|member| member.topics.len()).sum();
     let bytes = members.encoded_len() + topics * OWNED_TOPIC_BYTES_MAX;
-    Some(GROUP_BYTES_MAX.checked_sub(bytes)? / PLACE_BYTES_MAX)
+    Some(GROUP_BYTES_MAX.checked_sub(bytes)? / PARTITION_BYTES_MAX)
 }
 
 /// Encodes a committed offset or its tombstone.
 pub(super) fn offset(
     group: &str,
-    place: &TopicPartition,
+    topic_partition: &TopicPartition,
     progress: Option<&CommittedOffset>,
 ) -> EncodedRecord {
-    let name = OffsetKey { group: group.to_owned(), topic: place.0.clone(), partition: place.1 };
+    let name = OffsetKey {
+        group: group.to_owned(),
+        topic: topic_partition.0.clone(),
+        partition: topic_partition.1,
+    };
     let value = progress.map(|progress| OffsetValue {
         offset: progress.offset,
         topic_id: progress.topic_id.clone(),
@@ -184,9 +188,9 @@ pub(super) fn read(record: &RecordView) -> DecodedRecord {
             Some(Err(_)) => DecodedRecord::Other,
         },
         Some(Subject::Offset(OffsetKey { group, topic, partition })) => {
-            let place = (topic, partition);
+            let topic_partition = (topic, partition);
             match record.value.clone().map(OffsetValue::decode) {
-                None => DecodedRecord::Offset(group, place, None),
+                None => DecodedRecord::Offset(group, topic_partition, None),
                 Some(Ok(value)) => {
                     let OffsetValue {
                         offset,
@@ -204,7 +208,7 @@ pub(super) fn read(record: &RecordView) -> DecodedRecord {
                         leader_epoch,
                         recovery_epoch,
                     };
-                    DecodedRecord::Offset(group, place, Some(progress))
+                    DecodedRecord::Offset(group, topic_partition, Some(progress))
                 }
                 Some(Err(_)) => DecodedRecord::Other,
             }

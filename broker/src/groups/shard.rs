@@ -65,7 +65,7 @@ type PendingResponse = Box<dyn FnOnce() + Send>;
 
 /// The coordinator of the groups in one partition of the offsets topic.
 pub(super) struct Shard {
-    surroundings: CoordinatorDeps,
+    deps: CoordinatorDeps,
     handle: PartitionHandle,
     /// The leader epoch in which the log was loaded. The state is valid only in this epoch.
     leader_epoch: u64,
@@ -85,14 +85,10 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(
-        surroundings: CoordinatorDeps,
-        handle: PartitionHandle,
-        leader_epoch: u64,
-    ) -> Self {
+    pub(super) fn new(deps: CoordinatorDeps, handle: PartitionHandle, leader_epoch: u64) -> Self {
         Self {
-            gauges: surroundings.metrics.group_gauges(),
-            surroundings,
+            gauges: deps.metrics.group_gauges(),
+            deps,
             handle,
             leader_epoch,
             groups: HashMap::new(),
@@ -115,13 +111,13 @@ impl Shard {
         let mut burst = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
         while self.leads() {
             let wait = self.until_due();
-            let asked = commands.recv_many(&mut burst, COMMANDS_PER_ITERATION_MAX);
+            let received = commands.recv_many(&mut burst, COMMANDS_PER_ITERATION_MAX);
             // A timeout or a command starts an iteration. Zero commands means that the channel is
             // closed.
-            if let Ok(0) = tokio::time::timeout(wait, asked).await {
+            if let Ok(0) = tokio::time::timeout(wait, received).await {
                 return;
             }
-            if self.surroundings.node.is_stopping() {
+            if self.deps.node.is_stopping() {
                 return;
             }
             self.apply_topic_changes();
@@ -142,7 +138,7 @@ impl Shard {
     }
 
     fn now(&self) -> Duration {
-        self.surroundings.clock.monotonic()
+        self.deps.clock.monotonic()
     }
 
     fn until_due(&self) -> Duration {
@@ -172,11 +168,15 @@ impl Shard {
                     match records::read(&record.map_err(unreadable)?) {
                         DecodedRecord::Group(name, Some(value)) => _ = values.insert(name, value),
                         DecodedRecord::Group(name, None) => _ = values.remove(&name),
-                        DecodedRecord::Offset(name, place, Some(progress)) => {
-                            self.groups.entry(name).or_default().offsets.set(place, progress);
+                        DecodedRecord::Offset(name, topic_partition, Some(progress)) => {
+                            self.groups
+                                .entry(name)
+                                .or_default()
+                                .offsets
+                                .set(topic_partition, progress);
                         }
-                        DecodedRecord::Offset(name, place, None) => {
-                            self.groups.entry(name).or_default().offsets.remove(&place);
+                        DecodedRecord::Offset(name, topic_partition, None) => {
+                            self.groups.entry(name).or_default().offsets.remove(&topic_partition);
                         }
                         DecodedRecord::Seen(index) => self.seen = self.seen.max(index),
                         DecodedRecord::Other => {}
@@ -204,7 +204,7 @@ impl Shard {
     /// Waits until this node's metadata is as recent as that of earlier coordinators. Otherwise
     /// newer topics would appear deleted, along with their assignments and offsets.
     async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
-        let node = &self.surroundings.node;
+        let node = &self.deps.node;
         while !node.is_caught_up() || node.shared_view().metadata_index < self.seen {
             if !self.leads() || node.is_stopping() {
                 return Err(BrokerError::NotCoordinator { leader: None });
@@ -217,7 +217,7 @@ impl Shard {
     /// Writes records, waits until they are committed, and returns the offset after the last one.
     async fn write(&mut self, records: Vec<EncodedRecord>) -> Result<u64, BrokerError> {
         let invalid = |error: highwater_proto::batch::BatchError| BrokerError::InvalidBatch(error);
-        let (began, timestamp_ms) = (self.now(), self.surroundings.clock.wall_ms());
+        let (began, timestamp_ms) = (self.now(), self.deps.clock.wall_ms());
         let mut tickets = Vec::new();
         let mut records = records.into_iter().peekable();
         while records.peek().is_some() {
@@ -260,7 +260,7 @@ impl Shard {
             self.write(records).await?;
         }
         if moved {
-            self.surroundings.metrics.group_rebalanced();
+            self.deps.metrics.group_rebalanced();
         }
         for Message { outbox, body, to } in messages {
             // The stream is closed or full, so disconnect it. The member will reconnect.
@@ -270,8 +270,8 @@ impl Shard {
                 state.disconnected(&to.member_id, to.session);
             }
         }
-        for say in pending_responses {
-            say();
+        for send in pending_responses {
+            send();
         }
         Ok(())
     }
@@ -285,8 +285,8 @@ impl Shard {
     /// Applies topic changes. Runs first in each iteration, so that no response includes offsets of
     /// a deleted topic.
     fn apply_topic_changes(&mut self) {
-        let seen = std::mem::replace(&mut self.view, self.surroundings.node.shared_view());
-        let (now, now_ms) = (self.now(), self.surroundings.clock.wall_ms());
+        let seen = std::mem::replace(&mut self.view, self.deps.node.shared_view());
+        let (now, now_ms) = (self.now(), self.deps.clock.wall_ms());
         let is_new = self.view.metadata_index != self.applied_index;
         self.applied_index = self.view.metadata_index;
         for (name, state) in &mut self.groups {
@@ -304,7 +304,7 @@ impl Shard {
     /// Processes timeouts and expires groups.
     fn pass_time(&mut self) {
         let now = self.now();
-        let retention = self.surroundings.options.offsets_retention;
+        let retention = self.deps.options.offsets_retention;
         let expires = now >= self.expires_at;
         if expires {
             self.expires_at = now + EXPIRY_INTERVAL.min(retention / AGE_STEPS);
@@ -324,27 +324,27 @@ impl Shard {
         for name in over {
             self.groups.remove(&name);
         }
-        self.answer_classic();
+        self.send_classic_replies();
     }
 
     /// Queues a response until this iteration's records are committed.
-    fn answer<T: Send + 'static>(
+    fn respond<T: Send + 'static>(
         &mut self,
-        answer: ResponseSender<T>,
+        reply_to: ResponseSender<T>,
         value: Result<T, BrokerError>,
     ) {
         // The caller may have stopped waiting.
-        self.pending_responses.push(Box::new(move || _ = answer.send(value)));
+        self.pending_responses.push(Box::new(move || _ = reply_to.send(value)));
     }
 
     fn take(&mut self, command: Command) {
         match command {
-            Command::Join { ticket, spec, returns, outbox, answer } => {
+            Command::Join { ticket, spec, returns, outbox, reply_to } => {
                 let joined = self.join(&ticket, spec, returns, outbox);
                 if let Err(error @ BrokerError::Overloaded { .. }) = &joined {
                     self.note_refused(&ticket.group, error);
                 }
-                self.answer(answer, joined);
+                self.respond(reply_to, joined);
             }
             Command::Heartbeat(ticket, heartbeat) => self.heartbeat(&ticket, heartbeat),
             Command::Release(ticket, partitions) => self.with_member(&ticket, |state, id| {
@@ -360,56 +360,60 @@ impl Shard {
                     state.disconnected(&ticket.member_id, ticket.session);
                 }
             }
-            Command::CommitUnowned { group, offsets, answer } => {
+            Command::CommitUnowned { group, offsets, reply_to } => {
                 let done = self.store_unowned(&group, offsets, GroupState::advance);
-                self.answer(answer, done);
+                self.respond(reply_to, done);
             }
-            Command::Reset { group, offsets, dry_run, answer } => {
+            Command::Reset { group, offsets, dry_run, reply_to } => {
                 let done = match dry_run {
                     true => self.check_unowned(&group, &offsets),
                     false => self.store_unowned(&group, offsets, GroupState::reset),
                 };
-                self.answer(answer, done);
+                self.respond(reply_to, done);
             }
-            Command::Fetch { group, answer } => {
+            Command::Fetch { group, reply_to } => {
                 let progress = self.groups.get(&group).map(|state| {
-                    state.offsets.iter().map(|(place, it)| (place.clone(), it.clone())).collect()
+                    state
+                        .offsets
+                        .iter()
+                        .map(|(topic_partition, it)| (topic_partition.clone(), it.clone()))
+                        .collect()
                 });
-                self.answer(answer, Ok(progress.unwrap_or_default()));
+                self.respond(reply_to, Ok(progress.unwrap_or_default()));
             }
-            Command::Describe { group, answer } => {
+            Command::Describe { group, reply_to } => {
                 self.settle_all();
                 let now = self.now();
                 let found = self.groups.get(&group).map(|state| state.describe(now));
-                self.answer(answer, found.ok_or(BrokerError::UnknownGroup { group }));
+                self.respond(reply_to, found.ok_or(BrokerError::UnknownGroup { group }));
             }
-            Command::Delete { group, answer } => {
+            Command::Delete { group, reply_to } => {
                 let deleted = self.delete(group);
-                self.answer(answer, deleted);
+                self.respond(reply_to, deleted);
             }
-            Command::List { answer } => {
+            Command::List { reply_to } => {
                 self.settle_all();
                 let listed = self.groups.iter().map(|(group, state)| GroupSummary {
                     group: group.clone(),
-                    standing: state.standing(),
+                    status: state.status(),
                     members: state.members(),
                     classic: state.describe_classic(),
                 });
                 let listed = listed.collect();
-                self.answer(answer, Ok(listed));
+                self.respond(reply_to, Ok(listed));
             }
-            Command::Observe { answer } => {
+            Command::Observe { reply_to } => {
                 self.settle_all();
                 let now = self.now();
                 let groups = self.groups.iter();
                 let observed = groups.map(|(name, it)| (name.clone(), it.describe(now).partitions));
                 // Respond immediately, without proving leadership, which would cost a write each
                 // time.
-                let _ = answer.send(Ok(observed.collect()));
+                let _ = reply_to.send(Ok(observed.collect()));
             }
-            Command::DeleteOffsets { group, places, answer } => {
-                let kept = self.forget(&group, places);
-                self.answer(answer, kept);
+            Command::DeleteOffsets { group, topic_partitions, reply_to } => {
+                let kept = self.forget(&group, topic_partitions);
+                self.respond(reply_to, kept);
             }
             Command::Classic { group, call } => self.take_classic(group, call),
         }
@@ -424,12 +428,12 @@ impl Shard {
     }
 
     fn note_refused(&self, group: &str, error: &BrokerError) {
-        self.surroundings.refused.note(self.now(), group, error.to_string());
+        self.deps.refused.note(self.now(), group, error.to_string());
     }
 
     /// Returns a group, creating it if the limit allows.
     fn group(&mut self, name: &str) -> Result<&mut GroupState, BrokerError> {
-        let groups_max = self.surroundings.options.groups_max;
+        let groups_max = self.deps.options.groups_max;
         if !self.groups.contains_key(name) && self.groups.len() >= groups_max {
             let limit = groups_max.to_string();
             return Err(BrokerError::Overloaded {
@@ -453,7 +457,7 @@ impl Shard {
     ) -> Result<(), BrokerError> {
         let now = self.now();
         let view = Arc::clone(&self.view);
-        let members_max = self.surroundings.options.members_max;
+        let members_max = self.deps.options.members_max;
         let state = self.group(&ticket.group)?;
         if returns && state.group.was_replaced(&spec) {
             return Err(BrokerError::replaced());
@@ -507,14 +511,14 @@ impl Shard {
             has_progressed,
             extend.min(PROGRESS_TIMEOUT_MAX),
         );
-        for Report { place, activity } in reports {
-            state.report(&ticket.member_id, place, activity);
+        for Report { topic_partition, activity } in reports {
+            state.report(&ticket.member_id, topic_partition, activity);
         }
         state.send(&ticket.member_id, ToMember::Heartbeat { sequence }, &mut self.outcome);
     }
 
     fn commit(&mut self, ticket: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
-        let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if !state.is_current(&ticket.member_id, ticket.session) {
             return;
@@ -536,11 +540,11 @@ impl Shard {
             let topic_id = topic.id.clone();
             let OwnedPartition { topic, partition, .. } = owned;
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (place, progress) = committed(&self.view, new, wall_ms);
+            let (topic_partition, progress) = committed(&self.view, new, wall_ms);
             let store = if may_rewind { GroupState::reset } else { GroupState::advance };
-            store(state, &ticket.group, place, progress, &mut self.outcome);
+            store(state, &ticket.group, topic_partition, progress, &mut self.outcome);
         }
-        self.surroundings.metrics.group_committed();
+        self.deps.metrics.group_committed();
         let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
         state.send(&ticket.member_id, body, &mut self.outcome);
     }
@@ -548,11 +552,12 @@ impl Shard {
     /// Advances committed offsets that retention has overtaken to the log start, and reports the
     /// skipped events.
     fn pass(&mut self, ticket: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
-        let now_ms = self.surroundings.clock.wall_ms();
+        let now_ms = self.deps.clock.wall_ms();
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         for (owned, start) in starts {
-            let place = (owned.topic.clone(), owned.partition);
-            let known = state.offsets.get(&place).filter(|known| known.offset < start).cloned();
+            let topic_partition = (owned.topic.clone(), owned.partition);
+            let known =
+                state.offsets.get(&topic_partition).filter(|known| known.offset < start).cloned();
             let Some(known) = known.filter(|_| state.group.owns(&ticket.member_id, &owned)) else {
                 continue;
             };
@@ -565,9 +570,9 @@ impl Shard {
                 to = start,
                 "retention deleted events before a consumer group had read them; it continues at the first remaining event"
             );
-            self.surroundings.metrics.group_skipped(start.abs_diff(from));
+            self.deps.metrics.group_skipped(start.abs_diff(from));
             let progress = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
-            state.advance(group, place, progress, &mut self.outcome);
+            state.advance(group, topic_partition, progress, &mut self.outcome);
         }
     }
 
@@ -579,7 +584,7 @@ impl Shard {
         }
         for new in offsets {
             let Some(topic) = self.view.topics.get(&new.topic) else {
-                return Err(self.surroundings.node.unknown_topic(&new.topic));
+                return Err(self.deps.node.unknown_topic(&new.topic));
             };
             if !new.topic_id.is_empty() && new.topic_id != topic.id {
                 return Err(BrokerError::TopicIdMismatch {
@@ -607,7 +612,7 @@ impl Shard {
         store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut Outcome),
     ) -> Result<(), BrokerError> {
         self.check_unowned(group, &offsets)?;
-        let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let view = Arc::clone(&self.view);
         self.group(group)?;
         let mut outcome = std::mem::take(&mut self.outcome);
@@ -615,8 +620,9 @@ impl Shard {
         state.touch(group, now, &mut outcome);
         for new in offsets {
             let topic_id = view.topics.get(&new.topic).map(|it| it.id.clone()).unwrap_or_default();
-            let (place, progress) = committed(&view, NewOffset { topic_id, ..new }, wall_ms);
-            store(state, group, place, progress, &mut outcome);
+            let (topic_partition, progress) =
+                committed(&view, NewOffset { topic_id, ..new }, wall_ms);
+            store(state, group, topic_partition, progress, &mut outcome);
         }
         self.outcome = outcome;
         Ok(())

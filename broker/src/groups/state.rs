@@ -129,8 +129,8 @@ impl GroupState {
     /// Updates the group's topics from `view`, up to the size limit of its record.
     pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
         let before = self.group.left_out();
-        let places_max = records::partitions_max(&self.group).unwrap_or(0);
-        self.group.set_topics(|topic| topic_of(view, topic), places_max);
+        let partitions_max = records::partitions_max(&self.group).unwrap_or(0);
+        self.group.set_topics(|topic| topic_of(view, topic), partitions_max);
         let left_out = self.group.left_out();
         if left_out != before {
             tracing::warn!(
@@ -169,9 +169,10 @@ impl GroupState {
                 false => topic_of(view, &topic),
             };
             let changes = self.offsets.follow(&topic, known.as_ref(), now.as_ref(), now_ms);
-            let record = |(place, progress): (TopicPartition, Option<CommittedOffset>)| {
-                records::offset(name, &place, progress.as_ref())
-            };
+            let record =
+                |(topic_partition, progress): (TopicPartition, Option<CommittedOffset>)| {
+                    records::offset(name, &topic_partition, progress.as_ref())
+                };
             outcome.records.extend(changes.into_iter().map(record));
         }
     }
@@ -197,9 +198,15 @@ impl GroupState {
         }
     }
 
-    pub(super) fn report(&mut self, member_id: &str, place: TopicPartition, activity: Activity) {
-        if self.group.owners.get(&place).is_some_and(|owner| owner.member_id == member_id) {
-            self.activity.insert(place, activity);
+    pub(super) fn report(
+        &mut self,
+        member_id: &str,
+        topic_partition: TopicPartition,
+        activity: Activity,
+    ) {
+        if self.group.owners.get(&topic_partition).is_some_and(|owner| owner.member_id == member_id)
+        {
+            self.activity.insert(topic_partition, activity);
         }
     }
 
@@ -212,7 +219,7 @@ impl GroupState {
                 self.empty_since.get_or_insert(now);
             }
             let owners = &self.group.owners;
-            self.activity.retain(|place, _| owners.contains_key(place));
+            self.activity.retain(|topic_partition, _| owners.contains_key(topic_partition));
             self.store(name, now, outcome);
         }
         for id in effects.notify {
@@ -226,16 +233,22 @@ impl GroupState {
     }
 
     fn assignment(&self, member_id: &str) -> ToMember {
-        let partitions = self.group.owned_by(member_id).map(|(place, owner)| AssignedPartition {
-            topic_id: self.group.topics().get(&place.0).map(|it| it.id.clone()).unwrap_or_default(),
-            owned: OwnedPartition {
-                topic: place.0.clone(),
-                partition: place.1,
-                epoch: owner.epoch,
-            },
-            committed: self.offsets.get(place).map(|progress| progress.offset),
-            is_wanted_back: owner.is_wanted_back,
-        });
+        let partitions =
+            self.group.owned_by(member_id).map(|(topic_partition, owner)| AssignedPartition {
+                topic_id: self
+                    .group
+                    .topics()
+                    .get(&topic_partition.0)
+                    .map(|it| it.id.clone())
+                    .unwrap_or_default(),
+                owned: OwnedPartition {
+                    topic: topic_partition.0.clone(),
+                    partition: topic_partition.1,
+                    epoch: owner.epoch,
+                },
+                committed: self.offsets.get(topic_partition).map(|progress| progress.offset),
+                is_wanted_back: owner.is_wanted_back,
+            });
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }
     }
 
@@ -269,7 +282,7 @@ impl GroupState {
         self.group.topics_read().contains(topic) || self.classic.may_read(topic)
     }
 
-    pub(super) fn standing(&self) -> GroupStatus {
+    pub(super) fn status(&self) -> GroupStatus {
         match self.classic.phase() {
             Phase::Empty => {}
             Phase::Stable => return GroupStatus::Stable,
@@ -293,24 +306,26 @@ impl GroupState {
             session_ends_in: member.session_ends.saturating_sub(now),
             progress_due_in: member.progress_due.saturating_sub(now),
         });
-        let mut places: BTreeMap<TopicPartition, DescribedPartition> = self
+        let mut topic_partitions: BTreeMap<TopicPartition, DescribedPartition> = self
             .group
             .partitions()
-            .map(|place| (place.clone(), DescribedPartition::unassigned(place)))
+            .map(|topic_partition| {
+                (topic_partition.clone(), DescribedPartition::unassigned(topic_partition))
+            })
             .collect();
-        for (place, owner) in &self.group.owners {
-            let described = places
-                .entry(place.clone())
-                .or_insert_with(|| DescribedPartition::unassigned(place.clone()));
+        for (topic_partition, owner) in &self.group.owners {
+            let described = topic_partitions
+                .entry(topic_partition.clone())
+                .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
             described.member_id.clone_from(&owner.member_id);
             described.epoch = owner.epoch;
             described.is_moving = owner.is_wanted_back;
-            described.activity = self.activity.get(place).copied().unwrap_or_default();
+            described.activity = self.activity.get(topic_partition).copied().unwrap_or_default();
         }
-        for (place, progress) in self.offsets.iter() {
-            let described = places
-                .entry(place.clone())
-                .or_insert_with(|| DescribedPartition::unassigned(place.clone()));
+        for (topic_partition, progress) in self.offsets.iter() {
+            let described = topic_partitions
+                .entry(topic_partition.clone())
+                .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
             described.progress = Some(progress.clone());
         }
         let classic = self.describe_classic();
@@ -330,38 +345,43 @@ impl GroupState {
                 session_ends_in: Duration::ZERO,
                 progress_due_in: Duration::ZERO,
             });
-            for place in given {
-                let described = places
-                    .entry(place.clone())
-                    .or_insert_with(|| DescribedPartition::unassigned(place));
+            for topic_partition in given {
+                let described = topic_partitions
+                    .entry(topic_partition.clone())
+                    .or_insert_with(|| DescribedPartition::unassigned(topic_partition));
                 described.member_id.clone_from(&member.member_id);
             }
         }
         DescribedGroup {
-            standing: self.standing(),
+            status: self.status(),
             epoch: self.group.epoch,
             members,
-            partitions: places.into_values().collect(),
+            partitions: topic_partitions.into_values().collect(),
             classic,
         }
     }
 
     /// Deletes a partition's committed offset.
-    pub(super) fn forget(&mut self, name: &str, place: &TopicPartition, outcome: &mut Outcome) {
-        self.offsets.remove(place);
-        outcome.records.push(records::offset(name, place, None));
+    pub(super) fn forget(
+        &mut self,
+        name: &str,
+        topic_partition: &TopicPartition,
+        outcome: &mut Outcome,
+    ) {
+        self.offsets.remove(topic_partition);
+        outcome.records.push(records::offset(name, topic_partition, None));
     }
 
     /// Commits an offset unless it is lower than the current one, or identical to it.
     pub(super) fn advance(
         &mut self,
         name: &str,
-        place: TopicPartition,
+        topic_partition: TopicPartition,
         progress: CommittedOffset,
         outcome: &mut Outcome,
     ) {
-        if self.offsets.advance(place.clone(), progress.clone()) {
-            outcome.records.push(records::offset(name, &place, Some(&progress)));
+        if self.offsets.advance(topic_partition.clone(), progress.clone()) {
+            outcome.records.push(records::offset(name, &topic_partition, Some(&progress)));
         }
     }
 
@@ -369,18 +389,18 @@ impl GroupState {
     pub(super) fn reset(
         &mut self,
         name: &str,
-        place: TopicPartition,
+        topic_partition: TopicPartition,
         progress: CommittedOffset,
         outcome: &mut Outcome,
     ) {
-        outcome.records.push(records::offset(name, &place, Some(&progress)));
-        self.offsets.set(place, progress);
+        outcome.records.push(records::offset(name, &topic_partition, Some(&progress)));
+        self.offsets.set(topic_partition, progress);
     }
 
     /// Writes tombstones for all of the group's records.
     pub(super) fn erase(&self, name: &str, outcome: &mut Outcome) {
-        for place in self.offsets.places() {
-            outcome.records.push(records::offset(name, place, None));
+        for topic_partition in self.offsets.topic_partitions() {
+            outcome.records.push(records::offset(name, topic_partition, None));
         }
         outcome.records.push(records::group_tombstone(name));
     }

@@ -47,11 +47,11 @@ fn as_classic(group: DescribedGroup) -> ClassicDescription {
             client_id: member.client_id.clone(),
             client_host: String::new(),
             metadata: consumer::subscription(member.topics.iter()),
-            assignment: consumer::assignment(owned.map(|it| &it.place)),
+            assignment: consumer::assignment(owned.map(|it| &it.topic_partition)),
         }
     };
     ClassicDescription {
-        phase: phase(group.standing),
+        phase: phase(group.status),
         protocol_type: CONSUMER.to_owned(),
         protocol: if group.members.is_empty() { String::new() } else { "highwater".to_owned() },
         members: group.members.iter().map(member).collect(),
@@ -138,7 +138,7 @@ impl Kafka {
         };
         let rows = listed.into_iter().map(|it| match it.classic {
             Some(classic) => (it.group, classic.protocol_type, state(classic.phase)),
-            None => (it.group, CONSUMER.to_owned(), state(phase(it.standing))),
+            None => (it.group, CONSUMER.to_owned(), state(phase(it.status))),
         });
         let rows =
             rows.filter(|(.., state)| is_wanted(&states, state) && is_wanted(&kinds, CLASSIC));

@@ -150,7 +150,7 @@ async fn handle_request(
         Some(Request::Heartbeat(heartbeat)) => {
             check_count(heartbeat.reports.len()).map_err(Err)?;
             let report = |it: v1::PartitionReport| Report {
-                place: (it.topic, it.partition),
+                topic_partition: (it.topic, it.partition),
                 activity: Activity(it.activity),
             };
             session

@@ -63,7 +63,8 @@ pub(super) fn hide_topics_of_members(
     group: &mut DescribedGroup,
     mut is_visible: impl FnMut(&str) -> bool,
 ) {
-    let hidden: Vec<_> = group.partitions.extract_if(.., |it| !is_visible(&it.place.0)).collect();
+    let hidden: Vec<_> =
+        group.partitions.extract_if(.., |it| !is_visible(&it.topic_partition.0)).collect();
     for member in &mut group.members {
         member.topics.retain(|topic| is_visible(topic));
         member.partitions =

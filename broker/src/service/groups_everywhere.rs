@@ -30,7 +30,7 @@ impl Service {
             .into_iter()
             .map(|listed| v1::GroupListing {
                 group: listed.group,
-                state: state(listed.standing).into(),
+                state: state(listed.status).into(),
                 members: count(listed.members),
                 coordinator_node_id: self.node.id(),
             })
@@ -167,8 +167,8 @@ fn uses_topic(group: &v1::GroupServiceDescribeResponse, topic: &str) -> bool {
         || group.members.iter().any(|member| member.topics.iter().any(|it| it == topic))
 }
 
-fn state(standing: GroupStatus) -> v1::GroupState {
-    match standing {
+fn state(status: GroupStatus) -> v1::GroupState {
+    match status {
         GroupStatus::Empty => v1::GroupState::Empty,
         GroupStatus::Rebalancing => v1::GroupState::Rebalancing,
         GroupStatus::Stable => v1::GroupState::Stable,
@@ -192,7 +192,7 @@ fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupService
         progress_due_in_ms: millis(member.progress_due_in),
     });
     let partitions = it.partitions.into_iter().map(|partition| {
-        let (topic, number) = partition.place;
+        let (topic, number) = partition.topic_partition;
         let Activity(activity) = partition.activity;
         let progress = partition.progress;
         v1::GroupPartition {
@@ -209,7 +209,7 @@ fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupService
     });
     v1::GroupServiceDescribeResponse {
         group,
-        state: state(it.standing).into(),
+        state: state(it.status).into(),
         epoch: it.epoch,
         coordinator_node_id: node_id,
         members: members.collect(),

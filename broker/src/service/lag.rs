@@ -75,7 +75,7 @@ fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>
     let mut positions = Vec::new();
     for (group, partitions) in observed {
         for it in partitions {
-            let (topic, partition) = it.place;
+            let (topic, partition) = it.topic_partition;
             let places = view.topics.get(&topic).map(|topic| &topic.partitions);
             let at = usize::try_from(partition).unwrap_or(usize::MAX);
             if let Some(place) = places.and_then(|places| places.get(at)) {

@@ -146,7 +146,8 @@ impl ConsumerBuilder {
     /// Starts a subscription without partitions. A group member adds them as they are assigned.
     pub(crate) async fn subscribe_to_nothing(mut self) -> Result<Reading, ConsumeError> {
         self.settings.partitions = Some(Vec::new());
-        let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
+        let view =
+            self.fetch_metadata(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
         let (resolved, _) = oneshot::channel();
         Ok(self.begin(&view, resolved))
     }
@@ -156,7 +157,8 @@ impl ConsumerBuilder {
     /// On success the topic exists, and [`Start::Latest`] and [`Start::Timestamp`] have been
     /// resolved to offsets in every partition, so any event published afterwards is delivered.
     pub async fn subscribe(self) -> Result<Events, ConsumeError> {
-        let view = self.look_up(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
+        let view =
+            self.fetch_metadata(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
         check_partitions(&self.settings, &view).map_err(|refusal| self.refused(refusal))?;
         let must_resolve_start = self.settings.must_resolve_start();
         let text = "not every partition could be reached in time";
@@ -179,7 +181,7 @@ impl ConsumerBuilder {
         ConsumeError::CannotSubscribe { topic: self.settings.topic.clone(), refusal }
     }
 
-    async fn look_up(&self, deadline: Instant) -> Result<Arc<TopicView>, Refusal> {
+    async fn fetch_metadata(&self, deadline: Instant) -> Result<Arc<TopicView>, Refusal> {
         let topic_wait = self.settings.topic_wait;
         let found = topic::find(&self.client, &self.settings.topic, topic_wait, deadline).await;
         found.map_err(Refusal::nothing_sent)

@@ -161,8 +161,8 @@ mod tests {
     fn only_well_formed_traceparents_parse() {
         let trace = "0af7651916cd43dd8448eb211c80319c";
         let parent = "b7ad6b7169203331";
-        let fine = [format!("00-{trace}-{parent}-00"), format!("01-{trace}-{parent}-01-more")];
-        for text in fine {
+        let valid = [format!("00-{trace}-{parent}-00"), format!("01-{trace}-{parent}-01-more")];
+        for text in valid {
             assert!(text.parse::<TraceContext>().is_ok(), "{text}");
         }
         let zeroes = "0".repeat(32);

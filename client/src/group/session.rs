@@ -370,14 +370,14 @@ impl Session {
     /// Drives a stream until it fails or the application closes the member.
     async fn drive_stream(&mut self, stream: &mut JoinStream) -> StreamEnd {
         let heartbeat = (self.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_MAX);
-        let mut beat_at = self.client.shared.env.now();
+        let mut heartbeat_at = self.client.shared.env.now();
         let mut commit_at: Option<Instant> = None;
         let membership = Arc::clone(&self.membership);
         loop {
             let now = self.client.shared.env.now();
-            if beat_at <= now {
+            if heartbeat_at <= now {
                 self.send_heartbeat(stream, now);
-                beat_at = now + heartbeat;
+                heartbeat_at = now + heartbeat;
             }
             if membership.can_release() || commit_at.is_some_and(|at| at <= now) {
                 commit_at = None;
@@ -390,7 +390,7 @@ impl Session {
                     stream.send(Request::Release(v1::ReleasePartitions { partitions }));
                 }
             }
-            let wake = earliest(Some(beat_at), commit_at);
+            let wake = earliest(Some(heartbeat_at), commit_at);
             tokio::select! {
                 reply = stream.responses.message() => match reply {
                     Ok(Some(response)) => self.on_response(response),
@@ -404,7 +404,7 @@ impl Session {
                     let at = self.client.shared.env.now() + self.settings.commit_interval;
                     commit_at.get_or_insert(at);
                     if membership.is_extended() {
-                        beat_at = self.client.shared.env.now();
+                        heartbeat_at = self.client.shared.env.now();
                     }
                 }
                 () = tokio::time::sleep_until(self.lease_ends) => {

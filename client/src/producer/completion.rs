@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_outcome_stays() {
+    fn first_outcome_wins() {
         let completion = Arc::new(Completion::default());
         completion.complete(Ok(ack(1)));
         completion.complete(Err(SendError::Closed));

@@ -180,7 +180,7 @@ impl Driver {
             // `drop_stream` set.
             wake = Some(now);
         }
-        if self.active.is_empty() && self.shared.is_wanted() {
+        if self.active.is_empty() && self.shared.is_lookup_requested() {
             self.refresher.request_refresh();
             return self.refresher.tick(now);
         }
@@ -573,9 +573,9 @@ impl Driver {
             }
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
-        let begun = partition.on_failure(failure.request_id, refusal);
-        let first = begun && partition.backoff.failures() == 0;
-        if begun {
+        let is_recovery_started = partition.on_failure(failure.request_id, refusal);
+        let first = is_recovery_started && partition.backoff.failures() == 0;
+        if is_recovery_started {
             self.delay(number);
         }
         self.resolve_tickets(number);

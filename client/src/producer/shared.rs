@@ -39,7 +39,7 @@ pub(crate) struct Shared {
     /// Distinguishes the topic from a later one with the same name.
     topic_id: Mutex<Option<String>>,
     /// Set by `try_send` to make the driver look the topic up.
-    is_wanted: AtomicBool,
+    is_lookup_requested: AtomicBool,
     record_bytes_max: AtomicUsize,
     batch_bytes_max: AtomicUsize,
     budget: Semaphore,
@@ -70,7 +70,7 @@ impl Shared {
             throttled_until: Mutex::default(),
             lanes: RwLock::default(),
             topic_id: Mutex::default(),
-            is_wanted: AtomicBool::new(false),
+            is_lookup_requested: AtomicBool::new(false),
             record_bytes_max: AtomicUsize::new(0),
             batch_bytes_max: AtomicUsize::new(batch_bytes_max),
             budget: Semaphore::new(budget),
@@ -96,7 +96,7 @@ impl Shared {
         if self.topic_id.lock().get_or_insert_with(|| view.id.clone()) != &view.id {
             return false;
         }
-        self.is_wanted.store(false, Ordering::Release);
+        self.is_lookup_requested.store(false, Ordering::Release);
         self.record_bytes_max.store(view.record_bytes_max, Ordering::Relaxed);
         if self.lanes.read().len() < view.leaders.len() {
             let mut lanes = self.lanes.write();
@@ -118,8 +118,8 @@ impl Shared {
     }
 
     /// Returns whether `try_send` has requested the topic's metadata.
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.is_wanted.load(Ordering::Acquire)
+    pub(crate) fn is_lookup_requested(&self) -> bool {
+        self.is_lookup_requested.load(Ordering::Acquire)
     }
 
     /// Lowers the batch size limit to what a broker accepts.
@@ -228,7 +228,7 @@ impl Shared {
         let count = u32::try_from(lanes.len()).unwrap_or(u32::MAX);
         if count == 0 {
             self.check_open()?;
-            if !self.is_wanted.swap(true, Ordering::AcqRel) {
+            if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
                 self.wake.notify_one();
             }
             return Err(SendError::Full);

@@ -146,24 +146,24 @@ impl Case {
     }
 
     /// Aborts the task that receives requests, or the one that handles a request.
-    async fn kill_answering(&self, task: Task) {
+    async fn kill_responder(&self, task: Task) {
         let pricing = self.client.service("pricing");
-        let has_begun = Arc::new(Notify::new());
-        let begun = Arc::clone(&has_begun);
+        let has_started = Arc::new(Notify::new());
+        let started = Arc::clone(&has_started);
         let hangs = move |_: String| {
-            begun.notify_one();
+            started.notify_one();
             std::future::pending::<Result<String, ServiceError>>()
         };
-        let answering = soon("answering", pricing.answer(hangs)).await.unwrap();
-        let asking = pricing.ask::<String>("tea");
+        let responder = soon("answering", pricing.answer(hangs)).await.unwrap();
+        let request = pricing.ask::<String>("tea");
         let killed = async {
-            soon("the request", has_begun.notified()).await;
+            soon("the request", has_started.notified()).await;
             self.kill(task).await;
         };
-        let (answer, ()) = tokio::join!(soon("a response", asking), killed);
+        let (answer, ()) = tokio::join!(soon("a response", request), killed);
         let expected = if task == Task::RequestHandler { "FAILED" } else { reason::RESPONDER_LOST };
         assert_eq!(answer.unwrap_err().reason(), expected);
-        let closed = soon("closing", answering.close()).await;
+        let closed = soon("closing", responder.close()).await;
         assert_eq!(closed.is_ok(), task == Task::RequestHandler, "{closed:?}");
     }
 
@@ -197,7 +197,7 @@ async fn dead_task_is_reported_or_replaced() {
             Task::Member => case.kill_member().await,
             Task::Instances => case.kill_instances().await,
             Task::Registration => case.kill_registration().await,
-            Task::Responder | Task::RequestHandler => case.kill_answering(task).await,
+            Task::Responder | Task::RequestHandler => case.kill_responder(task).await,
             Task::WorkerReader | Task::WorkerLane => case.kill_worker(task).await,
         }
     }

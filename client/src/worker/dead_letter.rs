@@ -121,8 +121,8 @@ pub(super) async fn send_to_dead_letter(
     if error.refusal().is_some_and(Refusal::is_topic_gone) {
         // The topic was deleted, probably to empty it. Make sure that it exists for the next
         // attempt.
-        let made = ensure(client, producer.topic()).await;
-        let why = made.err().map_or_else(|| error.to_string(), |error| error.to_string());
+        let created = ensure(client, producer.topic()).await;
+        let why = created.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(DeadLetterError::Retriable(why));
     }
     match error.is_retriable() {

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_event_is_forgotten_for_a_new_one() {
+    async fn oldest_event_is_evicted_for_a_new_one() {
         let inbox = MemoryInbox::new(2);
         for number in [1, 2, 2, 3] {
             inbox.remember(&id(number)).await.unwrap();

@@ -80,7 +80,7 @@ fn registering_again_restarts_the_lease() {
 }
 
 #[test]
-fn a_new_leader_gives_every_lease_its_whole_duration() {
+fn new_leader_restarts_every_lease() {
     let (mut leader, registry) = (Leader::new(), registry(&[1, 2]));
     assert!(leader.pass(LEASE - MS, &registry).is_empty());
     leader.epoch += 1;
@@ -131,7 +131,7 @@ proptest! {
     /// A lease never expires before its duration has passed since the last renewal or election. It
     /// expires at most one poll later, not counting stalls.
     #[test]
-    fn leases_end_neither_early_nor_late(steps in proptest::collection::vec(step(), 0..40)) {
+    fn leases_expire_neither_early_nor_late(steps in proptest::collection::vec(step(), 0..40)) {
         let (mut leader, registry) = (Leader::new(), registry(&[1, 2, 3]));
         // Per instance: when its lease last restarted, and the time since then without stalls.
         let mut since = [(leader.clock, Duration::ZERO); 3];
@@ -144,10 +144,10 @@ proptest! {
                     for it in &mut since {
                         it.1 += leader.clock - from;
                     }
-                    for (id, (start, looked)) in (1u64..).zip(since) {
+                    for (id, (start, elapsed)) in (1u64..).zip(since) {
                         match over.contains(&id.to_string()) {
                             true => prop_assert!(leader.clock - start >= LEASE),
-                            false => prop_assert!(looked < LEASE + POLL_INTERVAL),
+                            false => prop_assert!(elapsed < LEASE + POLL_INTERVAL),
                         }
                     }
                     // Restart all leases, as if the instances had registered again.

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_leaves_once_its_partitions_and_its_metadata_are_elsewhere() {
+    fn draining_node_is_retired_after_its_replicas_have_moved() {
         let holding = metadata(4, &[3], &[&[1, 2, 3], &[1, 2, 4]]);
         let moved = Action::Move { group: 1, reassignments: 0, to: vec![1, 2, 4] };
         assert_eq!(plan(facts(&holding)), [moved]);

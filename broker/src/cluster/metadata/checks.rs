@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_count_what_exists_when_the_command_is_applied() {
+    fn limits_are_checked_when_the_command_is_applied() {
         let mut machine = machine();
         let limited = |inner| {
             let limits = Some(TopicLimits { topics_max: 2, partitions_max: 3 });
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_does_not_reach_a_topic_that_was_created_again() {
+    fn update_does_not_apply_to_a_recreated_topic() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "second", &[1]));
         let update = |id: &str| {

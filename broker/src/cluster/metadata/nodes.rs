@@ -133,7 +133,7 @@ impl Metadata {
         }
         let id = match member.node_id {
             0 => self.next_node_id(),
-            asked => asked,
+            requested => requested,
         };
         if self.removed_nodes.contains(&id) {
             return was_removed(id);

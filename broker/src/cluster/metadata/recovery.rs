@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_from_an_older_copy_issues_no_id_again() {
+    fn recovery_from_an_older_copy_reuses_no_id() {
         // Also with a clock that is wrong.
         for now_ms in [NOW_MS, 0, -1, i64::MAX] {
             let (mut lost, mut older) = (machine(), machine());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn later_recovery_stays_above_one_that_it_does_not_know_of() {
+    fn later_recovery_stays_above_an_unknown_earlier_one() {
         let (mut first, mut second) = (machine(), machine());
         recover(&mut first, 6, NOW_MS);
         issue_ids(&mut first, 7, "first");

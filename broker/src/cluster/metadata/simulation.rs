@@ -68,7 +68,7 @@ struct Clients {
     /// Acknowledged leases of producer ids: first id and end.
     producer_ids: BTreeMap<i64, i64>,
     /// Number of responses so far.
-    answers: u64,
+    responses: u64,
     /// The response number of each topic's creation. The client may have lost that response, and
     /// retry.
     created: BTreeMap<String, u64>,
@@ -85,7 +85,7 @@ impl Clients {
             groups: BTreeMap::new(),
             replicas: BTreeMap::new(),
             producer_ids: BTreeMap::new(),
-            answers: 0,
+            responses: 0,
             created: BTreeMap::new(),
             deleted: BTreeSet::new(),
         }
@@ -209,7 +209,7 @@ impl Clients {
 
     /// Whether a topic's creation is recent enough to be retried.
     fn may_be_retried(&self, id: &str) -> bool {
-        self.created.get(id).is_none_or(|answer| answer + RETRY_WINDOW > self.answers)
+        self.created.get(id).is_none_or(|created_at| created_at + RETRY_WINDOW > self.responses)
     }
 
     /// Deletes a topic, then expires its tombstone, while its creation may still be retried.
@@ -288,10 +288,10 @@ impl Clients {
                 }
             }
         }
-        for (replica, place) in replicas {
+        for (replica, location) in replicas {
             assert!(replica < state.next_replica_id, "replica {replica} will be given out again");
-            let before = *self.replicas.entry(replica).or_insert(place);
-            assert_eq!(before, place, "replica {replica} was another one");
+            let before = *self.replicas.entry(replica).or_insert(location);
+            assert_eq!(before, location, "replica {replica} was another one");
         }
         assert!(state.nodes.keys().all(|node| !state.removed_nodes.contains(node)));
     }
@@ -333,9 +333,9 @@ impl Subject for Clients {
     fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
         let command = MetadataCommand::decode(command.clone()).expect("our own command");
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
-        self.answers += 1;
+        self.responses += 1;
         if let Some(Command::CreateTopic(create)) = &command.command {
-            self.created.insert(create.id.clone(), self.answers);
+            self.created.insert(create.id.clone(), self.responses);
         }
         if !outcome.reason.is_empty() {
             return "refused by the state machine";
@@ -452,7 +452,7 @@ fn nothing_acknowledged_is_lost_by_the_metadata_group() {
 }
 
 #[test]
-fn an_id_counter_that_is_not_in_the_image_is_found() {
+fn detects_id_counter_missing_from_snapshot() {
     // Detected when a client receives ids that were already issued.
     let forgetful = Runs {
         subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
@@ -462,7 +462,7 @@ fn an_id_counter_that_is_not_in_the_image_is_found() {
 }
 
 #[test]
-fn deletions_that_are_forgotten_are_found() {
+fn detects_lost_tombstones() {
     // Invisible to clients, but nodes would keep the data of deleted topics.
     let forgetful = Runs {
         subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
@@ -472,11 +472,11 @@ fn deletions_that_are_forgotten_are_found() {
 }
 
 #[test]
-fn deletions_that_are_forgotten_too_early_are_found() {
+fn detects_tombstones_that_expire_too_early() {
     // Detected when a retried creation resurrects a deleted topic.
-    let hasty = Runs {
+    let expires_early = Runs {
         subject: || Some(Box::new(Clients { forgets_early: true, ..Clients::new(|_| {}) })),
         ..METADATA
     };
-    hasty.finds("early forgetting", "was deleted, and is there", 20, true);
+    expires_early.finds("early forgetting", "was deleted, and is there", 20, true);
 }

@@ -108,8 +108,8 @@ fn even_leaders<K>(loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K
         for (at, successor) in path {
             let one = &mut planned[at];
             let before = one.to[0];
-            if let Some(place) = one.to.iter().position(|id| *id == successor) {
-                one.to.swap(0, place);
+            if let Some(position) = one.to.iter().position(|id| *id == successor) {
+                one.to.swap(0, position);
                 loads.change(before, 0, -1);
                 loads.change(successor, 0, 1);
             }

@@ -109,7 +109,7 @@ fn plan(nodes: &Nodes, placed: &[&[NodeId]]) -> (Vec<Planned<usize>>, Vec<Vec<No
 }
 
 #[test]
-fn a_new_node_gets_its_share_and_no_more_moves_than_that() {
+fn new_node_gets_its_share_with_minimal_moves() {
     let placed: Vec<&[NodeId]> = vec![&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]];
     let (planned, after) = plan(&nodes(1..=4), &placed);
     let count = |node: NodeId| after.iter().filter(|nodes| nodes.contains(&node)).count();
@@ -124,7 +124,7 @@ fn a_new_node_gets_its_share_and_no_more_moves_than_that() {
 }
 
 #[test]
-fn leaders_are_evened_without_moving_data_where_that_is_enough() {
+fn leaders_are_balanced_without_moving_data_if_possible() {
     let placed: Vec<&[NodeId]> = vec![&[1, 2], &[1, 2], &[2, 3], &[3, 1], &[1, 3], &[2, 3]];
     let (planned, after) = plan(&nodes(1..=3), &placed);
     for node in 1..=3 {
@@ -137,7 +137,7 @@ fn leaders_are_evened_without_moving_data_where_that_is_enough() {
 }
 
 #[test]
-fn a_dead_node_neither_gets_nor_loses_replicas_by_a_plan() {
+fn rebalance_plan_leaves_dead_nodes_unchanged() {
     let mut four = nodes(1..=4);
     four.alive.remove(&4);
     let placed: Vec<&[NodeId]> = vec![&[1, 2], &[1, 2], &[4, 2], &[4, 2]];

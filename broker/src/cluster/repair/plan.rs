@@ -84,7 +84,7 @@ pub(super) fn repair_sources(
 /// Classifies a round in which no node filled the gap. It is permanent only if all of them have
 /// dropped the entries.
 pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
-    let in_words = |(node, miss): &(NodeId, FetchFailure)| match miss {
+    let describe = |(node, miss): &(NodeId, FetchFailure)| match miss {
         FetchFailure::RequestFailed(error) => error.clone(),
         FetchFailure::Dropped { first_index } => {
             format!("node {node} keeps entries from {first_index} on")
@@ -92,7 +92,7 @@ pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
         FetchFailure::Behind => format!("node {node} has none of them"),
         FetchFailure::Rejected(error) => format!("node {node}: {error}"),
     };
-    let why = misses.iter().map(in_words).collect::<Vec<_>>().join("; ");
+    let why = misses.iter().map(describe).collect::<Vec<_>>().join("; ");
     let all_dropped = misses.iter().all(|(_, miss)| matches!(miss, FetchFailure::Dropped { .. }));
     match all_dropped && !misses.is_empty() {
         true => RepairError::Permanent(why),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_gets_one_repair_and_a_full_disk_another_try() {
+    fn corruption_is_repaired_once_and_full_disk_is_retried() {
         let planned = |out: Option<ReplicaError>, damaged: &[GroupId], taken: &[GroupId]| {
             let out = out.iter().map(|error| (7, OutOfService::new(error))).collect();
             plan(&Facts { out: &out, damaged, taken: &taken.iter().copied().collect() })
@@ -161,17 +161,17 @@ mod tests {
 
     #[test]
     fn repair_uses_other_replicas_and_fails_permanently_without_any() {
-        let asked = |holders: &[NodeId]| {
+        let sources_for = |holders: &[NodeId]| {
             let addresses = (1..=3).map(|node| (node, format!("host{node}"))).collect();
             repair_sources(1, holders, addresses)
         };
-        assert_eq!(asked(&[3, 1]), Ok(vec![(3, "host3".to_owned())]));
-        assert_eq!(asked(&[1, 9]), Ok(vec![]), "its address may become known");
-        assert!(matches!(asked(&[1]), Err(RepairError::Permanent(_))));
+        assert_eq!(sources_for(&[3, 1]), Ok(vec![(3, "host3".to_owned())]));
+        assert_eq!(sources_for(&[1, 9]), Ok(vec![]), "its address may become known");
+        assert!(matches!(sources_for(&[1]), Err(RepairError::Permanent(_))));
     }
 
     #[test]
-    fn a_gap_is_given_up_only_when_all_have_dropped_its_entries() {
+    fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
         let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
         let both = "node 2 keeps entries from 90 on; node 3 keeps entries from 90 on";
         assert_eq!(after_misses(&[dropped(2), dropped(3)]), RepairError::Permanent(both.into()));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_replaced_for_damage_and_not_for_a_disk_that_fails() {
+    fn replica_is_replaced_for_corruption_but_not_for_a_failing_disk() {
         assert!(matches!(after_failed_start(&corrupt()), RepairError::Permanent(_)));
         assert!(matches!(after_failed_reopening(&corrupt()), Err(RepairError::Permanent(_))));
         for kind in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {

@@ -55,10 +55,10 @@ pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> b
 pub(crate) fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
     let mut rest = assignment.clone();
     let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
-    let places = |(topic, partitions): (String, Vec<u32>)| {
+    let expand = |(topic, partitions): (String, Vec<u32>)| {
         partitions.into_iter().map(move |partition| (topic.clone(), partition))
     };
-    topics.into_iter().flatten().flat_map(places).collect()
+    topics.into_iter().flatten().flat_map(expand).collect()
 }
 
 /// Encodes a subscription.
@@ -72,9 +72,9 @@ pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>
 }
 
 /// Encodes an assignment.
-pub(crate) fn assignment<'a>(places: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
+pub(crate) fn assignment<'a>(assigned: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
     let mut by_topic: LiteMap<&str, Vec<u32>> = LiteMap::new();
-    for (topic, partition) in places {
+    for (topic, partition) in assigned {
         by_topic.entry(topic).or_default().push(*partition);
     }
     let mut out = BytesMut::new();
@@ -138,9 +138,9 @@ mod tests {
     fn subscriptions_and_assignments_round_trip() {
         let topics = ["orders".to_owned(), "payments".to_owned()];
         assert_eq!(subscribed_topics(&subscription(topics.iter())), topics);
-        let places =
+        let assigned =
             [("orders".to_owned(), 0), ("orders".to_owned(), 2), ("payments".to_owned(), 1)];
-        assert_eq!(assigned_partitions(&assignment(places.iter())), places);
+        assert_eq!(assigned_partitions(&assignment(assigned.iter())), assigned);
         assert_eq!(assigned_partitions(&assignment([].iter())), []);
     }
 
@@ -155,9 +155,9 @@ mod tests {
         assert_eq!(filtered, subscription(["b".to_owned()].iter()));
         assert_eq!(topics_mentioned(&filtered), ["b"]);
 
-        let places = [("a".to_owned(), 0), ("b".to_owned(), 1)];
-        let filtered = filter_assignment(&assignment(places.iter()), |topic| topic == "b");
-        assert_eq!(assigned_partitions(&filtered), places[1..]);
+        let assigned = [("a".to_owned(), 0), ("b".to_owned(), 1)];
+        let filtered = filter_assignment(&assignment(assigned.iter()), |topic| topic == "b");
+        assert_eq!(assigned_partitions(&filtered), assigned[1..]);
     }
 
     #[test]

@@ -349,10 +349,10 @@ impl<W> ClassicGroup<W> {
             true => consumer::decode_topics(metadata).map(|it| it.into_iter().collect()),
             false => None::<BTreeSet<String>>,
         };
-        let wants_the_same = topics(&before) == topics(&member.metadata(&self.protocol));
+        let has_same_topics = topics(&before) == topics(&member.metadata(&self.protocol));
         self.members.insert(id.clone(), member);
         let is_same = self.phase == Phase::Stable
-            && wants_the_same
+            && has_same_topics
             && self.select_protocol() == self.protocol;
         let did_lead = self.leader_id == old;
         if did_lead {

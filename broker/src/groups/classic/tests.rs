@@ -35,14 +35,14 @@ impl Harness {
 
     fn sync(&mut self, waiting: u32, id: &str, generation: i32, given: &[(&str, &'static [u8])]) {
         let given = given.iter().map(|(id, it)| ((*id).to_owned(), Bytes::from_static(it)));
-        let speaker = MemberIdentity { member_id: id, instance_id: None };
-        self.group.sync(self.now, speaker, generation, None, given.collect(), waiting);
+        let identity = MemberIdentity { member_id: id, instance_id: None };
+        self.group.sync(self.now, identity, generation, None, given.collect(), waiting);
         self.gather();
     }
 
     fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ClassicError> {
-        let speaker = MemberIdentity { member_id: id, instance_id: None };
-        self.group.heartbeat(self.now, speaker, generation)
+        let identity = MemberIdentity { member_id: id, instance_id: None };
+        self.group.heartbeat(self.now, identity, generation)
     }
 
     fn pass(&mut self, time: Duration) {
@@ -144,30 +144,33 @@ fn new_member_gets_member_id_required_if_supported() {
 }
 
 #[test]
-fn a_static_member_that_restarts_gets_what_it_had_and_fences_its_predecessor() {
+fn restarted_static_member_keeps_its_assignment_and_fences_its_predecessor() {
     let mut harness = Harness::default();
     let with = |request| JoinRequest { instance_id: Some("one".into()), ..request };
     harness.join(1, with(Harness::request("", "a")));
     harness.pass(GATHER);
     harness.joined(1);
-    let speaker = MemberIdentity { member_id: "a", instance_id: Some("one") };
-    harness.group.sync(harness.now, speaker, 1, None, vec![("a".into(), "all".into())], 2);
+    let identity = MemberIdentity { member_id: "a", instance_id: Some("one") };
+    harness.group.sync(harness.now, identity, 1, None, vec![("a".into(), "all".into())], 2);
     harness.gather();
     assert_eq!(harness.assignment(2), "all");
     harness.join(3, with(Harness::request("", "a2")));
     let joined = harness.joined(3);
     assert_eq!((joined.generation, joined.member_id.as_str()), (1, "a2"), "no rebalance");
     assert_ne!(joined.leader_id, "a2", "an old client would compute a new assignment");
-    assert_eq!(harness.group.heartbeat(harness.now, speaker, 1), Err(ClassicError::FencedInstance));
-    let speaker = MemberIdentity { member_id: "a2", instance_id: Some("one") };
-    harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 4);
+    assert_eq!(
+        harness.group.heartbeat(harness.now, identity, 1),
+        Err(ClassicError::FencedInstance)
+    );
+    let identity = MemberIdentity { member_id: "a2", instance_id: Some("one") };
+    harness.group.sync(harness.now, identity, 1, None, Vec::new(), 4);
     harness.gather();
     assert_eq!(harness.assignment(4), "all");
 }
 
 #[test]
-fn a_static_member_that_restarts_causes_a_rebalance_only_if_it_wants_other_topics() {
-    let saying = |topic: &str, had: &'static [u8]| {
+fn restarted_static_member_triggers_rebalance_only_if_its_topics_changed() {
+    let subscribed_to = |topic: &str, had: &'static [u8]| {
         let topics = [topic.to_owned()];
         let metadata = [&consumer::subscription(topics.iter())[..], had].concat();
         JoinRequest {
@@ -177,17 +180,17 @@ fn a_static_member_that_restarts_causes_a_rebalance_only_if_it_wants_other_topic
         }
     };
     let mut harness = Harness::default();
-    harness.join(1, saying("orders", b"two partitions in generation 7"));
+    harness.join(1, subscribed_to("orders", b"two partitions in generation 7"));
     harness.pass(GATHER);
-    let speaker = MemberIdentity { member_id: "orders", instance_id: Some("one") };
+    let identity = MemberIdentity { member_id: "orders", instance_id: Some("one") };
     assert_eq!(harness.joined(1).generation, 1);
-    harness.group.sync(harness.now, speaker, 1, None, Vec::new(), 2);
+    harness.group.sync(harness.now, identity, 1, None, Vec::new(), 2);
     harness.gather();
     // After its restart it reports no owned partitions.
-    let again = JoinRequest { new_id: "again".into(), ..saying("orders", b"") };
+    let again = JoinRequest { new_id: "again".into(), ..subscribed_to("orders", b"") };
     harness.join(3, again);
     assert_eq!(harness.joined(3).generation, 1);
-    harness.join(4, saying("payments", b""));
+    harness.join(4, subscribed_to("payments", b""));
     assert_eq!(harness.joined(4).generation, 2);
 }
 
@@ -210,8 +213,8 @@ fn members_must_share_an_assignment_protocol() {
 fn commit_needs_current_generation_or_empty_group() {
     let mut harness = Harness::two();
     let commit = |harness: &mut Harness, member_id, generation| {
-        let speaker = MemberIdentity { member_id, instance_id: None };
-        harness.group.may_commit(harness.now, speaker, generation)
+        let identity = MemberIdentity { member_id, instance_id: None };
+        harness.group.may_commit(harness.now, identity, generation)
     };
     assert_eq!(commit(&mut harness, "a", 1), Ok(()));
     assert_eq!(commit(&mut harness, "a", 0), Err(ClassicError::IllegalGeneration));
@@ -219,8 +222,8 @@ fn commit_needs_current_generation_or_empty_group() {
     harness.join(5, Harness::request("", "c"));
     assert_eq!(commit(&mut harness, "a", 1), Ok(()), "before it joins again it stores what it did");
     for id in ["a", "b", "c"] {
-        let speaker = MemberIdentity { member_id: id, instance_id: None };
-        harness.group.leave(harness.now, speaker).unwrap();
+        let identity = MemberIdentity { member_id: id, instance_id: None };
+        harness.group.leave(harness.now, identity).unwrap();
     }
     assert_eq!(harness.group.phase(), Phase::Empty);
     assert_eq!(commit(&mut harness, "", -1), Ok(()));

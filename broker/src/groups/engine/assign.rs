@@ -15,38 +15,41 @@ use super::TopicPartition;
 /// Returns the target owner of each subscribed partition. `owned` returns the current owner, which
 /// must subscribe to its topic.
 pub(super) fn target<'a>(
-    places: &BTreeSet<TopicPartition>,
+    partitions: &BTreeSet<TopicPartition>,
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
     owned: impl Fn(&TopicPartition) -> Option<&'a str>,
 ) -> BTreeMap<TopicPartition, String> {
     let mut held: LiteMap<&str, BTreeSet<&TopicPartition>> =
         members.keys().map(|id| (*id, BTreeSet::new())).collect();
     let mut free = Vec::new();
-    for place in places {
-        match owned(place).and_then(|id| held.get_mut(id)) {
-            Some(has) => _ = has.insert(place),
-            None => free.push(place),
+    for partition in partitions {
+        match owned(partition).and_then(|id| held.get_mut(id)) {
+            Some(has) => _ = has.insert(partition),
+            None => free.push(partition),
         }
     }
-    let reads =
-        |id: &str, place: &TopicPartition| members.get(id).is_some_and(|it| it.contains(&place.0));
-    for place in free {
-        let least = held.iter_mut().filter(|(id, _)| reads(id, place));
+    let reads = |id: &str, partition: &TopicPartition| {
+        members.get(id).is_some_and(|it| it.contains(&partition.0))
+    };
+    for partition in free {
+        let least = held.iter_mut().filter(|(id, _)| reads(id, partition));
         // Ties go to the first member, so the result is deterministic.
         if let Some((_, has)) = least.min_by_key(|(_, has)| has.len()) {
-            has.insert(place);
+            has.insert(partition);
         }
     }
-    while let Some((from, place, to)) = next_move(&held, &reads) {
+    while let Some((from, partition, to)) = next_move(&held, &reads) {
         if let Some(has) = held.get_mut(from) {
-            has.remove(place);
+            has.remove(partition);
         }
         if let Some(has) = held.get_mut(to) {
-            has.insert(place);
+            has.insert(partition);
         }
     }
     held.into_iter()
-        .flat_map(|(id, has)| has.into_iter().map(move |place| (place.clone(), id.to_owned())))
+        .flat_map(|(id, has)| {
+            has.into_iter().map(move |partition| (partition.clone(), id.to_owned()))
+        })
         .collect()
 }
 
@@ -65,8 +68,8 @@ fn next_move<'a, 'p>(
             }
             // Move the last one, so that members keep contiguous ranges. This is only for
             // readability.
-            if let Some(place) = has.iter().rev().find(|place| reads(to, place)) {
-                return Some((from, place, to));
+            if let Some(partition) = has.iter().rev().find(|partition| reads(to, partition)) {
+                return Some((from, partition, to));
             }
         }
     }

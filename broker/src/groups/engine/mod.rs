@@ -223,12 +223,12 @@ impl Group {
 
     /// Gives a partition to its owner again, at a new epoch. The owner restarts at the committed
     /// offset, and its commits in flight are fenced.
-    pub(crate) fn renew_ownership(&mut self, place: &TopicPartition) {
-        if !self.owners.contains_key(place) {
+    pub(crate) fn renew_ownership(&mut self, topic_partition: &TopicPartition) {
+        if !self.owners.contains_key(topic_partition) {
             return;
         }
         let epoch = self.new_epoch();
-        if let Some(owner) = self.owners.get_mut(place) {
+        if let Some(owner) = self.owners.get_mut(topic_partition) {
             owner.epoch = epoch;
             self.effects.must_store = true;
             self.effects.notify.insert(owner.member_id.clone());
@@ -291,12 +291,12 @@ impl Group {
     }
 
     /// Updates the subscribed topics from `topic_of`, which returns `None` for a missing one. New
-    /// partitions are added only up to a total of `places_max`, so that the group still fits in its
-    /// record.
+    /// partitions are added only up to a total of `partitions_max`, so that the group still fits in
+    /// its record.
     pub(crate) fn set_topics(
         &mut self,
         topic_of: impl Fn(&str) -> Option<Topic>,
-        places_max: usize,
+        partitions_max: usize,
     ) {
         let mut topics: LiteMap<String, Topic> = self
             .topics_read()
@@ -308,7 +308,7 @@ impl Group {
             known.map_or(0, |known| known.partitions)
         };
         let kept = topics.iter().map(|(name, topic)| known(name, topic) as usize).sum();
-        let mut room = places_max.saturating_sub(kept);
+        let mut room = partitions_max.saturating_sub(kept);
         let mut left_out = 0;
         for (name, topic) in &mut topics {
             let more = topic.partitions.saturating_sub(known(name, topic));
@@ -368,12 +368,12 @@ impl Group {
         if !std::mem::take(&mut self.is_unbalanced) || !self.knows_topics {
             return;
         }
-        let places: BTreeSet<TopicPartition> = self.partitions().collect();
+        let topic_partitions: BTreeSet<TopicPartition> = self.partitions().collect();
         let before = self.owners.len();
-        self.owners.retain(|place, owner| {
-            let reads = |member: &Member| member.spec.topics.contains(&place.0);
-            let stays =
-                places.contains(place) && self.members.get(&owner.member_id).is_some_and(reads);
+        self.owners.retain(|topic_partition, owner| {
+            let reads = |member: &Member| member.spec.topics.contains(&topic_partition.0);
+            let stays = topic_partitions.contains(topic_partition)
+                && self.members.get(&owner.member_id).is_some_and(reads);
             if !stays {
                 self.effects.notify.insert(owner.member_id.clone());
             }
@@ -382,10 +382,11 @@ impl Group {
         self.effects.must_store |= self.owners.len() != before;
         let members: LiteMap<&str, &BTreeSet<String>> =
             self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).collect();
-        let owned =
-            |place: &TopicPartition| self.owners.get(place).map(|owner| owner.member_id.as_str());
-        for (place, to) in assign::target(&places, &members, owned) {
-            match self.owners.get_mut(&place) {
+        let owned = |topic_partition: &TopicPartition| {
+            self.owners.get(topic_partition).map(|owner| owner.member_id.as_str())
+        };
+        for (topic_partition, to) in assign::target(&topic_partitions, &members, owned) {
+            match self.owners.get_mut(&topic_partition) {
                 Some(owner) => {
                     let is_wanted_back = owner.member_id != to;
                     if owner.is_wanted_back != is_wanted_back {
@@ -396,7 +397,7 @@ impl Group {
                 None => {
                     let epoch = self.new_epoch();
                     let owner = Ownership { member_id: to.clone(), epoch, is_wanted_back: false };
-                    self.owners.insert(place, owner);
+                    self.owners.insert(topic_partition, owner);
                     self.effects.must_store = true;
                     self.effects.notify.insert(to);
                 }

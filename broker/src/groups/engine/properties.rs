@@ -19,7 +19,7 @@ const TOPIC: &str = "orders";
 struct Client {
     /// The partitions that it reads, with epochs.
     reads: BTreeMap<TopicPartition, u64>,
-    wanted_back: BTreeSet<TopicPartition>,
+    revoked: BTreeSet<TopicPartition>,
     /// Released partitions, with epochs. An assignment that still lists them is stale.
     released: BTreeMap<TopicPartition, u64>,
     /// Assignments that it has not processed yet.
@@ -63,8 +63,8 @@ impl World {
             }
         }
         for id in effects.notify {
-            let owned = self.group.owned_by(&id).map(|(place, owner)| {
-                let (topic, partition) = place.clone();
+            let owned = self.group.owned_by(&id).map(|(topic_partition, owner)| {
+                let (topic, partition) = topic_partition.clone();
                 (OwnedPartition { topic, partition, epoch: owner.epoch }, owner.is_wanted_back)
             });
             let owned = owned.collect();
@@ -98,7 +98,7 @@ impl World {
         client.inbox.clear();
         if client.lease_ends <= self.now {
             client.reads.clear();
-            client.wanted_back.clear();
+            client.revoked.clear();
         }
         client.lease_ends = self.now + SESSION;
         self.group.join(self.now, spec);
@@ -116,43 +116,51 @@ impl World {
     }
 
     /// Makes a member process its next assignment.
-    fn listen(&mut self, id: &str) {
+    fn process_assignment(&mut self, id: &str) {
         let Some(client) = self.clients.get_mut(id) else { return };
         if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
         if let Some(owned) = client.inbox.pop_front() {
-            let place = |owned: &OwnedPartition| (owned.topic.clone(), owned.partition);
-            let is_news = |(it, _): &&(OwnedPartition, bool)| {
-                client.released.get(&place(it)).is_none_or(|released| it.epoch > *released)
+            let topic_partition = |owned: &OwnedPartition| (owned.topic.clone(), owned.partition);
+            let is_current = |(it, _): &&(OwnedPartition, bool)| {
+                client
+                    .released
+                    .get(&topic_partition(it))
+                    .is_none_or(|released| it.epoch > *released)
             };
-            let (owned, unheard): (Vec<_>, Vec<_>) =
-                owned.iter().cloned().partition(|it| is_news(&it));
-            client.wanted_back =
-                owned.iter().filter(|(_, wanted)| *wanted).map(|(it, _)| place(it)).collect();
-            client.reads = owned.iter().map(|(it, _)| (place(it), it.epoch)).collect();
-            if !unheard.is_empty() {
-                let unheard: Vec<OwnedPartition> = unheard.into_iter().map(|(it, _)| it).collect();
-                self.group.release(id, &unheard);
+            let (owned, already_released): (Vec<_>, Vec<_>) =
+                owned.iter().cloned().partition(|it| is_current(&it));
+            client.revoked = owned
+                .iter()
+                .filter(|(_, is_revoked)| *is_revoked)
+                .map(|(it, _)| topic_partition(it))
+                .collect();
+            client.reads = owned.iter().map(|(it, _)| (topic_partition(it), it.epoch)).collect();
+            if !already_released.is_empty() {
+                let already_released: Vec<OwnedPartition> =
+                    already_released.into_iter().map(|(it, _)| it).collect();
+                self.group.release(id, &already_released);
                 self.settle();
             }
         }
     }
 
-    /// Makes a member release one revoked partition. If `is_heard` is false, the coordinator dies
+    /// Makes a member release one revoked partition. If `is_stored` is false, the coordinator dies
     /// before storing the release.
-    fn release(&mut self, id: &str, is_heard: bool) {
+    fn release(&mut self, id: &str, is_stored: bool) {
         let Some(client) = self.clients.get_mut(id) else { return };
         if client.is_frozen || client.lease_ends <= self.now {
             return;
         }
-        let Some(place) = client.wanted_back.pop_first() else { return };
-        let Some(epoch) = client.reads.remove(&place) else { return };
-        client.released.insert(place.clone(), epoch);
-        if !is_heard {
+        let Some(topic_partition) = client.revoked.pop_first() else { return };
+        let Some(epoch) = client.reads.remove(&topic_partition) else { return };
+        client.released.insert(topic_partition.clone(), epoch);
+        if !is_stored {
             return self.fail_over();
         }
-        let owned = OwnedPartition { topic: place.0, partition: place.1, epoch };
+        let owned =
+            OwnedPartition { topic: topic_partition.0, partition: topic_partition.1, epoch };
         self.group.release(id, &[owned]);
         self.settle();
     }
@@ -161,8 +169,8 @@ impl World {
     fn fail_over(&mut self) {
         let group = &self.group;
         let members = group.members.values().map(|member| {
-            let owned = group.owned_by(&member.spec.member_id).map(|(place, owner)| {
-                let (topic, partition) = place.clone();
+            let owned = group.owned_by(&member.spec.member_id).map(|(topic_partition, owner)| {
+                let (topic, partition) = topic_partition.clone();
                 OwnedPartition { topic, partition, epoch: owner.epoch }
             });
             (member.spec.clone(), owned.collect())
@@ -192,14 +200,17 @@ impl World {
             if client.is_frozen || client.lease_ends <= self.now {
                 continue;
             }
-            for (place, epoch) in &client.reads {
+            for (topic_partition, epoch) in &client.reads {
                 let incarnation = self.created_at.partition_point(|created| created < epoch);
-                let other = readers.insert((place, incarnation), id);
-                assert!(other.is_none(), "{place:?} is read by {id} and {other:?}");
+                let other = readers.insert((topic_partition, incarnation), id);
+                assert!(other.is_none(), "{topic_partition:?} is read by {id} and {other:?}");
             }
         }
-        for (place, owner) in &self.group.owners {
-            assert!(self.group.members.contains_key(&owner.member_id), "{place:?}: {owner:?}");
+        for (topic_partition, owner) in &self.group.owners {
+            assert!(
+                self.group.members.contains_key(&owner.member_id),
+                "{topic_partition:?}: {owner:?}"
+            );
         }
     }
 
@@ -218,21 +229,21 @@ impl World {
     }
 
     fn quiet(&mut self, ids: &[String]) {
-        let has_work = |client: &Client| !client.inbox.is_empty() || !client.wanted_back.is_empty();
+        let has_work = |client: &Client| !client.inbox.is_empty() || !client.revoked.is_empty();
         let now = self.now;
         let is_awake = |client: &Client| !client.is_frozen && client.lease_ends > now;
         while self.clients.values().any(|client| is_awake(client) && has_work(client)) {
             for id in ids {
                 self.heartbeat(id);
-                self.listen(id);
+                self.process_assignment(id);
                 self.release(id, true);
             }
             self.check();
         }
     }
 
-    fn step(&mut self, action: u8, who: u8, amount: u8) {
-        let id = format!("m{}", who % 5);
+    fn step(&mut self, action: u8, member_number: u8, amount: u8) {
+        let id = format!("m{}", member_number % 5);
         match action % 9 {
             0 => self.join(&id),
             1 => {
@@ -244,7 +255,7 @@ impl World {
             // It crashes, and may return later with the same id.
             2 => self.clients.entry(id).or_default().is_frozen = true,
             3 => self.heartbeat(&id),
-            4 | 5 => self.listen(&id),
+            4 | 5 => self.process_assignment(&id),
             6 => self.release(&id, amount < 128),
             7 => self.pass(Duration::from_millis(u64::from(amount) * 20)),
             _ if amount > 250 => {
@@ -266,8 +277,8 @@ fn release_lost_in_failover_is_resent() {
     let mut world = World::new();
     world.join("a");
     world.join("b");
-    while world.clients["a"].wanted_back.is_empty() {
-        world.listen("a");
+    while world.clients["a"].revoked.is_empty() {
+        world.process_assignment("a");
     }
     world.release("a", false);
     world.converge();
@@ -279,12 +290,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn never_two_readers_and_in_the_end_everything_is_owned_and_balanced(
+    fn ownership_is_exclusive_and_eventually_complete_and_balanced(
         steps in prop::collection::vec((any::<u8>(), any::<u8>(), any::<u8>()), 1..200),
     ) {
         let mut world = World::new();
-        for (action, who, amount) in steps {
-            world.step(action, who, amount);
+        for (action, member_number, amount) in steps {
+            world.step(action, member_number, amount);
         }
         world.converge();
         let group = &world.group;
@@ -299,13 +310,13 @@ proptest! {
         prop_assert!(most - least <= 1, "{} to {}", least, most);
         for (id, client) in world.clients.iter().filter(|(id, _)| group.members.contains_key(*id)) {
             let owned: BTreeMap<TopicPartition, u64> =
-                group.owned_by(id).map(|(place, owner)| (place.clone(), owner.epoch)).collect();
+                group.owned_by(id).map(|(topic_partition, owner)| (topic_partition.clone(), owner.epoch)).collect();
             prop_assert_eq!(&client.reads, &owned);
         }
     }
 
     #[test]
-    fn one_member_more_or_less_moves_no_more_than_its_share(
+    fn join_or_leave_moves_at_most_one_members_share(
         members in 1_usize..12, partitions in 0_u32..100,
     ) {
         let mut world = World { partitions, ..World::new() };
@@ -315,22 +326,22 @@ proptest! {
         world.converge();
         let owners = |world: &World| -> BTreeMap<TopicPartition, String> {
             let owners = world.group.owners.iter();
-            owners.map(|(place, owner)| (place.clone(), owner.member_id.clone())).collect()
+            owners.map(|(topic_partition, owner)| (topic_partition.clone(), owner.member_id.clone())).collect()
         };
         let before = owners(&world);
         world.join("newcomer");
         world.converge();
         let with = owners(&world);
-        let moved = before.iter().filter(|(place, owner)| with[*place] != **owner);
+        let moved = before.iter().filter(|(topic_partition, owner)| with[*topic_partition] != **owner);
         let share = partitions as usize / (members + 1);
         prop_assert_eq!(moved.clone().count(), share);
-        prop_assert!(moved.clone().all(|(place, _)| with[place] == "newcomer"));
+        prop_assert!(moved.clone().all(|(topic_partition, _)| with[topic_partition] == "newcomer"));
         world.clients.remove("newcomer");
         world.group.leave("newcomer");
         world.settle();
         world.converge();
         let after = owners(&world);
-        let moved = with.iter().filter(|(place, owner)| after[*place] != **owner).count();
+        let moved = with.iter().filter(|(topic_partition, owner)| after[*topic_partition] != **owner).count();
         prop_assert_eq!(moved, share);
     }
 }

@@ -30,18 +30,18 @@ fn group(members: &[&str]) -> Group {
         group.join(Duration::ZERO, spec(id, ""));
         set_partitions(&mut group, 4);
     }
-    let wanted: Vec<(String, OwnedPartition)> = wanted_back(&mut group);
-    for (id, owned) in wanted {
+    let revoked: Vec<(String, OwnedPartition)> = revoked_partitions(&mut group);
+    for (id, owned) in revoked {
         group.release(&id, &[owned]);
     }
     group.take_effects();
     group
 }
 
-fn wanted_back(group: &mut Group) -> Vec<(String, OwnedPartition)> {
+fn revoked_partitions(group: &mut Group) -> Vec<(String, OwnedPartition)> {
     group.balance();
-    let wanted = group.owners.iter().filter(|(_, owner)| owner.is_wanted_back);
-    wanted
+    let revoked = group.owners.iter().filter(|(_, owner)| owner.is_wanted_back);
+    revoked
         .map(|((topic, partition), owner)| {
             let (topic, partition, epoch) = (topic.clone(), *partition, owner.epoch);
             (owner.member_id.clone(), OwnedPartition { topic, partition, epoch })
@@ -51,7 +51,7 @@ fn wanted_back(group: &mut Group) -> Vec<(String, OwnedPartition)> {
 
 fn owned(group: &mut Group, id: &str) -> Vec<u32> {
     group.balance();
-    group.owned_by(id).map(|(place, _)| place.1).collect()
+    group.owned_by(id).map(|(topic_partition, _)| topic_partition.1).collect()
 }
 
 #[test]
@@ -59,12 +59,12 @@ fn a_newcomer_gets_a_partition_only_when_its_owner_has_released_it() {
     let mut group = group(&["a"]);
     group.join(Duration::ZERO, spec("b", ""));
     assert_eq!(owned(&mut group, "b"), [0; 0]);
-    let wanted = wanted_back(&mut group);
-    assert_eq!(wanted.len(), 2);
-    group.release("a", &[wanted[0].1.clone()]);
-    assert_eq!(owned(&mut group, "b"), [wanted[0].1.partition]);
+    let revoked = revoked_partitions(&mut group);
+    assert_eq!(revoked.len(), 2);
+    group.release("a", &[revoked[0].1.clone()]);
+    assert_eq!(owned(&mut group, "b"), [revoked[0].1.partition]);
     assert!(!group.is_stable());
-    group.release("a", &[wanted[1].1.clone()]);
+    group.release("a", &[revoked[1].1.clone()]);
     assert_eq!((owned(&mut group, "a"), owned(&mut group, "b")), (vec![0, 1], vec![2, 3]));
     assert!(group.is_stable());
 }
@@ -104,7 +104,7 @@ fn silent_member_is_removed_exactly_at_session_timeout() {
 }
 
 #[test]
-fn a_slow_member_stays_while_it_extends_its_deadline_and_goes_when_it_is_stuck() {
+fn slow_member_is_removed_only_when_it_stops_extending_its_deadline() {
     let mut group = group(&["a"]);
     group.renew_deadlines(SECOND * 55, "a", false, SECOND * 100);
     for second in 56..155 {
@@ -136,20 +136,20 @@ fn a_static_member_that_restarts_keeps_its_partitions_and_fences_its_old_process
     set_partitions(&mut group, 4);
     group.take_effects();
     let before = owned(&mut group, "a1");
-    let old = wanted_epoch(&mut group, "a1");
+    let old = ownership_epoch(&mut group, "a1");
     group.join(SECOND, spec("a2", "a"));
     let effects = group.take_effects();
     assert_eq!(effects.gone, [("a1".to_owned(), RemovalReason::Replaced)]);
     assert_eq!(effects.notify, BTreeSet::from(["a2".to_owned()]), "no other member is notified");
     assert_eq!(owned(&mut group, "a2"), before);
-    assert!(wanted_epoch(&mut group, "a2") > old);
+    assert!(ownership_epoch(&mut group, "a2") > old);
     assert!(group.was_replaced(&spec("a1", "a")), "it may not evict its successor");
     assert!(!group.was_replaced(&spec("a2", "a")) && !group.was_replaced(&spec("x", "")));
     group.leave("a2");
     assert!(!group.was_replaced(&spec("a1", "a")), "its place is free");
 }
 
-fn wanted_epoch(group: &mut Group, id: &str) -> u64 {
+fn ownership_epoch(group: &mut Group, id: &str) -> u64 {
     group.balance();
     group.owned_by(id).map(|(_, owner)| owner.epoch).max().unwrap()
 }
@@ -164,7 +164,7 @@ fn epoch_increases_once_per_stored_change() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_partitions_with_it() {
+fn partitions_of_a_deleted_topic_are_unassigned() {
     let mut group = group(&["a"]);
     group.set_topics(|_| None, usize::MAX);
     let effects = group.take_effects();
@@ -179,18 +179,18 @@ fn members_that_read_different_topics_get_only_those() {
     let topics = BTreeSet::from(["orders".to_owned(), "payments".to_owned()]);
     group.join(Duration::ZERO, JoinSpec { topics, ..spec("b", "") });
     group.set_topics(|name| topic("1", if name == "orders" { 2 } else { 4 }), usize::MAX);
-    for (id, owned) in wanted_back(&mut group) {
+    for (id, owned) in revoked_partitions(&mut group) {
         group.release(&id, &[owned]);
     }
     group.balance();
-    assert!(group.owned_by("a").all(|(place, _)| place.0 == "orders"));
+    assert!(group.owned_by("a").all(|(topic_partition, _)| topic_partition.0 == "orders"));
     assert_eq!((group.owned_by("a").count(), group.owned_by("b").count()), (2, 4));
 }
 
 #[test]
 fn recreated_topic_is_assigned_at_a_new_epoch() {
     let mut group = group(&["a"]);
-    let before = wanted_epoch(&mut group, "a");
+    let before = ownership_epoch(&mut group, "a");
     group.set_topics(|_| topic("2", 4), usize::MAX);
     let effects = group.take_effects();
     assert!(effects.must_store && effects.notify.contains("a"));
@@ -203,11 +203,11 @@ fn recreated_topic_is_assigned_at_a_new_epoch() {
     let mut group = Group::restore(Duration::ZERO, 9, known.into_iter().collect(), members);
     group.set_topics(|_| topic("3", 4), usize::MAX);
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
-    assert!(wanted_epoch(&mut group, "a") > 9);
+    assert!(ownership_epoch(&mut group, "a") > 9);
 }
 
 #[test]
-fn a_topic_grows_only_as_far_as_there_is_room() {
+fn added_partitions_are_assigned_only_up_to_the_limit() {
     let mut group = group(&["a"]);
     group.set_topics(|_| topic("1", 100), 10);
     group.balance();
@@ -221,7 +221,7 @@ fn a_topic_grows_only_as_far_as_there_is_room() {
 }
 
 #[test]
-fn a_release_of_nothing_changes_nothing() {
+fn empty_release_changes_nothing() {
     let mut group = group(&["a"]);
     group.owners.get_mut(&("orders".to_owned(), 0)).unwrap().is_wanted_back = true;
     group.release("a", &[]);

@@ -11,58 +11,58 @@ use super::super::options::METADATA_BYTES_MAX;
 use super::{Shard, committed, group_full};
 use crate::error::BrokerError;
 
-fn speaker(member: &MemberName) -> MemberIdentity<'_> {
+fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
     MemberIdentity { member_id: &member.0, instance_id: member.1.as_deref() }
 }
 
 impl Shard {
     pub(super) fn take_classic(&mut self, group: String, call: ClassicCall) {
         let now = self.now();
-        let options = &self.surroundings.options;
+        let options = &self.deps.options;
         let (gather, members_max) = (options.gather, options.members_max);
         match call {
-            ClassicCall::Join { request, answer } => match self.group(&group) {
+            ClassicCall::Join { request, reply_to } => match self.group(&group) {
                 Err(error) => {
                     self.note_refused(&group, &error);
-                    self.answer(answer, Err(error));
+                    self.respond(reply_to, Err(error));
                 }
                 // The group already has members whose partitions the coordinator assigns.
                 Ok(state) if !state.group.members.is_empty() => {
-                    self.answer(answer, Ok(Reply::Refused(ClassicError::InconsistentProtocol)));
+                    self.respond(reply_to, Ok(Reply::Refused(ClassicError::InconsistentProtocol)));
                 }
                 Ok(state) => {
-                    if !state.classic.join(now, request, gather, members_max, answer) {
+                    if !state.classic.join(now, request, gather, members_max, reply_to) {
                         self.note_refused(&group, &group_full(members_max));
                     }
                 }
             },
-            ClassicCall::Sync { member, generation, protocol, assignments, answer } => {
+            ClassicCall::Sync { member, generation, protocol, assignments, reply_to } => {
                 let Some(state) = self.groups.get_mut(&group) else {
-                    return self.answer(answer, Ok(Reply::Refused(ClassicError::UnknownMember)));
+                    return self.respond(reply_to, Ok(Reply::Refused(ClassicError::UnknownMember)));
                 };
                 let protocol = protocol.as_ref().map(|(kind, name)| (kind.as_str(), name.as_str()));
-                let (member, classic) = (speaker(&member), &mut state.classic);
-                classic.sync(now, member, generation, protocol, assignments, answer);
+                let (member, classic) = (identity_of(&member), &mut state.classic);
+                classic.sync(now, member, generation, protocol, assignments, reply_to);
             }
-            ClassicCall::Heartbeat { member, generation, answer } => {
+            ClassicCall::Heartbeat { member, generation, reply_to } => {
                 let state = self.groups.get_mut(&group);
                 let outcome = state.map_or(Err(ClassicError::UnknownMember), |state| {
-                    state.classic.heartbeat(now, speaker(&member), generation)
+                    state.classic.heartbeat(now, identity_of(&member), generation)
                 });
-                self.answer(answer, Ok(outcome));
+                self.respond(reply_to, Ok(outcome));
             }
-            ClassicCall::Leave { members, answer } => {
+            ClassicCall::Leave { members, reply_to } => {
                 let mut state = self.groups.get_mut(&group);
                 let leave = |member: &MemberName| match &mut state {
-                    Some(state) => state.classic.leave(now, speaker(member)),
+                    Some(state) => state.classic.leave(now, identity_of(member)),
                     None => Err(ClassicError::UnknownMember),
                 };
                 let outcomes = members.iter().map(leave).collect();
-                self.answer(answer, Ok(outcomes));
+                self.respond(reply_to, Ok(outcomes));
             }
-            ClassicCall::Commit { member, generation, offsets, answer } => {
+            ClassicCall::Commit { member, generation, offsets, reply_to } => {
                 let outcome = self.commit_classic(&group, &member, generation, offsets);
-                self.answer(answer, outcome);
+                self.respond(reply_to, outcome);
             }
         }
     }
@@ -75,11 +75,11 @@ impl Shard {
         generation: i32,
         offsets: Vec<NewOffset>,
     ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
-        let (now, wall_ms) = (self.now(), self.surroundings.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let view = Arc::clone(&self.view);
         let state = self.group(group)?;
         let checked = match state.group.members.is_empty() {
-            true => state.classic.may_commit(now, speaker(member), generation),
+            true => state.classic.may_commit(now, identity_of(member), generation),
             false => Err(ClassicError::UnknownMember),
         };
         if let Err(refusal) = checked {
@@ -105,11 +105,11 @@ impl Shard {
                 Some(found) => found.id.clone(),
             };
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (place, progress) = committed(&view, new, wall_ms);
-            state.reset(group, place, progress, &mut outcome);
+            let (topic_partition, progress) = committed(&view, new, wall_ms);
+            state.reset(group, topic_partition, progress, &mut outcome);
         }
         self.outcome = outcome;
-        self.surroundings.metrics.group_committed();
+        self.deps.metrics.group_committed();
         Ok(Ok(not_stored))
     }
 
@@ -118,24 +118,24 @@ impl Shard {
     pub(super) fn forget(
         &mut self,
         group: &str,
-        places: Vec<TopicPartition>,
+        topic_partitions: Vec<TopicPartition>,
     ) -> Result<Vec<TopicPartition>, BrokerError> {
         let Some(state) = self.groups.get_mut(group) else {
             return Err(BrokerError::UnknownGroup { group: group.to_owned() });
         };
         let (kept, gone): (Vec<TopicPartition>, Vec<TopicPartition>) =
-            places.into_iter().partition(|(topic, _)| state.may_read(topic));
-        for place in gone {
-            state.forget(group, &place, &mut self.outcome);
+            topic_partitions.into_iter().partition(|(topic, _)| state.may_read(topic));
+        for topic_partition in gone {
+            state.forget(group, &topic_partition, &mut self.outcome);
         }
         Ok(kept)
     }
 
     /// Queues the pending classic responses of all groups.
-    pub(super) fn answer_classic(&mut self) {
+    pub(super) fn send_classic_replies(&mut self) {
         let replies = self.groups.values_mut().flat_map(|state| state.classic.take_replies());
         for (waiting, reply) in replies.collect::<Vec<_>>() {
-            self.answer(waiting, Ok(reply));
+            self.respond(waiting, Ok(reply));
         }
     }
 }

@@ -14,23 +14,27 @@ impl Shard {
     pub(super) fn rewind_truncated(&mut self) {
         let (view, now) = (&*self.view, self.now());
         for (name, state) in &mut self.groups {
-            let stale = state.offsets.iter().filter_map(|(place, progress)| {
-                Some((place.clone(), progress.offset, rewound(view, place, progress)?))
+            let stale = state.offsets.iter().filter_map(|(topic_partition, progress)| {
+                Some((
+                    topic_partition.clone(),
+                    progress.offset,
+                    rewound(view, topic_partition, progress)?,
+                ))
             });
-            for (place, from, progress) in stale.collect::<Vec<_>>() {
+            for (topic_partition, from, progress) in stale.collect::<Vec<_>>() {
                 if progress.offset < from {
                     tracing::warn!(
                         group = name,
-                        topic = place.0,
-                        partition = place.1,
+                        topic = topic_partition.0,
+                        partition = topic_partition.1,
                         from,
                         to = progress.offset,
                         "a recovery truncated the partition; the committed offset was rewound"
                     );
                 }
                 // The owner may have read further than it committed.
-                state.group.renew_ownership(&place);
-                state.reset(name, place, progress, &mut self.outcome);
+                state.group.renew_ownership(&topic_partition);
+                state.reset(name, topic_partition, progress, &mut self.outcome);
             }
             state.apply_effects(name, now, &mut self.outcome);
         }
@@ -60,18 +64,18 @@ pub(super) fn committed(
         leader_epoch,
         recovery_epoch,
     };
-    let place = (topic, partition);
-    let progress = rewound(view, &place, &progress).unwrap_or(progress);
-    (place, progress)
+    let topic_partition = (topic, partition);
+    let progress = rewound(view, &topic_partition, &progress).unwrap_or(progress);
+    (topic_partition, progress)
 }
 
 /// The committed offset after the recoveries that it does not account for; `None` without any.
 fn rewound(
     view: &SharedView,
-    place: &TopicPartition,
+    topic_partition: &TopicPartition,
     progress: &CommittedOffset,
 ) -> Option<CommittedOffset> {
-    let raft_group = raft_group(view, &place.0, place.1)?;
+    let raft_group = raft_group(view, &topic_partition.0, topic_partition.1)?;
     let end = view.log_history.truncated_since(raft_group, progress.recovery_epoch)?;
     let offset = progress.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
     Some(CommittedOffset {

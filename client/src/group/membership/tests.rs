@@ -214,13 +214,13 @@ fn revocation_ends_a_run_and_reading_resumes_after_it() {
     assert!(!membership.run_continues());
     assert!(!membership.can_release(), "an event is being handled");
     membership.assigned(&[assigned(1, false)]);
-    let mut begun = None;
+    let mut start = None;
     while let Ok(command) = received.try_recv() {
         if let Command::Seek(seek) = command {
-            begun = Some(seek.to);
+            start = Some(seek.to);
         }
     }
-    assert_eq!(begun, Some(Start::Offset(2)), "delivered events are not repeated");
+    assert_eq!(start, Some(Start::Offset(2)), "delivered events are not repeated");
     membership.next(run, &waker);
     assert_eq!(committed(&membership), Some(2));
     membership.assigned(&[assigned(1, true)]);

@@ -105,7 +105,7 @@ fn failed(reason: &str, may_have_been_written: bool) -> Result<(), (String, bool
 }
 
 #[test]
-fn sequences_follow_one_another_and_five_batches_are_in_flight_at_most() {
+fn sequences_are_contiguous_and_at_most_five_batches_are_in_flight() {
     let mut bench = Bench::new(true);
     for records in [3, 1, 2, 1, 1] {
         assert!(bench.partition.has_room());
@@ -204,7 +204,7 @@ fn expired_batch_in_doubt_fails_later_batches_in_doubt() {
 }
 
 #[test]
-fn a_broken_sequence_with_nothing_in_doubt_starts_over_at_once() {
+fn broken_sequence_with_nothing_in_doubt_restarts_immediately() {
     let mut bench = Bench::new(true);
     bench.send_new(4);
     bench.ack(0);
@@ -216,7 +216,7 @@ fn a_broken_sequence_with_nothing_in_doubt_starts_over_at_once() {
 }
 
 #[test]
-fn a_broken_sequence_in_doubt_is_tried_again_and_then_fails_rather_than_duplicates() {
+fn broken_sequence_in_doubt_is_retried_and_then_fails_without_duplicates() {
     let mut bench = Bench::new(true);
     bench.send_new(1);
     bench.ack(0);

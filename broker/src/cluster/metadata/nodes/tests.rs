@@ -70,7 +70,7 @@ fn retried_join_allocates_one_node_id() {
 }
 
 #[test]
-fn another_directory_under_a_known_id_is_refused_with_the_command_that_lets_it_in() {
+fn new_directory_with_known_id_is_rejected_with_add_node_hint() {
     let mut machine = machine();
     let refused = join(&mut machine, 3, "wiped");
     assert_eq!(refused.reason, "FOREIGN_NODE");
@@ -79,7 +79,7 @@ fn another_directory_under_a_known_id_is_refused_with_the_command_that_lets_it_i
 }
 
 #[test]
-fn a_lost_directory_comes_back_as_new_replicas_in_the_old_places() {
+fn node_with_lost_directory_rejoins_with_new_replicas() {
     let mut machine = machine();
     apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
     apply(&mut machine, 6, create("b", "id-2", &[1, 2]));
@@ -108,7 +108,7 @@ fn original_directory_returning_cancels_permission_to_rejoin() {
 }
 
 #[test]
-fn a_node_that_leaves_gives_up_its_vote_then_its_replicas_then_its_id() {
+fn draining_node_loses_its_vote_then_its_replicas_then_its_id() {
     let mut machine = machine();
     apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
     assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it is not draining");
@@ -142,7 +142,7 @@ fn a_node_that_leaves_gives_up_its_vote_then_its_replicas_then_its_id() {
 }
 
 #[test]
-fn the_highest_id_is_not_given_out_again_after_its_node_left() {
+fn highest_node_id_is_not_reused_after_removal() {
     let mut machine = machine();
     drain(&mut machine, 7);
     retire(&mut machine, 7);

@@ -131,7 +131,8 @@ pub enum ConfigError {
 /// `node.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSection {
-    /// The node's id; `None`: what the data directory holds, else what the cluster assigns.
+    /// The node's id; `None`: the id stored in the data directory, or else one that the cluster
+    /// assigns.
     pub id: Option<NodeId>,
     /// The node's rack, or empty. A partition's replicas are spread across racks where possible.
     pub rack: String,
@@ -191,7 +192,7 @@ pub struct AuthSection {
     /// Whether a cluster that this node bootstraps starts with access control on. Afterwards the
     /// cluster's metadata decides.
     pub is_initially_on: bool,
-    /// Where the administrators' socket is; `None`: `admin.sock` in the data directory.
+    /// The path of the admin socket; `None`: `admin.sock` in the data directory.
     pub socket: Option<PathBuf>,
     /// Whether passwords and keys are accepted from other machines over plaintext connections.
     pub takes_plain_secrets: bool,
@@ -290,7 +291,7 @@ pub struct GroupsSection {
     pub offsets_partitions: u32,
     /// Replicas of each; bounded by the number of nodes.
     pub offsets_replication_factor: u32,
-    /// How long progress is kept after the last member has gone, in milliseconds.
+    /// How long committed offsets are kept after the last member has left, in milliseconds.
     pub offsets_retention_ms: u64,
     /// The default time that a member stays in its group without a heartbeat, in milliseconds.
     pub session_timeout_ms: u32,
@@ -344,25 +345,25 @@ pub struct MetricsSection {
 /// `traces.*`: spans of calls that belong to a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TracesSection {
-    /// The collector that they are sent to; `None`: there are none.
+    /// The OTLP collector; `None` disables tracing.
     pub otlp: Option<String>,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// Pretty on a terminal, JSON otherwise.
     Auto,
     /// Human-readable.
     Pretty,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 /// `log.*`: the process's diagnostic log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSection {
-    /// How lines look.
+    /// The line format.
     pub format: LogFormat,
     /// The minimum level, or `RUST_LOG` directives. `RUST_LOG` itself takes precedence.
     pub level: String,
@@ -752,24 +753,24 @@ impl Config {
         }
     }
 
-    /// Whether only this machine reaches the port between nodes.
+    /// Whether the internal port is reachable only from this machine.
     pub(crate) fn is_internal_loopback(&self) -> bool {
         split_address(&self.listen.internal).is_ok_and(|(host, _)| is_loopback(host))
     }
 
-    /// Where the administrators' socket is.
+    /// Returns the path of the admin socket.
     pub fn admin_socket(&self) -> PathBuf {
         self.auth.socket.clone().unwrap_or_else(|| self.node.data_dir.join("admin.sock"))
     }
 
-    /// When a node that is cut off stops serving clients.
+    /// Returns the policy for when a node that is cut off stops serving clients.
     pub(crate) fn to_confirmation_policy(&self) -> ConfirmationPolicy {
         let has_internal_tls = self.internal_tls.cert_file.is_some();
         let age_max = Duration::from_millis(self.auth_metadata_age_ms_max);
         ConfirmationPolicy { age_max, has_internal_tls }
     }
 
-    /// What coordinators of consumer groups need to know.
+    /// Returns the settings of consumer group coordinators.
     pub(crate) fn to_group_options(&self) -> GroupOptions {
         let size = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let groups = &self.groups;
@@ -786,7 +787,7 @@ impl Config {
     }
 }
 
-/// What messages show instead of a value that a file held.
+/// The placeholder that messages show instead of a value read from a secret file.
 const HELD_BY_FILE: &str = "what the file holds";
 
 /// Returns whether the value was read from a file through a `*_FILE` variable, as secrets are.

@@ -1,7 +1,7 @@
-//! The binary `broker`: reads the configuration, runs one broker, and turns what happens into exit
-//! codes.
+//! The `broker` binary: reads the configuration, runs one broker, and maps the outcome to an exit
+//! code.
 //!
-//! Exit codes: 0 stopped as asked, 1 a fault while running, 2 a bad configuration.
+//! Exit codes: 0 for a requested shutdown, 1 for a runtime failure, 2 for an invalid configuration.
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use tracing_subscriber::EnvFilter;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A fault of the machine or of the data while running.
+/// A runtime failure of the machine or the data.
 const EXIT_FAULT: u8 = 1;
 /// An invalid configuration.
 const EXIT_CONFIG: u8 = 2;
@@ -29,7 +29,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let invocation = Invocation::parse();
-    // Names and values that are not Unicode cannot be keys of ours.
+    // Skip non-Unicode variables, which cannot be configuration keys.
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let config = match Config::load(&invocation.flags, environment) {
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
 }
 
 fn failed(code: u8, why: &str) -> ExitCode {
-    // Not `eprintln!`: the disk of the log may be what is full.
+    // Not `eprintln!`, which panics if the log is on a full disk.
     let _ = writeln!(std::io::stderr(), "broker: {why}");
     ExitCode::from(code)
 }
@@ -88,7 +88,7 @@ fn run(config: Config) -> ExitCode {
     if let Err(error) = highwater_storage::exit_on_read_fault() {
         tracing::warn!(%error, "a failed read of a log will terminate this process without an error message");
     }
-    // One more than there are cores, for one may be waiting for the disk.
+    // One more than the number of cores, because one thread may be waiting for the disk.
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = match runtime.worker_threads(cores.max(2) + 1).enable_all().build() {
@@ -187,7 +187,7 @@ impl Signals {
         Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())? })
     }
 
-    /// The name of the next one.
+    /// Waits for the next signal and returns its name.
     async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",

@@ -128,7 +128,7 @@ pub struct ScrapeFigures {
     pub service_instances: usize,
     /// Every replica on this node.
     pub replicas: Vec<ReplicaFigures>,
-    /// The room of the file system that data is on, if that is known.
+    /// The free and total space of the data directory's file system, if known.
     pub disk: Option<DiskSpace>,
     /// Whether the disk is full, so that the reserve is in use.
     pub is_disk_full: bool,

@@ -4,13 +4,13 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// What a broker needs besides its partitions: connections, sealed segments that are being read,
-/// everything else.
+/// The descriptors that a broker needs in addition to one per partition: for connections, sealed
+/// segments that are being read, and so on.
 const BESIDE_PARTITIONS: u64 = 3_000;
 
-/// Raises this process's soft limit of open files to the hard one. Every partition takes a
-/// descriptor, and what a shell or a service manager starts with is often 1,024. For the binary:
-/// what embeds a broker decides for itself.
+/// Raises this process's soft limit on open files to the hard limit. Every partition needs a
+/// descriptor, and the default of a shell or service manager is often 1,024. The binary calls this;
+/// a program that embeds a broker sets its own limit.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {

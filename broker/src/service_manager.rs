@@ -22,9 +22,9 @@ pub fn stopping() {
     notify("STOPPING=1\nSTATUS=handing over leaderships");
 }
 
-/// What `systemctl status` shows.
+/// Sets the text that `systemctl status` shows.
 pub fn status(text: &str) {
-    // Each line is a message of its own, and some of the text comes from elsewhere.
+    // Each line is a separate message, and the text may contain newlines from other sources.
     notify(&format!("STATUS={}", text.replace('\n', " ")));
 }
 

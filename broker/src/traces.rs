@@ -19,7 +19,7 @@ const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 /// The length of `tracestate` that the W3C asks to propagate. A longer one is dropped.
 const TRACESTATE_BYTES_MAX: usize = 512;
-/// Spans that wait to be sent; further ones are dropped.
+/// The capacity of the span queue; further spans are dropped.
 const WAITING_MAX: usize = 4_096;
 /// The most spans per export request.
 const SENT_MAX: usize = 512;
@@ -33,7 +33,7 @@ tokio::task_local! {
     static CURRENT: Arc<Mutex<Vec<SpanEvent>>>;
 }
 
-/// Something that happened within a call, by the wall clock in nanoseconds.
+/// An event within a call, with its wall-clock time in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 struct SpanEvent {
     name: &'static str,
@@ -97,7 +97,8 @@ impl Trace {
 }
 
 impl Traces {
-    /// To the collector at this address, if there is one.
+    /// Creates an exporter to the collector at this address. Without an address, tracing is
+    /// disabled.
     pub(crate) fn new(
         address: Option<&str>,
         headers: HeaderMap,
@@ -166,7 +167,7 @@ impl Traces {
             }
             let sent = tokio::select! {
                 sent = exporter.send(node, &spans) => sent,
-                // They are sent once more, with the last ones.
+                // The final export retries these spans.
                 () = turned_on(&mut closing) => continue,
             };
             if let Err(why) = sent {
@@ -191,7 +192,7 @@ impl Traces {
 }
 
 impl Call {
-    /// What happens in this future belongs to the call.
+    /// Runs a future so that its span events are recorded for this call.
     pub(crate) async fn around<F: Future>(&self, answer: F) -> F::Output {
         CURRENT.scope(Arc::clone(&self.moments), answer).await
     }

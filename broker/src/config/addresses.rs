@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-/// Host and port of `HOST:PORT` or `[IPv6]:PORT`. The error is the rest of a sentence that begins
-/// with the address.
+/// Splits `HOST:PORT` or `[IPv6]:PORT`. The error completes a sentence that starts with the
+/// address.
 pub(crate) fn split_address(address: &str) -> Result<(&str, u16), String> {
     let form = "is not HOST:PORT, for example 127.0.0.1:7420 or [::1]:7420";
     let (host, port) = address.rsplit_once(':').ok_or(form)?;
@@ -17,7 +17,7 @@ pub(crate) fn split_address(address: &str) -> Result<(&str, u16), String> {
     }
 }
 
-/// Whether others could connect to this address as written.
+/// Checks that clients and other nodes could connect to this address as written.
 pub(super) fn check_reachable(address: &str) -> Result<(), String> {
     let (host, port) = split_address(address)?;
     if is_unspecified(host) {

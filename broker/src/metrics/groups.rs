@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 
 use super::Metrics;
 
-/// The series.
+/// The consumer group series.
 #[derive(Debug, Default)]
 pub(super) struct GroupSeries {
     groups: Gauge,
@@ -44,7 +44,7 @@ impl GroupSeries {
     }
 }
 
-/// One coordinator's part of the figures of groups; gone when it is dropped.
+/// One coordinator's contribution to the group gauges. Dropping it removes the contribution.
 #[derive(Debug)]
 pub struct GroupGauges {
     groups: Gauge,
@@ -53,7 +53,7 @@ pub struct GroupGauges {
 }
 
 impl GroupGauges {
-    /// Shows these counts instead of the last ones.
+    /// Replaces this coordinator's counts.
     pub fn set(&mut self, groups: usize, members: usize) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         let new = (count(groups), count(members));
@@ -70,23 +70,23 @@ impl Drop for GroupGauges {
 }
 
 impl Metrics {
-    /// What one coordinator shows of its groups.
+    /// Returns a handle through which one coordinator reports its groups.
     pub fn group_gauges(&self) -> GroupGauges {
         let GroupSeries { groups, members, .. } = &self.groups;
         GroupGauges { groups: groups.clone(), members: members.clone(), shown: (0, 0) }
     }
 
-    /// Members or owners of partitions changed.
+    /// Counts a change of a group's members or partition owners.
     pub fn group_rebalanced(&self) {
         self.groups.rebalances.inc();
     }
 
-    /// A member committed.
+    /// Counts a member's commit.
     pub fn group_committed(&self) {
         self.groups.commits.inc();
     }
 
-    /// Retention deleted so many offsets before a group had read them.
+    /// Counts offsets that retention deleted before a group had read them.
     pub fn group_skipped(&self, offsets: u64) {
         self.groups.skipped.inc_by(offsets);
     }

@@ -15,15 +15,14 @@ use prometheus_client::registry::Registry;
 
 use super::{Metrics, gauge_value};
 
-/// Topics, and pairs of group and topic, that get series of their own unless something else is
-/// configured.
+/// The default limit on topics, and on group and topic pairs, with their own series.
 pub const SERIES_MAX: u32 = 10_000;
 
 /// The label that aggregates everything over the limit, and any topic or group with this name.
 const OTHER: &str = "other";
 
-/// A name as a label's value. Groups may have quotes and backslashes in theirs, which would end the
-/// value or change it.
+/// A label value that is escaped when encoded, because group names may contain quotes and
+/// backslashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Name(String);
 
@@ -49,7 +48,7 @@ struct GroupLabels {
     topic: Name,
 }
 
-/// What has gone in and out of a topic on this node.
+/// The bytes produced to and fetched from a topic on this node.
 #[derive(Debug, Default)]
 pub struct TopicTraffic {
     produced: Counter,
@@ -57,18 +56,18 @@ pub struct TopicTraffic {
 }
 
 impl TopicTraffic {
-    /// Bytes were acknowledged to a publisher.
+    /// Counts bytes acknowledged to a publisher.
     pub fn produced(&self, bytes: u64) {
         self.produced.inc_by(bytes);
     }
 
-    /// Bytes were sent to a consumer.
+    /// Counts bytes sent to a consumer.
     pub fn fetched(&self, bytes: u64) {
         self.fetched.inc_by(bytes);
     }
 }
 
-/// How far a group is behind in a topic.
+/// A group's lag in a topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupLag {
     /// The group.
@@ -162,7 +161,7 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
     registry.register("group_lag_seconds", "Age of the oldest uncommitted record", seconds);
 }
 
-/// The largest of them, and the sum of the others.
+/// Keeps the largest lags, and sums the others.
 fn bounded(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
     let mut kept = lags.to_vec();
     if kept.len() <= series_max {

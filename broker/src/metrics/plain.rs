@@ -3,8 +3,8 @@
 /// Content type of the older format.
 pub const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The same figures in the older format: a counter's lines are all under the name that its sample
-/// has, and nothing marks the end.
+/// Converts a page to the older format, in which a counter's `HELP` and `TYPE` lines use its
+/// sample's name, and there is no end marker.
 pub fn plain(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len());
     let mut help = None;
@@ -39,8 +39,7 @@ mod tests {
     use super::*;
     use crate::metrics::{Metrics, ScrapeFigures};
 
-    /// What a scraper of the older format makes of a page: the kind of each family, and its
-    /// samples.
+    /// Parses a page like a scraper of the older format: the type and samples of each family.
     fn parse(page: &str) -> BTreeMap<&str, (&str, BTreeSet<&str>)> {
         let mut families = BTreeMap::new();
         let mut open: Option<&str> = None;

@@ -11,8 +11,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::gauge_value;
 
-/// Of the fields behind the name in `/proc/self/stat`: time in user code and in the kernel, time of
-/// the start, and resident pages.
+/// Indexes of the fields after the name in `/proc/self/stat`: user time, kernel time, start time
+/// and resident pages.
 const USER_TICKS: usize = 11;
 const SYSTEM_TICKS: usize = 12;
 const START_TICKS: usize = 19;
@@ -22,13 +22,14 @@ const RESIDENT_PAGES: usize = 21;
 #[derive(Debug, PartialEq)]
 struct Usage {
     cpu_seconds: f64,
-    /// After the start of the machine.
+    /// Seconds since boot.
     start_seconds: f64,
     resident_bytes: u64,
 }
 
 impl Usage {
-    /// The process's name stands in brackets, and may hold blanks and brackets itself.
+    /// Parses the file. The process name is in parentheses, and may itself contain spaces and
+    /// parentheses.
     fn read(stat: &str, ticks_per_second: u64, page_bytes: u64) -> Option<Self> {
         let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
         let field = |at: usize| fields.get(at)?.parse::<u64>().ok();
@@ -41,13 +42,13 @@ impl Usage {
     }
 }
 
-/// When the machine was started, in seconds since 1970.
+/// Returns the boot time, in seconds since the Unix epoch.
 fn machine_started() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
-/// The figures as they are now.
+/// Builds a registry with the current values.
 pub(super) fn registry() -> Registry {
     let mut registry = Registry::with_prefix("process");
     let ticks_per_second = rustix::param::clock_ticks_per_second();
@@ -68,7 +69,7 @@ pub(super) fn registry() -> Registry {
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         let files = Gauge::<i64>::default();
-        // One of them is the folder that is read.
+        // Exclude the descriptor of the directory that is being read.
         files.set(i64::try_from(open.count().saturating_sub(1)).unwrap_or(i64::MAX));
         registry.register("open_fds", "Open files of this process", files);
     }

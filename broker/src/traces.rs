@@ -193,8 +193,8 @@ impl Traces {
 
 impl Call {
     /// Runs a future so that its span events are recorded for this call.
-    pub(crate) async fn around<F: Future>(&self, answer: F) -> F::Output {
-        CURRENT.scope(Arc::clone(&self.moments), answer).await
+    pub(crate) async fn around<F: Future>(&self, future: F) -> F::Output {
+        CURRENT.scope(Arc::clone(&self.moments), future).await
     }
 }
 

@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(addresses(&book, &known), listed(&[(1, "old"), (2, "h2")]));
         let moved = member("directory-1", 0, "new");
         assert_eq!(book.introduce(&known, &moved, 6), Some((1, "new".to_owned())));
-        assert_eq!(book.introduce(&known, &moved, 6), None, "no news");
+        assert_eq!(book.introduce(&known, &moved, 6), None, "the address is unchanged");
         assert_eq!(addresses(&book, &known), listed(&[(1, "new"), (2, "h2")]));
         // Once it registers its next start, the metadata wins again.
         let later = metadata(950, &[node(1, 1, 7, "newest")]);

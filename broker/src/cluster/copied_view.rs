@@ -71,7 +71,10 @@ mod tests {
         assert!(node.member_view().unwrap().leaders.contains_key(&orders.partitions[0].group));
 
         let mut views = node.watch_view();
-        assert!(views.borrow().topics.keys().eq(["orders"]), "what was before it watched");
+        assert!(
+            views.borrow().topics.keys().eq(["orders"]),
+            "includes changes made before subscribing"
+        );
         let bills = create("bills").await;
         assert!(views.has_changed().unwrap());
         assert!(views.borrow_and_update().topics.keys().eq(["bills", "orders"]));

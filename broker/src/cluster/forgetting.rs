@@ -175,9 +175,11 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), forgotten).await.expect("it is forgotten");
+        tokio::time::timeout(Duration::from_secs(60), forgotten)
+            .await
+            .expect("the tombstone expires");
         let groups = node.engine().groups_on_disk().unwrap();
-        assert_eq!(groups, [METADATA_GROUP], "nothing of it is left");
+        assert_eq!(groups, [METADATA_GROUP], "the topic's data is removed");
         broker.stop().await;
     }
 }

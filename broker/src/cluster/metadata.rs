@@ -655,10 +655,10 @@ mod tests {
         assert_eq!(moving.target, [(third + 1, 4), (first, 1), (second, 2)]);
         assert_eq!((moving.assigned_to(3), moving.assigned_to(4)), (Some(third), Some(third + 1)));
         assert!(moving.is_founding(third) && !moving.is_founding(third + 1));
-        assert!(moving.removed.is_empty(), "nothing may go before the members have changed");
+        assert!(moving.removed.is_empty(), "no replica is removed before the membership change");
         assert_eq!(apply(&mut machine, 8, finish(0)).reason, "STALE_REASSIGNMENT");
         assert_eq!(apply(&mut machine, 9, finish(1)).reason, "");
-        assert_eq!(apply(&mut machine, 10, finish(1)).reason, "", "told twice");
+        assert_eq!(apply(&mut machine, 10, finish(1)).reason, "", "a retry succeeds");
         let moved = machine.state.topics["a"].partitions[0].clone();
         assert_eq!((moved.replicas, moved.removed), (moving.target, vec![third]));
         assert_eq!(apply(&mut machine, 11, reassign(&[1], &[], 0)).reason, "STALE_REASSIGNMENT");

@@ -88,10 +88,10 @@ mod tests {
             ..NodeImage::default()
         };
         assert_eq!(peers.note_start(&node("a", 3), 5), Ok(()));
-        assert_eq!(peers.note_start(&node("a", 3), 4), Err(5), "what was seen counts");
-        assert_eq!(peers.note_start(&node("a", 7), 6), Err(7), "what the cluster knows, too");
+        assert_eq!(peers.note_start(&node("a", 3), 4), Err(5), "below the counter seen locally");
+        assert_eq!(peers.note_start(&node("a", 7), 6), Err(7), "below the counter in the metadata");
         assert_eq!(peers.note_start(&node("b", 1), 1), Ok(()));
-        assert_eq!(peers.note_start(&node("b", 1), 1), Ok(()), "a stream that broke begins again");
+        assert_eq!(peers.note_start(&node("b", 1), 1), Ok(()), "a reconnect repeats the counter");
     }
 
     #[test]

@@ -438,7 +438,10 @@ mod tests {
         assert!(LastPass::default().has_deletions(&deleted(&[])));
         let last = LastPass { metadata: Some(Arc::new(deleted(&["a"]))), ..LastPass::default() };
         assert!(!last.has_deletions(&deleted(&["a"])));
-        assert!(last.has_deletions(&deleted(&["b"])), "one was forgotten and another deleted");
+        assert!(
+            last.has_deletions(&deleted(&["b"])),
+            "one tombstone expired and another was added"
+        );
         assert!(LastPass { is_unfinished: true, ..last }.has_deletions(&deleted(&["a"])));
     }
 

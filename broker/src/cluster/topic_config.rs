@@ -490,7 +490,7 @@ mod tests {
         let given: BTreeMap<String, String> =
             pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let held = checked(given.clone()).unwrap();
-        assert!(held.keys().eq(given.keys()), "also what only Kafka has");
+        assert!(held.keys().eq(given.keys()), "Kafka-only keys are kept too");
         assert!(settings(&held).iter().all(|it| it.is_set && held[&it.name] == it.value));
         let defaults = settings(&BTreeMap::new());
         assert!(defaults.iter().all(|it| !it.is_set && given.contains_key(&it.name)));

@@ -189,7 +189,7 @@ impl std::ops::Index<&str> for Topics {
     type Output = TopicView;
 
     fn index(&self, name: &str) -> &TopicView {
-        self.get(name).expect("there is such a topic")
+        self.get(name).expect("the topic exists")
     }
 }
 

@@ -213,7 +213,7 @@ mod tests {
             ]
         );
         assert_eq!((offsets.iter().count(), offsets.get(&topic_partition(0))), (0, None));
-        assert_eq!(offsets.follow("orders", None, None, 0), [], "it is known already");
+        assert_eq!(offsets.follow("orders", None, None, 0), [], "the deletion is already recorded");
         let again = topic("b", 2);
         let recreated = offsets.follow("orders", None, Some(&again), 0);
         assert_eq!(

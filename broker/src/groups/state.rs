@@ -442,7 +442,7 @@ mod tests {
         state.restored(HOUR, Group::new(0), HOUR * 5);
         assert!(!state.is_expired(HOUR * 5, HOUR * 10));
         state.age("g", HOUR + HOUR / 2, HOUR, &mut outcome);
-        assert_eq!(outcome.records.len(), 0, "too little to be stored");
+        assert_eq!(outcome.records.len(), 0, "the change in age is too small to store");
         state.age("g", HOUR * 2, HOUR, &mut outcome);
         state.age("g", HOUR * 2, HOUR, &mut outcome);
         let (key, value) = outcome.records.pop().unwrap();

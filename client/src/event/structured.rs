@@ -94,7 +94,7 @@ pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
     let find = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
     if let Some(encoded) = find("data_base64") {
         let decoded = text(encoded).and_then(|text| from_base64(&text));
-        return decoded.map(Some).ok_or_else(|| "its data_base64 is no base64".to_owned());
+        return decoded.map(Some).ok_or_else(|| "its data_base64 is not valid base64".to_owned());
     }
     let Some(data) = find("data").filter(|data| *data != b"null") else { return Ok(None) };
     let is_json = find("datacontenttype").and_then(text).is_none_or(|it| it.contains("json"));

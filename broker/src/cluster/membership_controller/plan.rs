@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(
             plan(facts),
             [Action::ChangeMembers(waits())],
-            "first the group is as it should be"
+            "the membership change comes first"
         );
     }
 

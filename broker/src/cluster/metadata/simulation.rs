@@ -45,7 +45,7 @@ const EXPECTED: &[(&str, u64)] = &[
     ("producer ids leased", 500),
     ("nodes started", 150),
     ("nodes joined", 80),
-    ("nodes told to leave", 100),
+    ("nodes drained", 100),
     ("nodes retired", 40),
     ("nodes admitted", 60),
     ("replicas of the metadata replaced", 60),
@@ -274,7 +274,7 @@ impl Clients {
             assert!(!self.deleted.contains(id), "topic {id} was deleted, and is there");
             for partition in &topic.partitions {
                 let group = partition.group;
-                assert!(group < state.next_group_id, "group {group} will be given out again");
+                assert!(group < state.next_group_id, "group {group} would be allocated again");
                 let owner = self.groups.entry(group).or_insert_with(|| id.clone());
                 assert_eq!(owner, id, "group {group} was another topic's");
                 let PartitionView { replicas: there, target, leaving, removed, .. } = partition;
@@ -289,9 +289,9 @@ impl Clients {
             }
         }
         for (replica, location) in replicas {
-            assert!(replica < state.next_replica_id, "replica {replica} will be given out again");
+            assert!(replica < state.next_replica_id, "replica {replica} would be allocated again");
             let before = *self.replicas.entry(replica).or_insert(location);
-            assert_eq!(before, location, "replica {replica} was another one");
+            assert_eq!(before, location, "replica id {replica} was reused");
         }
         assert!(state.nodes.keys().all(|node| !state.removed_nodes.contains(node)));
     }
@@ -360,7 +360,7 @@ impl Subject for Clients {
             Command::FinishReassignment(_) => "reassignments finished",
             Command::NodeStarted(_) => "nodes started",
             Command::JoinNode(_) => "nodes joined",
-            Command::DrainNode(_) => "nodes told to leave",
+            Command::DrainNode(_) => "nodes drained",
             Command::RetireNode(_) => "nodes retired",
             Command::AdmitNode(_) => "nodes admitted",
             Command::ReplaceMetadataReplica(_) => "replicas of the metadata replaced",

@@ -61,7 +61,7 @@ fn registry_size_is_limited() {
         ..instance("s", &number.to_string(), "")
     };
     let fits = (0..INSTANCES_MAX).find(|number| registry.grant(&large(*number), 1).is_err());
-    let fits = fits.expect("so many large ones do not fit");
+    let fits = fits.expect("the size limit is reached before the count limit");
     assert_eq!(registry.len(), fits);
     let image: usize = registry.to_image().iter().map(Message::encoded_len).sum();
     assert!(image > BYTES_MAX / 2 && image < BYTES_MAX + fits * 16, "{image}");

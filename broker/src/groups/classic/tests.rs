@@ -81,7 +81,7 @@ impl Harness {
         assert_eq!((first.leader_id.as_str(), first.members.len()), ("a", 2));
         assert!(second.members.is_empty(), "only the leader needs to know the others");
         harness.sync(3, "b", 1, &[]);
-        assert!(harness.replies.is_empty(), "the leader has not said yet");
+        assert!(harness.replies.is_empty(), "the leader has not synced yet");
         harness.sync(4, "a", 1, &[("a", b"0"), ("b", b"1")]);
         assert_eq!((harness.assignment(3), harness.assignment(4)), ("1".into(), "0".into()));
         harness
@@ -220,7 +220,7 @@ fn commit_needs_current_generation_or_empty_group() {
     assert_eq!(commit(&mut harness, "a", 0), Err(ClassicError::IllegalGeneration));
     assert_eq!(commit(&mut harness, "", -1), Err(ClassicError::UnknownMember));
     harness.join(5, Harness::request("", "c"));
-    assert_eq!(commit(&mut harness, "a", 1), Ok(()), "before it joins again it stores what it did");
+    assert_eq!(commit(&mut harness, "a", 1), Ok(()), "a member may commit before it rejoins");
     for id in ["a", "b", "c"] {
         let identity = MemberIdentity { member_id: id, instance_id: None };
         harness.group.leave(harness.now, identity).unwrap();

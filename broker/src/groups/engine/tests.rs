@@ -83,7 +83,7 @@ fn former_owner_is_fenced() {
     group.join(Duration::ZERO, spec("a", ""));
     set_partitions(&mut group, 4);
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
-    assert!(!old.iter().any(|owned| group.owns("a", owned)), "it has them at later epochs");
+    assert!(!old.iter().any(|owned| group.owns("a", owned)), "the partitions have newer epochs");
     group.take_effects();
     group.release("a", &old);
     assert_eq!(group.take_effects(), Effects::default());
@@ -146,7 +146,7 @@ fn a_static_member_that_restarts_keeps_its_partitions_and_fences_its_old_process
     assert!(group.was_replaced(&spec("a1", "a")), "it may not evict its successor");
     assert!(!group.was_replaced(&spec("a2", "a")) && !group.was_replaced(&spec("x", "")));
     group.leave("a2");
-    assert!(!group.was_replaced(&spec("a1", "a")), "its place is free");
+    assert!(!group.was_replaced(&spec("a1", "a")), "its instance id is free");
 }
 
 fn ownership_epoch(group: &mut Group, id: &str) -> u64 {

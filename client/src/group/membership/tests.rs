@@ -85,7 +85,7 @@ fn session_is_notified_of_the_first_change_and_of_releasable_partitions() {
     let membership = membership();
     let (waker, _) = counting_waker();
     membership.assigned(&[assigned(1, false)]);
-    assert!(is_session_notified(&membership), "what it owns changed");
+    assert!(is_session_notified(&membership), "the assignment changed");
     let first = deliver(&membership, 0);
     let next = |done| _ = membership.next(done, &waker);
     next(first);

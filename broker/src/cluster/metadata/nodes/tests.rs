@@ -127,7 +127,7 @@ fn draining_node_loses_its_vote_then_its_replicas_then_its_id() {
     apply(&mut machine, 8, Command::FinishReassignment(finished));
     assert_eq!(learners(&machine.state), [7].into());
     assert_eq!(retire(&mut machine, 2).reason, "");
-    assert_eq!(retire(&mut machine, 2).reason, "", "told twice");
+    assert_eq!(retire(&mut machine, 2).reason, "", "a retry succeeds");
     for outcome in [
         join(&mut machine, 2, "again"),
         apply(&mut machine, 9, started(2, "incarnation-2")),

@@ -118,15 +118,15 @@ fn write_the_fixture() {
     drop(journal);
     identity().store(&RealDisk::new(), &dir).unwrap();
     write_small_file(&RealDisk::new(), &dir.join("small"), MAGIC, 2, b"a small body").unwrap();
-    // The journal's reserved space is a mebibyte of zeroes a file, which nothing reads.
+    // Each journal file has 1 MiB of preallocated zeroes, which the fixture does not need.
     for name in ["hard-state-a.journal", "hard-state-b.journal"] {
         trim(&dir.join(name));
     }
 }
 
-/// The last entries of both logs of `v1-groups`: the bytes of the last three are in the journal
-/// only.
+/// The last index of both logs in `v1-groups`.
 const GROUPS_LAST: u64 = 140;
+/// The number of final entries that are only in the journal, not in the segment files.
 const GROUPS_LOST: u64 = 3;
 /// The first log's entries before this one were compacted.
 const COMPACTED_END: u64 = 48;
@@ -152,7 +152,7 @@ fn write_the_groups() {
         for log in &mut logs {
             log.append(&meta(index, term(index)), &[&groups_payload(index)]).unwrap();
         }
-        // A group of two is synced through the journal, except when a file is new.
+        // Two logs that sync together use the journal, except when a segment file is new.
         let points = [logs[0].sync_point(), logs[1].sync_point()];
         sync_group(&points).unwrap();
         for (log, point) in logs.iter_mut().zip(&points) {
@@ -179,7 +179,7 @@ fn write_the_groups() {
     }
 }
 
-/// Keeps the last entry of each key, of those before the segment with `COMPACTED_END`.
+/// Compacts the segments before the one that holds `COMPACTED_END` to the last entry per key.
 fn compact(log: &mut Log, mut part: Compacted) {
     let segments = log.segments();
     let end = segments.iter().find(|segment| segment.end_index > COMPACTED_END).unwrap().start;
@@ -206,7 +206,7 @@ fn trim(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// A copy, because opening writes.
+/// Copies the `v1` fixture, because opening a log modifies its files.
 fn copy() -> tempfile::TempDir {
     copy_of("v1")
 }
@@ -325,8 +325,8 @@ fn the_hard_states_identity_and_small_file_of_the_first_release_open() {
     assert_eq!((version, &body[..]), (2, &b"a small body"[..]));
 }
 
-/// Changes one byte and fixes the checksum at `crc_at`, which covers the bytes from `covered_from`
-/// up to it and, if `after`, those after it.
+/// Changes one byte and recomputes the checksum at `crc_at`. The checksum covers
+/// `covered_from..crc_at` and, if `after` is set, the rest of the file.
 fn rewrite(path: &Path, at: usize, value: u8, covered_from: usize, crc_at: usize, after: bool) {
     let mut bytes = fs::read(path).unwrap();
     bytes[at] = value;

@@ -99,7 +99,7 @@ impl Publisher for RedisPublisher {
             command.arg(value.as_ref()).ignore();
         }
         let mut connection = self.connection.clone();
-        // A task of its own sends it now; the acknowledgement is awaited later.
+        // A separate task sends it now; the acknowledgement is awaited later.
         let sent = spawn(async move {
             pipeline.exec_async(&mut connection).await.context("a pipeline failed")
         });

@@ -18,12 +18,12 @@ pub(super) const START: LogStart = LogStart { first_index: 1, prev_term: 0, next
 pub(super) const FILE_BYTES: usize = 64 * MIB;
 const FRAME_HEADER_BYTES: usize = 80;
 
-/// What the log writes for a payload of this size.
+/// Returns the number of bytes that the log writes for a payload of this size.
 pub(super) fn frame_bytes(payload: usize) -> usize {
     (FRAME_HEADER_BYTES + payload).next_multiple_of(8)
 }
 
-/// What comes after each write.
+/// The step that follows each write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum After {
     Nothing,

@@ -10,8 +10,8 @@ use super::fair_limit::{FairLimit, Permit};
 use crate::error::BrokerError;
 use crate::metrics::{GaugeGuard, Metrics};
 
-/// What any read may hold without a reservation. Records up to this size never wait for memory, so
-/// stalled clients cannot block them.
+/// The bytes that a read may hold without a reservation. Records up to this size never wait for
+/// memory, so stalled clients cannot block them.
 pub(crate) const UNRESERVED_BYTES_MAX: usize = 128 << 10;
 
 /// How long a read waits for memory before it fails with `OVERLOADED`.

@@ -1,4 +1,4 @@
-//! A core together with the per-replica state of the worker that drives it.
+//! A replica's Raft [`Core`], together with the state that its worker thread keeps for it.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +12,7 @@ use super::published::Shared;
 use super::retention::FutureSegments;
 use crate::locks::{Ordered, Rank};
 
-/// A core and its worker's bookkeeping.
+/// A replica as its worker thread holds it.
 pub(crate) struct Replica {
     pub(crate) core: Core,
     pub(crate) shared: Arc<Shared>,
@@ -28,8 +28,8 @@ pub(crate) struct Replica {
     /// The files of a snapshot are being fetched.
     pub(crate) pulling: bool,
     pub(crate) elections_counted: u64,
-    /// The active segment's first index at the last retention check. Once a new segment starts, the
-    /// size limit may be exceeded.
+    /// The active segment's first index at the last retention check. A change means that a new
+    /// segment has started, so the size limit may be exceeded.
     pub(crate) retained_at: u64,
     /// Segments with timestamps in the future.
     pub(crate) future_segments: FutureSegments,

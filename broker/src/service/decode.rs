@@ -20,7 +20,7 @@ pub(super) enum Attempt {
     NeedsMemory(usize),
 }
 
-/// What a reader has waited for after an earlier [`Attempt`].
+/// The resources that a reader acquired after an earlier [`Attempt`] lacked them.
 #[derive(Default)]
 pub(super) struct Acquired {
     pub(super) parts: Option<(BatchKey, Parts)>,

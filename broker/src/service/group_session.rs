@@ -20,7 +20,7 @@ use crate::net::turned_on;
 pub(crate) struct GroupSession<'a> {
     service: &'a Service,
     principal: &'a Principal,
-    /// What the member joined with. `principal` may consume all of its topics.
+    /// The member's join parameters. `principal` may consume all of its topics.
     spec: JoinSpec,
     line: MemberConnection,
     inbox: mpsc::Receiver<ToMember>,
@@ -57,7 +57,7 @@ impl Service {
 }
 
 impl GroupSession<'_> {
-    /// What the member joined with, including the timeouts that the broker chose.
+    /// Returns the member's join parameters, including the timeouts that the broker chose.
     pub(crate) fn spec(&self) -> &JoinSpec {
         &self.spec
     }

@@ -145,7 +145,8 @@ impl Service {
             match self.node.topic(topic, "") {
                 Ok(topic) => Ok(Some(topic.partitions.len())),
                 Err(BrokerError::UnknownTopic { .. }) => Err(PartitionError::UnknownPartition),
-                // This node cannot tell yet; the coordinator returns the error to retry on.
+                // This node cannot look the topic up yet. The coordinator returns a retriable
+                // error.
                 Err(_) => Ok(None),
             }
         };

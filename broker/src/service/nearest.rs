@@ -46,8 +46,8 @@ impl Service {
         near.get(at).copied()
     }
 
-    /// The nearest node for a poll, if this node leads the partition. A doubtful position stays
-    /// here, because only the leader can reject it.
+    /// Returns the node to redirect a fetch to, if this node leads the partition. A fetch whose
+    /// position needs validation is not redirected, because only the leader can reject it.
     pub(super) fn nearest_to(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
         let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
         let is_valid = !target.needs_validation(&handle);

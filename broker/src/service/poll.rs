@@ -49,7 +49,7 @@ impl FetchTarget {
     }
 }
 
-/// How long to wait, and for how much.
+/// The time and size limits of a poll.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PollBounds<'a> {
     pub(crate) wait: Duration,
@@ -60,7 +60,7 @@ pub(crate) struct PollBounds<'a> {
     pub(crate) rack: &'a str,
 }
 
-/// What was found in one partition.
+/// The result of polling one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Polled {
     /// Whole batches as they are stored; the first may begin before the requested offset.

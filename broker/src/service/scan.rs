@@ -76,7 +76,7 @@ struct Lane {
     found: VecDeque<v1::FetchedRecord>,
     found_bytes: usize,
     is_over: bool,
-    /// What follows in this partition is left for the next page.
+    /// The partition's remaining records are left for the next page.
     is_closed: bool,
 }
 

@@ -41,7 +41,7 @@ impl Throttle {
         self != Self::default()
     }
 
-    /// How much longer a large batch is to be delayed.
+    /// Returns the additional delay for a large batch.
     pub(super) fn hold_time(self) -> Duration {
         self.remaining.saturating_sub(LEAD_MAX).min(HOLD_MAX)
     }

@@ -25,7 +25,7 @@ const SCALE: i128 = 1_000_000_000;
 /// A position in the queue. Lower tickets are served first.
 pub(super) type Ticket = u64;
 
-/// What a request asks for, in bytes or requests.
+/// The tokens that a request needs. A token is a byte or a request, depending on the quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Demand {
     Exactly(u64),

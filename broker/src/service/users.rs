@@ -25,7 +25,7 @@ pub(crate) const INVALID_CREDENTIAL: &str = "scram";
 const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
 const PASSWORD_BYTES: RangeInclusive<usize> = 8..=1_024;
 
-/// What may be shown of a SCRAM credential.
+/// The non-secret parameters of a SCRAM credential.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScramInfo {
     pub(crate) bits: u32,

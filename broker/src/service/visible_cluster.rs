@@ -109,8 +109,8 @@ impl VisibleCluster<'_> {
         loads
     }
 
-    /// What a client needs to route to `names`, which the caller has authorized, or to all visible
-    /// topics if that is empty.
+    /// Returns routing metadata for the topics in `names`, or for all visible topics if it is
+    /// empty. The caller must have authorized `names`.
     fn routing(&self, names: &[String], address_of: AddressOf<'_>) -> v1::GetMetadataResponse {
         let topics: Vec<&Arc<TopicView>> = match names {
             [] => self.topics().collect(),
@@ -228,7 +228,7 @@ impl Service {
         }))
     }
 
-    /// What `principal` may do on the cluster, as Kafka's bit field; nothing without DESCRIBE.
+    /// Returns Kafka's bit field of authorized cluster operations, or 0 without DESCRIBE.
     pub(crate) fn cluster_operations(&self, principal: &Principal) -> i32 {
         match self.may_see(principal, Resource::Cluster) {
             true => self.authorized_operations(principal, Resource::Cluster),
@@ -236,7 +236,7 @@ impl Service {
         }
     }
 
-    /// What `principal` may do on a topic of this name, as Kafka's bit field.
+    /// Returns Kafka's bit field of authorized operations on the topic `name`.
     pub(crate) fn topic_operations(&self, principal: &Principal, name: &str) -> i32 {
         self.authorized_operations(principal, Resource::Topic(name))
     }

@@ -1,4 +1,5 @@
-//! The metadata with which nodes forward admin socket calls gives other callers no permission.
+//! Nodes mark forwarded admin socket calls with gRPC headers. Tests that other callers gain no
+//! permissions by sending those headers.
 
 use std::net::SocketAddr;
 

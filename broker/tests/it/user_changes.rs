@@ -1,4 +1,4 @@
-//! Changes of users and quotas that must do exactly what they say, or fail.
+//! Tests that a change to users or quotas is applied exactly as requested, or fails.
 
 use highwater_client::Quota;
 

@@ -1,4 +1,4 @@
-//! The HTTP API and the console as a client and as a browser see them.
+//! Tests the HTTP API and the console over real connections.
 
 mod compressed;
 mod console;

@@ -209,7 +209,7 @@ fn runtime() -> tokio::runtime::Runtime {
     builder.worker_threads(1).enable_all().build().unwrap()
 }
 
-/// This happens to a client in a static that several tests share.
+/// For example, a client in a `static` that several `#[tokio::test]` functions share.
 #[test]
 fn client_outlives_the_runtime_that_created_it() {
     let (brokers, first, second) = (runtime(), runtime(), runtime());

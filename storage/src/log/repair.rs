@@ -51,7 +51,7 @@ pub struct Origin {
     pub committed: u64,
 }
 
-/// What follows a gap. The supplied entries are validated against it.
+/// The intact data after a gap. The supplied entries are validated against it.
 #[derive(Clone, Copy, Debug)]
 enum Anchor {
     /// An intact entry of this log, of this term and base offset.

@@ -14,24 +14,24 @@ pub struct EntryMeta {
     pub index: u64,
     /// The leader epoch it was written in. Never decreases along the log.
     pub term: u64,
-    /// What the entry is, in the caller's numbering.
+    /// The entry's type, as defined by the caller.
     pub kind: u8,
     /// How many offsets the entry occupies; 0 for internal entries.
     pub offset_span: u32,
     /// When the leader appended it, milliseconds since 1970.
     pub append_time_ms: i64,
-    /// Greatest create time of what is in it, milliseconds since 1970. Ignored where the span is 0.
+    /// The latest create time of its records, in Unix milliseconds. Ignored if the span is 0.
     pub max_timestamp_ms: i64,
 }
 
 /// An entry as read back; the payload points into the segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// As appended.
+    /// The metadata that it was appended with.
     pub meta: EntryMeta,
     /// Its first offset.
     pub base_offset: u64,
-    /// As appended.
+    /// The payload, exactly as it was appended.
     pub payload: Bytes,
 }
 

@@ -17,7 +17,8 @@ pub(crate) enum Revoked {
     Permission,
 }
 
-/// What the state machine needs to check a permission again. `None` for the admin socket.
+/// Returns the data that the state machine needs to recheck a permission, or `None` for the admin
+/// socket.
 pub(crate) fn authorization(
     principal: &Principal,
     operation: Operation,

@@ -6,8 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::plan::{EXPECTED, FaultEvent, Faults, InjectedBug, Tally};
 use super::{Subject, World};
 
-/// The number of seeds in `cargo test`. `scripts/simulate` overrides it and `SECONDS`.
+/// The default number of seeds. `scripts/simulate` overrides it.
 const SEEDS: u64 = 30;
+/// The default simulated duration of a run. `scripts/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const RUNS_FOR_RARITY: u64 = 10;

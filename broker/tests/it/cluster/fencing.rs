@@ -10,7 +10,7 @@ use super::nodes::Nodes;
 use super::processes::Processes;
 use crate::harness::*;
 
-/// What `Recover` calls the metadata group.
+/// The topic name that selects the metadata group in a `Recover` request.
 const METADATA: &str = "";
 
 async fn try_recover(clients: &Clients, topic: &str, from_node_id: u64) -> Result<(), Status> {

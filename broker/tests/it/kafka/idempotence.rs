@@ -1,4 +1,4 @@
-//! Where an idempotent producer that a partition does not know may start.
+//! Tests which first sequence numbers a partition accepts from an unknown idempotent producer.
 
 use kafka_protocol::messages::InitProducerIdRequest;
 

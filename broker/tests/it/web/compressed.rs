@@ -106,7 +106,7 @@ async fn stalled_readers_of_large_records_stay_within_their_topics_share() {
 
     let mut stalled = Vec::new();
     for _ in 0..40 {
-        // A connection of its own, whose window the first messages fill.
+        // Use a separate connection. The first messages fill its flow-control window.
         let clients = site.broker.clients();
         stalled.push((clients.subscribe(subscription_to("stalled")).await, clients));
     }

@@ -41,7 +41,7 @@ pub struct CompactedSegment {
 pub struct CompactedManifest {
     /// The files, in order. Indexes and offsets may have gaps within and between them.
     pub segments: Vec<CompactedSegment>,
-    /// Where the compacted part ends and the dense log starts.
+    /// Where the compacted part ends and the uncompacted log starts.
     pub end: LogStart,
     /// Set by the caller: superseded entries have been dropped up to this offset.
     pub cleaned_to: u64,

@@ -1,4 +1,4 @@
-//! Appending, rolling, truncating, resetting, and what fails on the way.
+//! Tests appending, rolling, truncating and resetting, including under I/O errors.
 
 use std::io;
 use std::path::PathBuf;

@@ -137,7 +137,7 @@ impl World {
             loop {
                 match self.attempt(index, user, change).await {
                     Ok(key) => return key,
-                    // An earlier attempt took effect, or the user is gone. The checks tell.
+                    // An earlier attempt took effect, or the user is gone. Later checks verify it.
                     Err(status) if status.code() == Code::InvalidArgument => return None,
                     Err(status) => assert_eq!(status.code(), Code::Unavailable, "{status}"),
                 }

@@ -1,5 +1,5 @@
 //! Clocks, threads and tasks. No other module of the benchmark reads a clock or spawns.
-#![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
+#![expect(clippy::disallowed_methods, reason = "the only module that may call these methods")]
 
 use std::future::Future;
 use std::num::NonZeroU64;

@@ -1,5 +1,5 @@
 //! The examples' only access to the clock and to task spawning.
-#![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
+#![expect(clippy::disallowed_methods, reason = "the only module that may call these methods")]
 
 use std::future::Future;
 use std::time::{Duration, Instant, SystemTime};

@@ -9,7 +9,7 @@
 //!   and segment summaries.
 //! - `v2`: like `v1`, but with version 2 frames, whose payloads have a CRC-32C.
 
-#![expect(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -270,7 +270,7 @@ fn duration(us: f64) -> String {
     }
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "a place in a picture")]
+#[expect(clippy::cast_possible_truncation, reason = "a pixel coordinate")]
 fn whole(points: f64) -> i32 {
     points.round() as i32
 }

@@ -1,6 +1,6 @@
 //! Integration tests of the broker over real sockets and files, in one binary with a module per
 //! area.
-#![expect(clippy::unwrap_used, reason = "a test that cannot unwrap has failed")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod access;
 mod admin_socket;

@@ -2,7 +2,7 @@
 //!
 //! This is the only module of the crate that spawns tasks or reads a clock. It also provides the
 //! brokers' clock.
-#![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
+#![expect(clippy::disallowed_methods, reason = "the only module that may call these methods")]
 
 use std::fmt::Display;
 use std::future::Future;

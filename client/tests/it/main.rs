@@ -4,7 +4,7 @@
 //! - `real`, `compacted`, `worker` and `registry` run against in-process brokers.
 //! - `services` covers recovery from the loss of brokers, topics and runtimes.
 //! - `transport` covers proxies and HTTP/2 errors.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod compacted;
 mod consume;

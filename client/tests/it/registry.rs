@@ -38,10 +38,10 @@ fn addresses(instances: &[Instance]) -> Vec<&str> {
 async fn wait_for_addresses(instances: &mut Instances, expected: &[&str]) {
     let waiting = async {
         while addresses(&instances.current()) != expected {
-            instances.changed().await.expect("the client's runtime lives");
+            instances.changed().await.expect("the client's runtime is running");
         }
     };
-    soon(format_args!("{expected:?} being there"), waiting).await;
+    soon(format_args!("the addresses {expected:?}"), waiting).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,7 +135,7 @@ async fn leases_survive_a_metadata_leader_failure() {
         info.ok().and_then(|info| info.metadata_leader)
     };
     let mut old = None;
-    until("a leader of the metadata", || async { leader().await.is_some() }).await;
+    until("a metadata leader", || async { leader().await.is_some() }).await;
     for _ in 0..2 {
         let leads = leader().await.expect("the metadata group has a leader");
         assert_ne!(Some(leads), old);
@@ -150,7 +150,7 @@ async fn leases_survive_a_metadata_leader_failure() {
         cluster.start_node(index).await;
     }
     for lists in &recorded {
-        assert_eq!(*lists.lock(), [["h1"]], "it was there all the time");
+        assert_eq!(*lists.lock(), [["h1"]], "the instance must stay listed throughout");
     }
     // The watchers have reconnected to live nodes.
     let second = announce(&client, "h2").await;

@@ -114,7 +114,7 @@ async fn existing_producer_reports_a_recreated_topic_once_and_continues() {
     let producer = client.producer(TOPIC).build();
     send(&producer, "old").await.unwrap();
     recreate(&broker, &client, 3).await;
-    let error = send(&producer, "told").await.unwrap_err();
+    let error = send(&producer, "rejected").await.unwrap_err();
     assert_eq!(error.reason(), "TOPIC_ID_MISMATCH");
     assert!(!error.may_have_been_written(), "{error}");
     for _ in 0..3 {

@@ -5,7 +5,7 @@ use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start};
 
 fn can_be_spawned<T: Send + 'static>(_: impl Future<Output = T> + Send + 'static) {}
 
-#[expect(dead_code, reason = "the compiler judges it")]
+#[expect(dead_code, reason = "only needs to compile")]
 fn every_call(client: &Client) {
     let it = client.clone();
     can_be_spawned(async move {

@@ -3,11 +3,7 @@
 //!
 //! This file has the record generators that the submodules share.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::cast_possible_truncation,
-    reason = "all of this crate is tests, its helpers too"
-)]
+#![expect(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "test helpers may panic")]
 
 mod bombs;
 mod compacted;

@@ -8,7 +8,7 @@
 //! Never regenerate existing entries. The ignored test `write_the_fixtures` shows how they were
 //! created.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -586,7 +586,7 @@ fn unknown_fields_from_newer_versions_are_ignored() {
 }
 
 #[test]
-#[ignore = "the fixtures are what the first release says; only what they lack may be added"]
+#[ignore = "writes the first release's fixtures; existing entries must never change"]
 fn write_the_fixtures() {
     let lines: Vec<String> = contract().into_iter().collect();
     std::fs::create_dir_all(fixture("")).unwrap();

@@ -1,6 +1,6 @@
 //! Runs the tutorial's program, and checks that docs/start.md contains each piece verbatim.
 //! `scripts/tutorial` runs the page's shell commands.
-#![expect(dead_code, reason = "`main` is the program's, and here the tests run the rest")]
+#![expect(dead_code, reason = "the tests do not call the tutorial's `main`")]
 
 // piece: events
 use highwater_client::event::Event;

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_a_setting_with_addresses_and_processes() {
+    fn server_argument_parses_into_setting_addresses_and_processes() {
         let server = parse_server("nats-r3=a:1,b:2@7,8").unwrap();
         assert_eq!(server.setting, "nats-r3");
         assert_eq!(server.addresses, ["a:1", "b:2"]);

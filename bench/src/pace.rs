@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_ends_by_the_clock() {
+    fn timed_run_ends_when_its_duration_elapses() {
         let share = Share { records: None, duration: Some(Duration::from_secs(2)), ..share(0) };
         assert!(share.includes(1 << 40, Duration::from_millis(1999)));
         assert!(!share.includes(0, Duration::from_secs(2)));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reads_back_what_was_quoted() {
+    fn quoted_arguments_round_trip_through_a_shell() {
         let texts =
             ["", "a.b", "*", "it's", "$(id) `id` \\ \"", "a\nb'\\7\n", "\u{1b}[2J!", "é\u{202e}1"];
         for text in texts {

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_locked_once_at_a_time() {
+    fn directory_lock_is_exclusive() {
         let dir = tempfile::tempdir().unwrap();
         let lock = DirLock::acquire(dir.path()).unwrap();
         let error = DirLock::acquire(dir.path()).unwrap_err();

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_or_the_new_body_is_there_after_any_failure_and_crash() {
+    fn old_or_new_body_survives_any_failure_and_crash() {
         for seed in 0..100 {
             for op in [SimOp::Create, SimOp::Write, SimOp::Sync, SimOp::Rename, SimOp::SyncDir] {
                 let disk = sim(seed);

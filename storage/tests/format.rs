@@ -277,7 +277,7 @@ fn check_log_fixture(name: &str) {
 }
 
 #[test]
-fn the_groups_of_the_first_release_open_with_what_only_their_journal_holds() {
+fn v1_groups_recover_entries_that_are_only_in_the_journal() {
     let dir = copy_of("v1-groups");
     for _ in 0..2 {
         let disk: Arc<dyn Disk> = Arc::new(JournaledDisk::open(disk(), dir.path()).unwrap());
@@ -312,7 +312,7 @@ fn the_groups_of_the_first_release_open_with_what_only_their_journal_holds() {
 }
 
 #[test]
-fn the_hard_states_identity_and_small_file_of_the_first_release_open() {
+fn v1_hard_states_identity_and_small_file_open() {
     let dir = copy();
     for _ in 0..2 {
         let (_, states) = HardStateJournal::open(disk(), dir.path()).unwrap();
@@ -350,7 +350,7 @@ fn refused<T>(result: Result<T, StorageError>, path: &Path, found: u32, newest: 
 }
 
 #[test]
-fn a_newer_version_of_any_file_is_refused_by_name_and_nothing_is_changed() {
+fn newer_file_version_is_rejected_with_its_path_and_left_unchanged() {
     let dir = copy();
     let log = dir.path().join("log");
     let open_log = || Log::open(disk(), &log, options(), 0);
@@ -392,7 +392,7 @@ fn a_newer_version_of_any_file_is_refused_by_name_and_nothing_is_changed() {
 }
 
 #[test]
-fn a_newer_version_of_a_groups_files_is_refused_too() {
+fn newer_journal_or_manifest_version_is_rejected() {
     let dir = copy_of("v1-groups");
     for name in ["appends-a.journal", "appends-b.journal"] {
         let path = dir.path().join(name);

@@ -21,7 +21,7 @@ pub(super) fn not_after(certificate: &[u8]) -> Option<i64> {
     let mut validity = take(&mut fields, SEQUENCE)?;
     element(validity).map(|(_, _, rest)| validity = rest)?;
     let (kind, date, _) = element(validity)?;
-    seconds(kind, date)
+    parse_time(kind, date)
 }
 
 /// Splits off the first element of `der`, and returns its tag, its content and the remaining bytes.
@@ -53,7 +53,7 @@ fn take<'a>(der: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
 }
 
 /// Parses the two date formats of certificates: `YYMMDDHHMMSSZ` until 2049, then `YYYYMMDDHHMMSSZ`.
-fn seconds(kind: u8, date: &[u8]) -> Option<i64> {
+fn parse_time(kind: u8, date: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(date).ok()?.strip_suffix('Z')?;
     let (year, text) = match kind {
         UTC_TIME => {
@@ -98,14 +98,14 @@ mod tests {
     #[test]
     fn expiry_is_parsed_in_both_date_formats() {
         // Expected values are from `date -u -d YYYY-MM-DD +%s`.
-        let ends = [
+        let cases = [
             ((1999, 12, 31), 946_598_400),
             ((2024, 2, 29), 1_709_164_800),
             ((2049, 12, 31), 2_524_521_600),
             ((2050, 1, 1), 2_524_608_000),
             ((2100, 3, 1), 4_107_542_400),
         ];
-        for ((year, month, day), end) in ends {
+        for ((year, month, day), end) in cases {
             assert_eq!(not_after(&certificate(year, month, day)), Some(end), "{year}");
         }
     }

@@ -168,7 +168,7 @@ fn tombstone_is_kept_until_it_expires() {
 }
 
 #[test]
-fn the_last_record_of_all_stays_even_as_a_tombstone_until_another_follows() {
+fn final_record_is_kept_even_as_a_tombstone_until_another_follows() {
     let mut partition = Partition::new();
     partition.append(Compression::None, 10, &[("a", Some("1")), ("a", None)]);
     partition.log.roll().unwrap();

@@ -20,7 +20,7 @@ pub(crate) struct Replica {
     pub(crate) effects: Effects,
     pub(crate) proposals: Vec<Proposal>,
     /// Tokens of this iteration's ReadIndex requests, which share one round.
-    pub(crate) proofs: Vec<u64>,
+    pub(crate) read_index_tokens: Vec<u64>,
     pub(crate) dirty: bool,
     /// The log has advanced since its progress was last recorded in the journal.
     pub(crate) moved: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Replica {
     pub(crate) elections_counted: u64,
     /// The active segment's first index at the last retention check. A change means that a new
     /// segment has started, so the size limit may be exceeded.
-    pub(crate) retained_at: u64,
+    pub(crate) retention_checked_at: u64,
     /// Segments with timestamps in the future.
     pub(crate) future_segments: FutureSegments,
 }
@@ -57,13 +57,13 @@ impl Replica {
             settings,
             effects: Effects::default(),
             proposals: Vec::new(),
-            proofs: Vec::new(),
+            read_index_tokens: Vec::new(),
             dirty: false,
             moved: false,
             wake_timer: WakeTimer::default(),
             pulling: false,
             elections_counted: 0,
-            retained_at: 0,
+            retention_checked_at: 0,
             future_segments: FutureSegments::default(),
         }
     }

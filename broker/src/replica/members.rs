@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_configuration_of_a_target_that_was_given_up_is_left_first() {
+    fn joint_configuration_of_an_abandoned_target_is_left_first() {
         let joint = members(&[1, 2, 14], &[1, 2, 3], &[]);
         assert_eq!(
             changes(joint.step_towards(&target(&[1, 2, 3]), &target(&[]), 1, &[])),

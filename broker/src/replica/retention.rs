@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_a_year_ahead_deletes_nothing_and_keeps_nothing_for_a_year() {
+    fn clock_jump_of_a_year_neither_deletes_early_nor_delays_retention() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut core = settled_leader(&disk);
         let settings = settings(7 * DAY_MS, DAY_MS);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_whose_first_segment_went_before_anything_else_was_saved_is_opened_again() {
+    fn log_reopens_if_its_first_segment_was_deleted_before_any_state_was_saved() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let (mut core, mut hard_state, persist) = new_leader(&disk);
         // Roll between append and commit, so that the checkpoint records nothing as applied.

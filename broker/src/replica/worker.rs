@@ -188,7 +188,7 @@ impl Worker {
             }
             Input::Prove { group, response } => {
                 if let Some((token, replica)) = self.register_request(group, response) {
-                    replica.proofs.push(token);
+                    replica.read_index_tokens.push(token);
                 }
             }
             Input::Synced(synced) => {
@@ -312,7 +312,7 @@ impl Worker {
             }
         }
         let proposals = replica.proposals.into_iter().map(|proposal| proposal.token);
-        for token in proposals.chain(replica.proofs) {
+        for token in proposals.chain(replica.read_index_tokens) {
             let rejection = BrokerError::NotLeader { leader: None };
             replica.effects.responses.push((token, Err(rejection)));
         }
@@ -464,9 +464,9 @@ impl Worker {
                 let proposals = std::mem::take(&mut replica.proposals);
                 replica.core.propose(proposals, now_ms, &mut replica.effects);
             }
-            if !replica.proofs.is_empty() {
-                let proofs = std::mem::take(&mut replica.proofs);
-                replica.core.prove_leadership(proofs, &mut replica.effects);
+            if !replica.read_index_tokens.is_empty() {
+                let read_index_tokens = std::mem::take(&mut replica.read_index_tokens);
+                replica.core.prove_leadership(read_index_tokens, &mut replica.effects);
             }
         }
     }
@@ -478,7 +478,7 @@ impl Worker {
         let now = retention::Now { wall_ms: self.wall_clock.now_ms(), monotonic: self.now };
         for group in std::mem::take(&mut self.to_retain) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
-            replica.retained_at = replica.core.log_mut().active_since();
+            replica.retention_checked_at = replica.core.log_mut().active_since();
             let proposal = retention::check(
                 &mut replica.core,
                 &replica.settings,
@@ -537,7 +537,7 @@ impl Worker {
                     self.moved.push(group);
                 }
                 if replica.settings.retention_bytes.is_some()
-                    && replica.core.log_mut().active_since() != replica.retained_at
+                    && replica.core.log_mut().active_since() != replica.retention_checked_at
                 {
                     self.to_retain.push(group);
                 }

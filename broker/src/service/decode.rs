@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_within_a_batch_continues_there() {
+    fn read_limited_within_a_batch_resumes_there() {
         let chunk = decode(0, [stored(0, 4)], ReadBounds { bytes_max: 25, ..UNBOUNDED });
         assert_eq!((offsets(&chunk), chunk.next_offset), (vec![0, 1], 2));
         let bounds = ReadBounds { records_max: 3, ..UNBOUNDED };

@@ -19,7 +19,7 @@ use crate::replica::PartitionHandle;
 /// Interval between checks that a partition is read from the right replica.
 pub(crate) const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Consecutive failed in-sync checks after which a replica stops serving reads.
-pub(crate) const MISSES_MAX: u32 = 2;
+pub(crate) const IN_SYNC_FAILURES_MAX: u32 = 2;
 /// Timeout for a leader's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ impl Service {
 
     /// Returns the node to redirect a fetch to, if this node leads the partition. A fetch whose
     /// position needs validation is not redirected, because only the leader can reject it.
-    pub(super) fn nearest_to(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
+    pub(super) fn redirect_target(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
         let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
         let is_valid = !target.needs_validation(&handle);
         self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_lane_holds_up_no_other() {
+    fn slow_lane_does_not_block_other_lanes() {
         let mut ordered = Ordered::new();
         let slow = ticket(&mut ordered, "slow");
         ticket(&mut ordered, "fast").send(2).unwrap();

@@ -113,7 +113,7 @@ impl Service {
             self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
             let mut reading = self.open(target, bounds.rack)?;
             if !bounds.rack.is_empty() {
-                let nearest = self.nearest_to(target, bounds.rack);
+                let nearest = self.redirect_target(target, bounds.rack);
                 reading.polled.preferred_replica = nearest.filter(|node| can_reach(*node));
             }
             Ok(reading)

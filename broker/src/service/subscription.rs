@@ -23,7 +23,7 @@ use super::accounts::Limit;
 use super::credit::Credits;
 use super::decode::{Acquired, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
-use super::nearest::{MISSES_MAX, REPLICA_CHECK_INTERVAL};
+use super::nearest::{IN_SYNC_FAILURES_MAX, REPLICA_CHECK_INTERVAL};
 use super::throttle::Credit;
 use super::{FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
@@ -534,7 +534,7 @@ impl Subscription {
                 continue;
             }
             cursor.misses = if check.in_sync.contains(&group) { 0 } else { cursor.misses + 1 };
-            if cursor.misses >= MISSES_MAX {
+            if cursor.misses >= IN_SYNC_FAILURES_MAX {
                 behind.push((*cursor_id, self.service.node.leader_of(group)));
             }
         }

@@ -338,8 +338,8 @@ async fn errors_are_problem_documents_with_grpc_reason_codes() {
         let response = site.send_request(method, path, head, body).await;
         assert_eq!(response.reason(), (code, reason.to_owned()), "{method} {path} {head}");
     }
-    let stranger = send_request(site.address, "GET", EVENTS, "host: example.org\r\n", "").await;
-    assert_eq!(stranger.reason(), (421, "UNKNOWN_HOST".into()));
+    let foreign_host = send_request(site.address, "GET", EVENTS, "host: example.org\r\n", "").await;
+    assert_eq!(foreign_host.reason(), (421, "UNKNOWN_HOST".into()));
     let mistyped = site.send_request("GET", &format!("{EVENTS}?form=start"), json, "").await.json();
     assert_eq!(
         mistyped["detail"],

@@ -128,7 +128,7 @@ async fn every_fault_of_a_stream_leaves_no_gap_and_no_repeat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_moved_a_killed_and_a_restarted_leader_are_followed() {
+async fn consumer_follows_leader_transfer_failure_and_restart() {
     let fake = Fake::start(2, 1).await;
     fake.fill(0, numbers(0..30));
     let mut events = subscribe(fake.client().await.consumer(TOPIC)).await;
@@ -206,7 +206,7 @@ async fn out_of_range_offset_ends_the_partition_until_a_seek() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_when_all_of_its_partitions_have() {
+async fn stream_ends_when_all_its_partitions_have_ended() {
     let fake = Fake::start(1, 1).await;
     fake.fill(0, numbers(0..3));
     let mut events = subscribe(fake.client().await.consumer(TOPIC)).await;

@@ -334,7 +334,7 @@ async fn recreated_topic_fails_with_topic_id_mismatch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_fails_what_is_sent_to_it() {
+async fn sends_to_a_deleted_topic_fail() {
     let fake = Fake::start(1, 1).await;
     let producer = fake.client().await.producer(TOPIC).build();
     soon(producer.send("a").await.unwrap()).await.unwrap();
@@ -438,7 +438,7 @@ async fn keyless_events_avoid_an_unresponsive_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_producer_still_sends_what_it_admitted() {
+async fn dropped_producer_still_sends_accepted_events() {
     let fake = Fake::start(1, 1).await;
     let producer = fake.client().await.producer(TOPIC).linger(Duration::from_secs(3600)).build();
     let ticket = producer.send("last words").await.unwrap();

@@ -297,7 +297,7 @@ async fn layers_wrap_each_attempt() {
 }
 
 #[tokio::test]
-async fn a_worker_that_is_shut_down_finishes_what_it_has_and_leaves_the_rest() {
+async fn worker_shutdown_finishes_events_in_progress_and_leaves_the_rest() {
     let case = Case::start().await;
     case.publish(&["a", "b", "c", "d"], 0..100).await;
     let handler = |event: Placed, context: Context<Log>| async move {

@@ -131,7 +131,7 @@ fn an_unacknowledged_event_may_be_read_once_but_the_run_is_not_clean() {
 }
 
 #[test]
-fn nothing_read_is_not_clean() {
+fn run_that_read_nothing_is_not_clean() {
     assert!(!check([]).is_clean());
     assert!(!Checker::default().finish().is_clean());
 }

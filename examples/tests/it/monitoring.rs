@@ -39,7 +39,7 @@ fn series(expression: &str) -> BTreeSet<String> {
             continue;
         }
         if BEFORE_LABELS.contains(&word) {
-            rest = after.split_once(')').map_or("", |(_, behind)| behind);
+            rest = after.split_once(')').map_or("", |(_, remainder)| remainder);
         } else if !["(", "by ", "without "].iter().any(|next| after.trim_start().starts_with(next))
         {
             found.insert(word.to_owned());
@@ -157,14 +157,15 @@ fn each_alert_has_a_runbook_entry() {
 fn job_is_the_only_required_dashboard_variable() {
     for (path, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().expect("a list");
-        let asks = variables.iter().filter(|it| it["type"] == "query" && it["includeAll"] != true);
-        let names: Vec<&str> = asks.filter_map(|it| it["name"].as_str()).collect();
+        let required =
+            variables.iter().filter(|it| it["type"] == "query" && it["includeAll"] != true);
+        let names: Vec<&str> = required.filter_map(|it| it["name"].as_str()).collect();
         assert_eq!(names, ["job"], "{path}");
     }
 }
 
 #[test]
-fn series_are_found_in_every_corner_of_an_expression() {
+fn series_are_extracted_from_nested_expressions() {
     let found = |expression| series(expression).into_iter().collect::<Vec<_>>().join(" ");
     assert_eq!(found("sum by (job, topic) (rate(a_total{b=\"c d\"}[5m])) > 0.5"), "a_total");
     assert_eq!(found("x offset 30m or 0 * y and on (job) z == bool 1"), "x y z");

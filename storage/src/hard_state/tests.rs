@@ -46,7 +46,7 @@ fn open(disk: &Arc<dyn Disk>) -> (HardStateJournal, BTreeMap<u64, HardState>) {
 }
 
 #[test]
-fn what_was_put_and_removed_is_there_after_reopening() {
+fn puts_and_removals_survive_reopening() {
     let (_, disk) = sim(1);
     let (mut journal, states) = open(&disk);
     assert!(states.is_empty());
@@ -115,7 +115,7 @@ fn synced_states_survive_every_crash_and_unsynced_ones_are_lost_in_order() {
 }
 
 #[test]
-fn the_journal_stays_small_however_much_is_put() {
+fn journal_size_stays_bounded() {
     let (sim, disk) = sim(3);
     let (mut journal, _) = open(&disk);
     let generation = journal.generation;
@@ -173,7 +173,7 @@ fn a_failed_write_is_an_error_and_the_next_put_succeeds() {
 }
 
 #[test]
-fn any_flipped_bit_in_what_had_been_durable_is_reported() {
+fn any_flipped_bit_in_durable_data_is_reported() {
     let (sim, disk) = sim(6);
     let (mut journal, _) = open(&disk);
     journal.put(&[(1, state(1)), (2, state(2))]).unwrap();

@@ -458,7 +458,7 @@ fn detects_id_counter_missing_from_snapshot() {
         subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
         ..METADATA
     };
-    forgetful.finds("a forgotten id counter", "were given to others", 20, false);
+    forgetful.assert_detects_bug("a forgotten id counter", "were given to others", 20, false);
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn detects_lost_tombstones() {
         subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
         ..METADATA
     };
-    forgetful.finds("forgotten deletions", "has another state", 20, true);
+    forgetful.assert_detects_bug("forgotten deletions", "has another state", 20, true);
 }
 
 #[test]
@@ -478,5 +478,5 @@ fn detects_tombstones_that_expire_too_early() {
         subject: || Some(Box::new(Clients { forgets_early: true, ..Clients::new(|_| {}) })),
         ..METADATA
     };
-    expires_early.finds("early forgetting", "was deleted, and is there", 20, true);
+    expires_early.assert_detects_bug("early forgetting", "was deleted, and is there", 20, true);
 }

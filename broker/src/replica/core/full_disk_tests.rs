@@ -250,7 +250,7 @@ fn batches_are_refused_but_a_new_log_start_is_taken_while_the_disk_is_full() {
 /// The entry that frees space follows batches that the leader has already accepted, so full
 /// followers must accept those too.
 #[test]
-fn a_new_log_start_gets_through_to_followers_without_room() {
+fn new_log_start_reaches_followers_with_full_disks() {
     let mut group = Group::new(3, RESERVE_BYTES);
     group.publish(1, 8, 20 << 10);
     group.fill(2, 0);

@@ -132,7 +132,7 @@ fn interrupted_snapshot_installation_is_atomic() {
 }
 
 #[test]
-fn a_snapshot_is_not_stepped_before_its_files_are_here() {
+fn snapshot_is_not_passed_to_raft_before_its_files_arrive() {
     let (_, mut core) = replica(&SimDisk::new(1));
     let (message, staged) = snapshot(&core);
     assert_eq!(core.files_wanted(&message).as_ref(), Some(staged.manifest()));

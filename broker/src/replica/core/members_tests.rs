@@ -104,7 +104,7 @@ fn a_replica_joins_as_a_learner_and_takes_the_place_of_another() {
 }
 
 #[test]
-fn all_replicas_are_replaced_at_once_and_the_leader_among_them() {
+fn all_replicas_including_the_leader_are_replaced_in_one_change() {
     let mut group = Group::new();
     for replica in 4..=6 {
         group.join(replica);
@@ -120,7 +120,7 @@ fn all_replicas_are_replaced_at_once_and_the_leader_among_them() {
 /// Regression test from the simulator: a voter without a known node left its group permanently
 /// leaderless.
 #[test]
-fn a_change_that_was_planned_for_other_members_is_refused() {
+fn change_planned_for_another_membership_is_rejected() {
     let mut group = Group::new();
     group.join(4);
     let with_it = target(&[1, 2, 4]);
@@ -153,7 +153,7 @@ fn a_change_that_was_planned_for_other_members_is_refused() {
 
 /// Every replica loses power after every step, and the next leader continues the change.
 #[test]
-fn a_change_is_finished_though_the_power_fails_after_every_step() {
+fn change_completes_despite_power_loss_after_every_step() {
     let mut group = Group::new();
     group.join(4);
     group.join(5);

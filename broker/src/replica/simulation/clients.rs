@@ -133,7 +133,7 @@ impl World {
     fn propose(&mut self, at: usize, sequence: i32, node: u64, acks: Acks, body: Bytes) {
         let token = self.clients.next_token;
         self.clients.next_token += 1;
-        let asked = match (self.setting.plant, acks) {
+        let asked = match (self.setting.injected_bug, acks) {
             (Some(InjectedBug::AckAtAppend), _) => Acks::Leader,
             (_, acks) => acks,
         };
@@ -267,7 +267,7 @@ impl World {
             let Some(running) = &self.machines[&node].running else { continue };
             let visible = running.core().visible();
             consumer.position = consumer.position.max(visible.log_start_offset);
-            let to = match self.setting.plant {
+            let to = match self.setting.injected_bug {
                 Some(InjectedBug::ReadAhead) => visible.log_end_offset,
                 _ => visible.high_watermark,
             };

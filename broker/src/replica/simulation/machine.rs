@@ -77,7 +77,7 @@ pub(super) struct Setting {
     /// The number of nodes with an initial replica.
     pub(super) nodes: u64,
     pub(super) partition: PartitionSettings,
-    pub(super) plant: Option<InjectedBug>,
+    pub(super) injected_bug: Option<InjectedBug>,
 }
 
 pub(super) struct Machine {
@@ -505,11 +505,11 @@ impl Machine {
         let wall_ms = self.wall_ms(now);
         let running = self.running.as_mut().filter(|_| self.paused_until <= now)?;
         running.clock.set(now, wall_ms);
-        let skips_sync = setting.plant == Some(InjectedBug::SkipSync);
+        let skips_sync = setting.injected_bug == Some(InjectedBug::SkipSync);
         running.work_on_disk(now, self.slow_until > now, skips_sync, random);
         let begins = running.worker.replicas.is_empty();
         let mut outcome = Outcome::default();
-        if setting.plant == Some(InjectedBug::UnconfirmedRead)
+        if setting.injected_bug == Some(InjectedBug::UnconfirmedRead)
             && !begins
             && running.core().visible().is_settled
         {
@@ -527,13 +527,13 @@ impl Machine {
             running.worker.inbox.push(Input::Unreachable { node });
         }
         for packet in self.inbox.drain(..) {
-            running.receive(packet, setting.plant, &mut snapshots);
-            if setting.plant == Some(InjectedBug::VoteTwice) && !begins {
+            running.receive(packet, setting.injected_bug, &mut snapshots);
+            if setting.injected_bug == Some(InjectedBug::VoteTwice) && !begins {
                 running.worker.run_once(MaySync::No, false);
                 running.core_mut().forget_vote();
             }
         }
-        if setting.plant == Some(InjectedBug::SleepOn) {
+        if setting.injected_bug == Some(InjectedBug::SleepOn) {
             // Injected bug: all nodes appear alive, and sleep timers never fire.
             let nodes = 1..=setting.nodes + SPARE_MACHINES;
             nodes.for_each(|node| running.worker.heartbeats.record_peer(node, 1));
@@ -555,7 +555,7 @@ impl Machine {
         if !is_due && running.worker.inbox.is_empty() && outcome.answers.is_empty() {
             return None;
         }
-        let before = (!begins).then(|| Before::of(running, setting.plant));
+        let before = (!begins).then(|| Before::of(running, setting.injected_bug));
         let ticks = running.worker.ticks;
         // A submitting thread may sync inline. The worker's own thread never does.
         let may_stay = !is_due
@@ -625,7 +625,12 @@ impl Machine {
 
 impl Running {
     /// Delivers a packet from another machine.
-    fn receive(&mut self, packet: Packet, plant: Option<InjectedBug>, snapshots: &mut Vec<u64>) {
+    fn receive(
+        &mut self,
+        packet: Packet,
+        injected_bug: Option<InjectedBug>,
+        snapshots: &mut Vec<u64>,
+    ) {
         let worker = &self.worker;
         let input = match packet {
             Packet::Raft { message, from_node: node, wants_appended } => {
@@ -640,7 +645,7 @@ impl Running {
             Packet::Clock { from_node, clock_ms } => {
                 return worker.wall_clock.record_peer(from_node, clock_ms);
             }
-            Packet::Beat { .. } if plant == Some(InjectedBug::SleepOn) => return,
+            Packet::Beat { .. } if injected_bug == Some(InjectedBug::SleepOn) => return,
             Packet::Beat { from_node, boots } => {
                 return worker.heartbeats.record_peer(from_node, boots);
             }
@@ -675,11 +680,11 @@ struct Before {
 }
 
 impl Before {
-    fn of(running: &Running, plant: Option<InjectedBug>) -> Self {
+    fn of(running: &Running, injected_bug: Option<InjectedBug>) -> Self {
         let (core, is_alone) = (running.core(), running.worker.inbox.is_empty());
         let reader = core.reader();
         let last = reader.last_index();
-        let keeps = plant == Some(InjectedBug::ReuseOffset);
+        let keeps = injected_bug == Some(InjectedBug::ReuseOffset);
         Self {
             first_index: reader.first_index(),
             last: (last, reader.term(last)),

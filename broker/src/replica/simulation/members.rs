@@ -172,7 +172,7 @@ impl World {
             let makes_room = held.is_some() && !is_removed;
             if makes_room
                 && !self.can_do_without(None)
-                && self.setting.plant != Some(InjectedBug::UncheckedReplacement)
+                && self.setting.injected_bug != Some(InjectedBug::UncheckedReplacement)
             {
                 self.tally.count("replicas kept until the group can do without them");
                 continue;
@@ -207,7 +207,7 @@ impl World {
             let core = running.core();
             let none = BTreeMap::new();
             let mut followers = core.followers();
-            if self.setting.plant == Some(InjectedBug::MoveToTheDead) {
+            if self.setting.injected_bug == Some(InjectedBug::MoveToTheDead) {
                 let voters = core.members().voters;
                 for voter in followers.iter_mut().filter(|other| voters.contains(&other.replica)) {
                     (voter.caught_up, voter.is_active) = (true, true);

@@ -92,7 +92,7 @@ impl World {
             segment_ms: [None, Some(15_000)][random.random_range(0..2)],
             ..PartitionSettings::default()
         };
-        let setting = Setting { kind, nodes, partition, plant: faults.plant };
+        let setting = Setting { kind, nodes, partition, injected_bug: faults.injected_bug };
         let all = 1..=nodes + SPARE_MACHINES;
         let machines = all.map(|node| (node, Machine::new(node, random.random())));
         let mut machines: BTreeMap<u64, Machine> = machines.collect();
@@ -154,7 +154,7 @@ impl World {
 
     fn heal(&mut self) {
         self.note(format_args!("healing"));
-        self.faults = Faults { plant: self.faults.plant, ..Faults::NONE };
+        self.faults = Faults { injected_bug: self.faults.injected_bug, ..Faults::NONE };
         self.network.heal_all();
         self.quiet_until = None;
         for machine in self.machines.values_mut().filter(|machine| !machine.is_dead) {

@@ -76,11 +76,11 @@ impl World {
         let is_new = |node: &u64| !holders.contains(node) || replace == Some(*node);
         let alive = nodes.iter().filter(|node| !is_dead(node)).count();
         let lives = alive > nodes.len() / 2 && !nodes.iter().any(|n| is_new(n) && is_dead(n));
-        let plant = self.setting.plant;
-        (lives || plant == Some(InjectedBug::MoveToTheDead))
+        let injected_bug = self.setting.injected_bug;
+        (lives || injected_bug == Some(InjectedBug::MoveToTheDead))
             && (replace.is_none()
                 || self.can_do_without(replace)
-                || plant == Some(InjectedBug::UncheckedReplacement))
+                || injected_bug == Some(InjectedBug::UncheckedReplacement))
     }
 
     /// Returns whether, in the leader's view, the group has a majority of live, caught-up replicas

@@ -49,12 +49,18 @@ pub(super) struct Faults {
     pub(super) accident_slices: Option<u64>,
     /// Restricts the run to one kind of fault event.
     pub(super) only: Option<FaultEvent>,
-    pub(super) plant: Option<InjectedBug>,
+    pub(super) injected_bug: Option<InjectedBug>,
 }
 
 impl Faults {
-    pub(super) const NONE: Self =
-        Self { lose: 0, duplicate: 0, delay: 0, accident_slices: None, only: None, plant: None };
+    pub(super) const NONE: Self = Self {
+        lose: 0,
+        duplicate: 0,
+        delay: 0,
+        accident_slices: None,
+        only: None,
+        injected_bug: None,
+    };
 
     /// Enables all kinds of faults, at rates that depend on the seed.
     pub(super) fn all(random: &mut SmallRng) -> Self {
@@ -65,7 +71,7 @@ impl Faults {
             delay: pick(random, [5, 20, 80]),
             accident_slices: Some(u64::from(pick(random, [200, 350, 600]))),
             only: None,
-            plant: None,
+            injected_bug: None,
         }
     }
 }

@@ -11,7 +11,7 @@ const SEEDS: u64 = 30;
 /// The default simulated duration of a run. `scripts/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
-const RUNS_FOR_RARITY: u64 = 10;
+const FREQUENCY_CHECK_RUNS_MIN: u64 = 10;
 
 /// A kind of group to simulate.
 pub(crate) struct Runs {
@@ -24,8 +24,8 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
-    fn world(&self, seed: u64, plant: Option<InjectedBug>) -> World {
-        World::new(seed, (self.subject)(), |random| Faults { plant, ..Faults::all(random) })
+    fn world(&self, seed: u64, injected_bug: Option<InjectedBug>) -> World {
+        World::new(seed, (self.subject)(), |random| Faults { injected_bug, ..Faults::all(random) })
     }
 
     /// Runs the seeds selected by the environment, and prints the event counts.
@@ -50,7 +50,7 @@ impl Runs {
         println!("group {group}, seeds {first} to {}\n{sum}", first + seeds - 1);
         assert!(failed.is_empty(), "seeds of group {group} that fail: {failed:?}");
         let rare = sum.rare(EXPECTED, self.expected);
-        assert!(seeds < RUNS_FOR_RARITY || rare.is_empty(), "too rare: {rare:#?}");
+        assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || rare.is_empty(), "too rare: {rare:#?}");
     }
 
     /// Checks that the same seed gives an identical trace, and another seed a different one.
@@ -67,7 +67,7 @@ impl Runs {
 
     /// Checks that a bug injected by the subject fails one of `seeds` runs with a message that
     /// contains `words`. Unless `omniscient`, only client-visible behaviour is checked.
-    pub(crate) fn finds(&self, bug: &str, words: &str, seeds: u64, omniscient: bool) {
+    pub(crate) fn assert_detects_bug(&self, bug: &str, words: &str, seeds: u64, omniscient: bool) {
         let world = |seed| {
             let mut world = self.world(seed, None);
             world.oracle.omniscient = omniscient;
@@ -79,14 +79,19 @@ impl Runs {
 
     /// Checks that a bug injected into the replication layer is detected from client-visible
     /// behaviour.
-    pub(super) fn finds_planted(&self, plant: InjectedBug, only: Option<FaultEvent>, seeds: u64) {
+    pub(super) fn assert_detects_replication_bug(
+        &self,
+        injected_bug: InjectedBug,
+        only: Option<FaultEvent>,
+        seeds: u64,
+    ) {
         let world = |seed| {
-            let mut world = self.world(seed, Some(plant));
+            let mut world = self.world(seed, Some(injected_bug));
             world.oracle.omniscient = false;
             world.faults.only = only;
             world
         };
-        find(&format!("{plant:?}"), seeds, world);
+        find(&format!("{injected_bug:?}"), seeds, world);
     }
 }
 

@@ -24,53 +24,65 @@ fn nothing_acknowledged_is_lost_under_any_fault() {
     PARTITION.check_seeds();
 }
 
-fn is_found(plant: InjectedBug, seeds: u64) {
-    PARTITION.finds_planted(plant, None, seeds);
+fn assert_detected(injected_bug: InjectedBug, seeds: u64) {
+    PARTITION.assert_detects_replication_bug(injected_bug, None, seeds);
 }
 
 #[test]
-fn a_skipped_sync_is_found() {
-    is_found(InjectedBug::SkipSync, 20);
+fn skipped_sync_is_detected() {
+    assert_detected(InjectedBug::SkipSync, 20);
 }
 
 #[test]
-fn an_acknowledgement_at_append_is_found() {
-    is_found(InjectedBug::AckAtAppend, 20);
+fn acknowledgement_at_append_is_detected() {
+    assert_detected(InjectedBug::AckAtAppend, 20);
 }
 
 #[test]
-fn an_offset_given_out_twice_after_a_truncation_is_found() {
-    is_found(InjectedBug::ReuseOffset, 40);
+fn offset_reuse_after_truncation_is_detected() {
+    assert_detected(InjectedBug::ReuseOffset, 40);
 }
 
 #[test]
-fn a_group_that_sleeps_on_without_its_leader_is_found() {
+fn group_that_stays_asleep_without_a_leader_is_detected() {
     // Other faults would wake the group.
-    PARTITION.finds_planted(InjectedBug::SleepOn, Some(FaultEvent::Quiet), 20);
+    PARTITION.assert_detects_replication_bug(InjectedBug::SleepOn, Some(FaultEvent::Quiet), 20);
 }
 
 #[test]
 fn stale_end_offset_from_a_deposed_leader_is_found() {
     // The paused leader resumes after a new election, and gets a request before it learns of that.
-    PARTITION.finds_planted(InjectedBug::UnconfirmedRead, Some(FaultEvent::Pause), 20);
+    PARTITION.assert_detects_replication_bug(
+        InjectedBug::UnconfirmedRead,
+        Some(FaultEvent::Pause),
+        20,
+    );
 }
 
 #[test]
-fn a_replica_that_serves_what_is_not_committed_is_found() {
-    is_found(InjectedBug::ReadAhead, 20);
+fn serving_uncommitted_entries_is_detected() {
+    assert_detected(InjectedBug::ReadAhead, 20);
 }
 
 #[test]
-fn a_replica_replaced_though_the_group_needs_it_is_found() {
-    PARTITION.finds_planted(InjectedBug::UncheckedReplacement, Some(FaultEvent::Operators), 20);
+fn replacing_a_needed_replica_is_detected() {
+    PARTITION.assert_detects_replication_bug(
+        InjectedBug::UncheckedReplacement,
+        Some(FaultEvent::Operators),
+        20,
+    );
 }
 
 #[test]
-fn a_move_to_machines_that_are_dead_is_found() {
-    PARTITION.finds_planted(InjectedBug::MoveToTheDead, Some(FaultEvent::Operators), 20);
+fn move_to_dead_machines_is_detected() {
+    PARTITION.assert_detects_replication_bug(
+        InjectedBug::MoveToTheDead,
+        Some(FaultEvent::Operators),
+        20,
+    );
 }
 
 #[test]
-fn a_second_vote_in_a_term_is_found() {
-    is_found(InjectedBug::VoteTwice, 40);
+fn second_vote_in_a_term_is_detected() {
+    assert_detected(InjectedBug::VoteTwice, 40);
 }

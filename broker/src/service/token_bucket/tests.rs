@@ -241,7 +241,7 @@ fn a_request_that_is_not_polled_blocks_no_other() {
 }
 
 #[test]
-fn a_cancelled_request_neither_costs_nor_earns() {
+fn cancelled_request_leaves_the_balance_unchanged() {
     let mut bucket = indebted(2);
     assert!(!poll(&mut bucket, 0, 1, 1_000_000) && !poll(&mut bucket, 0, 2, 1));
     bucket.cancel(1);

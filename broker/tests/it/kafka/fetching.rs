@@ -66,7 +66,7 @@ async fn offset_out_of_range_is_reported_while_another_partition_has_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backlog_is_returned_at_once_although_whole_batches_miss_min_bytes() {
+async fn backlog_is_returned_immediately_even_if_whole_batches_fall_short_of_min_bytes() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;

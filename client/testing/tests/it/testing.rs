@@ -77,7 +77,7 @@ async fn lost_response_is_reported_as_possibly_written() {
 }
 
 #[tokio::test]
-async fn a_producer_outlives_connections_that_are_cut() {
+async fn producer_survives_dropped_connections() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;

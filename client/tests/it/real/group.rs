@@ -224,7 +224,7 @@ async fn partition_is_not_reassigned_while_its_event_is_being_handled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crashed_member_is_replaced_and_nothing_that_was_not_done_is_lost() {
+async fn crashed_member_is_replaced_without_losing_unprocessed_events() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;

@@ -296,7 +296,7 @@ impl Inbox for PanickingInbox {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_inbox_that_panics_stops_no_key() {
+async fn panicking_inbox_does_not_block_any_key() {
     let (_broker, client) = one_broker(1).await;
     for _ in 0..3 {
         publish(&client, &placed("a")).await;
@@ -310,7 +310,7 @@ async fn an_inbox_that_panics_stops_no_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_waits_for_its_topic_and_outlives_it() {
+async fn worker_waits_for_its_topic_and_survives_its_deletion() {
     let broker = Broker::start().await;
     let client = broker.client().await;
     let shop = Shop::new();

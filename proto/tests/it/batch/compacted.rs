@@ -80,7 +80,7 @@ proptest! {
 }
 
 #[test]
-fn a_visit_sees_keys_and_tombstones_and_may_end_early() {
+fn visitor_sees_keys_and_tombstones_and_may_stop_early() {
     for compression in Compression::ALL {
         let record = |key: &[u8], value: Option<&[u8]>| Plain {
             timestamp_ms: 5,

@@ -286,7 +286,7 @@ fn a_full_disk_syncs_in_place() {
 }
 
 #[test]
-fn a_damaged_record_is_corrupt_if_a_later_one_shows_that_it_had_been_durable() {
+fn damaged_record_is_corrupt_if_a_later_one_proves_it_was_durable() {
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let world = journaled(3);
     let second = FIRST_RECORD as u64 + record::bytes_of(&pieces());

@@ -329,7 +329,7 @@ fn scrub_finds_corruption_with_any_step_size() {
 }
 
 #[test]
-fn what_was_staged_before_a_replacement_is_not_current_after_it() {
+fn replacement_invalidates_earlier_staged_files() {
     let mut world = compacted_world();
     let (manifest, entries) = (world.part.manifest().unwrap(), world.entries_below(u64::MAX));
     let stage = |world: &World| {

@@ -130,7 +130,7 @@ fn expect_corrupt(result: Result<(Log, RecoveryReport), StorageError>, at: u64) 
 }
 
 #[test]
-fn a_flipped_bit_in_what_had_been_durable_is_reported_and_never_cut() {
+fn flipped_bit_in_durable_data_is_reported_and_never_truncated() {
     let (sim, disk) = sim(1);
     drop(two_syncs(&disk));
     let newest = files(&disk, "log").pop().unwrap();
@@ -158,7 +158,7 @@ fn a_flipped_bit_in_a_segment_header_is_reported() {
 }
 
 #[test]
-fn damage_at_the_very_end_is_a_torn_tail_unless_the_commit_says_otherwise() {
+fn damage_at_the_end_is_a_torn_tail_unless_it_was_committed() {
     let (sim, disk) = sim(1);
     drop(two_syncs(&disk));
     let newest = files(&disk, "log").pop().unwrap();

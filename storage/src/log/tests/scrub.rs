@@ -24,7 +24,7 @@ fn scrub_all(log: &Log, bytes_max: u64) -> (Vec<Finding>, usize, u64) {
 }
 
 #[test]
-fn a_scrub_reads_every_sealed_byte_once_in_steps_as_small_as_asked_for() {
+fn scrub_reads_every_sealed_byte_once_in_steps_of_the_requested_size() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 23, 1);

@@ -7,7 +7,7 @@ use super::*;
 use crate::disk::{RealDisk, SimOp};
 
 #[test]
-fn appended_entries_are_readable_at_once_with_their_offsets() {
+fn appended_entries_are_immediately_readable_with_their_offsets() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let reader = log.reader();
@@ -40,7 +40,7 @@ fn entries_out_of_order_and_payloads_beyond_the_limit_are_refused() {
 }
 
 #[test]
-fn a_log_may_begin_anywhere() {
+fn log_may_start_at_any_index_and_offset() {
     let (_, disk) = sim(1);
     let start = LogStart { first_index: 100, prev_term: 7, next_offset: 5000 };
     let mut log = Log::create(Arc::clone(&disk), Path::new(DIR), start, options()).unwrap();
@@ -55,7 +55,7 @@ fn a_log_may_begin_anywhere() {
 }
 
 #[test]
-fn creating_a_log_where_there_is_one_is_refused() {
+fn creating_an_existing_log_fails() {
     let (_, disk) = sim(1);
     create(&disk);
     let again = Log::create(Arc::clone(&disk), Path::new(DIR), START, options());
@@ -90,7 +90,7 @@ fn will_roll_predicts_every_roll() {
 }
 
 #[test]
-fn a_payload_larger_than_a_segment_gets_one_of_its_own() {
+fn oversized_payload_gets_a_separate_segment() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 1, 1);
@@ -116,7 +116,7 @@ fn explicit_roll_seals_only_a_non_empty_segment() {
 }
 
 #[test]
-fn a_new_segment_size_holds_from_the_next_roll_on() {
+fn new_segment_size_applies_from_the_next_roll() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     log.set_segment_bytes(2048);
@@ -338,7 +338,7 @@ fn a_full_disk_refuses_appends_and_resumes_when_there_is_room() {
 }
 
 #[test]
-fn a_failed_roll_may_be_tried_again_whatever_failed() {
+fn roll_can_be_retried_after_any_failure() {
     for op in [SimOp::Create, SimOp::Allocate, SimOp::Write] {
         for seed in 0..20 {
             let (sim, disk) = sim(seed);
@@ -359,7 +359,7 @@ fn a_failed_roll_may_be_tried_again_whatever_failed() {
 }
 
 #[test]
-fn leftover_file_of_a_failed_roll_hides_nothing() {
+fn leftover_file_of_a_failed_roll_does_not_hide_later_entries() {
     for seed in 0..20 {
         let (sim, disk) = sim(seed);
         let mut log = create(&disk);
@@ -397,7 +397,7 @@ fn a_failed_append_leaves_no_trace() {
 }
 
 #[test]
-fn after_a_truncation_that_failed_halfway_nothing_is_written_until_it_is_repeated() {
+fn interrupted_truncation_blocks_appends_until_it_is_retried() {
     for op in [SimOp::Sync, SimOp::SyncDir, SimOp::Write] {
         for seed in 0..20 {
             let (sim, disk) = sim(seed);

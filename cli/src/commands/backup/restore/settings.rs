@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn only_retention_that_would_delete_at_once_is_held_back() {
+    fn only_retention_that_would_delete_immediately_is_held_back() {
         let defaults = config(&[(RETENTION_MS, "1000"), ("segment.bytes", "100")]);
         let contents = [Contents { start: 0, bytes: 500, oldest_timestamp_ms: Some(0) }];
         let held = |saved: &[(&str, &str)], overrides: &[(&str, &str)], now_ms| {

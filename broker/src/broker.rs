@@ -249,7 +249,7 @@ impl Broker {
             // Some file systems hold no sockets, and only Linux can bind a long path.
             Err(error) => tracing::warn!(
                 %error,
-                "there is no administrators' socket (admin.sock); auth.socket names another place for it"
+                "the admin socket (admin.sock) is unavailable; set auth.socket to another path"
             ),
         }
         for (name, socket) in sockets.clients {
@@ -353,20 +353,20 @@ impl Broker {
         }
         self.streams.close();
         if tokio::time::timeout(CLOSE_MAX, self.tasks.finished()).await.is_err() {
-            tracing::warn!("some tasks did not end in time");
+            tracing::warn!("some tasks did not stop in time");
         }
     }
 }
 
 async fn serve_clients(servers: Servers, listener: String, socket: TcpListener) {
     if let Err(error) = servers.serve_clients(&listener, socket).await {
-        tracing::error!(listener, %error, "a client listener ended");
+        tracing::error!(listener, %error, "a client listener stopped");
     }
 }
 
 async fn serve_administrators(servers: Servers, socket: UnixListener) {
     if let Err(error) = servers.serve_administrators(socket).await {
-        tracing::error!(%error, "the administrators' socket ended");
+        tracing::error!(%error, "the admin socket listener stopped");
     }
 }
 
@@ -453,7 +453,7 @@ impl Sockets {
         for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
             let (bound_by, flag, missing) = match kind {
                 OptionalListener::Kafka => {
-                    ("kafka.listen", "--kafka-listen", "clients of Kafka are not served")
+                    ("kafka.listen", "--kafka-listen", "Kafka clients are not served")
                 }
                 OptionalListener::Web => {
                     ("web.listen", "--web-listen", "there is no console and no HTTP API")

@@ -503,7 +503,7 @@ impl Config {
             Err(_) if is_from_secret_file(&key, &origin) => {
                 let values = keys::find(&key).map_or("another value", |known| known.values);
                 let value = HELD_BY_FILE.to_owned();
-                let why = format!("the file must hold what the key takes: {values}");
+                let why = format!("the file must contain a valid value for the key: {values}");
                 Err(ConfigError::InvalidValue { key, value, place: origin, why })
             }
             Err(why) => {

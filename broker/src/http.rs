@@ -23,7 +23,7 @@ const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 const RECOVERING: &str = "waiting process: the data directory is being read\n";
 
 /// The `?verbose` line while the wall clock is not trusted.
-const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of where it should be; nothing is deleted for its age until the other nodes' clocks agree\n";
+const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree\n";
 
 /// Set once the node has recovered. That can take minutes, during which liveness probes must
 /// succeed.

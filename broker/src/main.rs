@@ -111,7 +111,7 @@ async fn serve(config: Config) -> ExitCode {
     let started = tokio::select! {
         started = Broker::start(config) => started,
         name = signals.next() => {
-            tracing::info!("{name}: stopping before the start was over");
+            tracing::info!("{name}: stopping before startup finished");
             return ExitCode::SUCCESS;
         }
     };

@@ -292,12 +292,12 @@ impl Metrics {
         );
         registry.register(
             "compaction_written_bytes",
-            "Bytes of batches that stayed and were written again",
+            "Bytes of batches retained and rewritten by compactions",
             self.compaction_written_bytes.clone(),
         );
         registry.register(
             "compaction_dropped_records",
-            "Records superseded by a later one of their key, and tombstones whose time was up",
+            "Records superseded by a later one of their key, and expired tombstones",
             self.compaction_dropped_records.clone(),
         );
         registry.register(
@@ -312,12 +312,12 @@ impl Metrics {
         );
         registry.register(
             "replicas_asleep",
-            "Replicas in whose group nothing happens: they neither tick nor send heartbeats",
+            "Replicas of idle groups, which neither tick nor send heartbeats",
             self.replicas_asleep.clone(),
         );
         registry.register(
             "clock_doubted",
-            "1 while this machine's clock is ahead of where it should be, so that nothing is deleted for its age",
+            "1 while this machine's clock is ahead of the expected time, which pauses deletion by age",
             self.clock_doubted.clone(),
         );
         registry.register(

@@ -32,7 +32,7 @@ fn notify(message: &str) {
     if let Some(socket) = std::env::var_os(VARIABLE)
         && let Err(error) = send(&socket, message)
     {
-        tracing::debug!(%error, "the service manager could not be told");
+        tracing::debug!(%error, "cannot notify the service manager");
     }
 }
 

@@ -175,7 +175,7 @@ impl Traces {
                     tracing::warn!(
                         times,
                         %why,
-                        "spans are dropped: the collector does not take them"
+                        "spans are dropped: the collector does not accept them"
                     );
                 });
             }

@@ -313,7 +313,7 @@ pub(crate) fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32,
     requested.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
         field: Argument::Partitions.name().into(),
         why: format!(
-            "topic '{}' has {has}; partitions can be added, not taken away: their records would be lost",
+            "topic '{}' has {has} partitions; the count cannot be reduced, because records would be lost",
             topic.name
         ),
     })

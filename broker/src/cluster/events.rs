@@ -44,7 +44,7 @@ impl Node {
         }
         if let Err(seen) = inner.peers.note_start(&known, hello.boot_counter) {
             return refuse(format!(
-                "the data directory of node {} is an old copy: its start {} comes after start {seen} was seen",
+                "the data directory of node {} is an old copy: its boot counter is {}, but {seen} was already seen",
                 hello.node_id, hello.boot_counter
             ));
         }
@@ -62,7 +62,7 @@ fn admit_directory(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerErr
     Err(BrokerError::InvalidArgument {
         field: "hello".into(),
         why: format!(
-            "node {} has another data directory than the one it joined with, so it is no longer that member",
+            "node {} no longer has the data directory that it joined with, so it is no longer that member",
             hello.node_id
         ),
     })

@@ -115,7 +115,7 @@ impl Founder {
                 self.coordinate(&resolved, &responses, new_cluster_id).await
             }
             _ => BootstrapOutcome::Waiting(format!(
-                "all seeds answer; waiting for the first of them, {}, to found the cluster",
+                "all seeds are reachable; waiting for the first seed, {}, to bootstrap the cluster",
                 self.seeds[0]
             )),
         }
@@ -223,12 +223,12 @@ impl Founder {
         let mut others = responses.iter().filter(|(_, response)| !self.is_own(response));
         match others.find(|(_, response)| !agrees(response)) {
             Some((seed, other)) if other.seeds == self.seeds => Err(format!(
-                "the seed list {:?} means other nodes to {seed} than to this one, or {seed} has not reached them all yet; write every node's \
-                 address as all others reach it",
+                "the seed list {:?} resolves to different nodes on {seed} than here, or {seed} has not reached them all yet; list each node \
+                 by an address that all others can reach",
                 self.seeds
             )),
             Some((seed, other)) => Err(format!(
-                "seed {seed} has another seed list, {:?}; here it is {:?}. Give every node the same list, in the same order",
+                "seed {seed} has a different seed list, {:?}; this node's is {:?}. Give every node the same list, in the same order",
                 other.seeds, self.seeds
             )),
             None => Ok(()),
@@ -288,8 +288,8 @@ impl Founder {
             // Names may resolve differently on other nodes, so the earlier bootstrap may have
             // completed without this node's knowledge.
             return Err(format!(
-                "this node has promised to found cluster {} with the one at {}, which its seeds do not name now. Write every node's address as \
-                 all others reach it; or start with an empty data directory, if that cluster was never created",
+                "this node has promised to bootstrap cluster {} with the node at {}, which is no longer among its seeds. List each node by an \
+                 address that all others can reach; or start with an empty data directory, if that cluster was never created",
                 earlier.cluster_id, other.internal_address
             ));
         }
@@ -314,7 +314,7 @@ impl Founder {
         for seed in self.others(&resolved) {
             let request = ConfirmFoundingRequest { cluster_id: cluster_id.to_owned() };
             if let Err(error) = self.calls.confirm_founding(seed, request).await {
-                tracing::debug!(%error, "cannot notify a seed that the cluster is founded; it will poll");
+                tracing::debug!(%error, "cannot notify a seed that the cluster is bootstrapped; it will poll");
             }
         }
     }

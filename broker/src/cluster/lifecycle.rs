@@ -210,7 +210,8 @@ impl Node {
         let Some(own) = self.inner.membership.founder.own_member_in(founding) else {
             let path = self.inner.config.data_dir.join("founding");
             let id = self.id();
-            let detail = format!("node {id} has promised to found the cluster under another id");
+            let detail =
+                format!("node {id} has promised to bootstrap the cluster under a different id");
             return Err(StorageError::Corrupt { path, index: 0, detail });
         };
         self.inner.membership.founder.promises.save(founding.clone())?;
@@ -291,7 +292,7 @@ impl Node {
         let (voters, learners) = Metadata::metadata_members(&founding);
         let mut members = voters.iter().chain(&learners);
         let Some((replica, _)) = members.find(|(_, node)| **node == self.id()) else {
-            return Err(corrupt("the node is not among the founding members").into());
+            return Err(corrupt("the node is not among the initial members").into());
         };
         let new = NewReplica {
             group: METADATA_GROUP,
@@ -339,7 +340,7 @@ impl Node {
             BootstrapOutcome::Founded(founding) => {
                 match self.become_member_off_thread(founding.clone()).await {
                     Ok(()) => self.inner.membership.founder.confirm(&founding.cluster_id).await,
-                    Err(error) => self.fail(format!("the cluster cannot be founded: {error}")),
+                    Err(error) => self.fail(format!("the cluster cannot be bootstrapped: {error}")),
                 }
             }
         }
@@ -612,7 +613,9 @@ impl Node {
         let hand_over = self.hand_over_leaderships();
         let shutdown_timeout = Duration::from_millis(self.inner.config.shutdown_ms_max);
         if tokio::time::timeout(shutdown_timeout, hand_over).await.is_err() {
-            tracing::warn!("stopping with leaderships still here; the others will hold elections");
+            tracing::warn!(
+                "stopping before all leaderships were transferred; the other nodes will hold elections"
+            );
         }
         self.inner.cancel.cancel();
         self.inner.deps.streams.close();

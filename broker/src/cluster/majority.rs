@@ -141,7 +141,7 @@ impl Node {
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
         let applied = tokio::time::timeout(CATCH_UP_MAX, applied).await.map(|seen| seen.is_ok());
         if applied != Ok(true) {
-            return Err("this node is behind with the cluster's metadata".to_owned());
+            return Err("this node has not caught up with the cluster's metadata".to_owned());
         }
         self.refresh_view();
         let metadata = self.metadata();
@@ -268,7 +268,7 @@ impl Node {
                 return Ok(report);
             }
             if self.inner.deps.clock.monotonic() >= give_up_at {
-                return Err("its leader is behind with the cluster's metadata".to_owned());
+                return Err("its leader has not caught up with the cluster's metadata".to_owned());
             }
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
         }

@@ -240,12 +240,12 @@ impl Node {
         match (left.len(), stuck) {
             (0, _) => {
                 format!(
-                    "{is_draining}: it holds no partition any more and leaves the metadata group"
+                    "{is_draining}: it holds no more partitions and is leaving the metadata group"
                 )
             }
             (left, 0) => format!("{is_draining}: {left} replicas are still to move"),
             (left, stuck) => format!(
-                "{is_draining}: {left} replicas are still to move, for {stuck} of them there is no live node; let another node join"
+                "{is_draining}: {left} replicas are still to move, and no live node can take {stuck} of them; let another node join"
             ),
         }
     }
@@ -262,7 +262,7 @@ fn check_room(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
-                    "topic '{}' keeps {replicas} replicas, and without node {node_id} {would_stay} nodes would stay; \
+                    "topic '{}' keeps {replicas} replicas, but removing node {node_id} would leave {would_stay} nodes; \
                      let another node join first",
                     topic.name
                 ),
@@ -282,7 +282,7 @@ fn moving_line(topic: &str, number: usize, partition: &PartitionView) -> String 
     let new: Vec<(u64, NodeId)> = partition.target.iter().filter(is_new).copied().collect();
     let was_there = |node: &NodeId| partition.replicas.iter().any(|(_, on)| on == node);
     match new.as_slice() {
-        [] => format!("{topic}/{number} goes from nodes {from} to nodes {to}"),
+        [] => format!("{topic}/{number} is moving from nodes {from} to nodes {to}"),
         all if all.iter().all(|(_, node)| was_there(node)) => {
             format!(
                 "{topic}/{number} gets a new replica in place of its old one on node {}",
@@ -290,7 +290,7 @@ fn moving_line(topic: &str, number: usize, partition: &PartitionView) -> String 
             )
         }
         _ => format!(
-            "{topic}/{number} goes from nodes {from} to nodes {to}: node {} gets a new replica",
+            "{topic}/{number} is moving from nodes {from} to nodes {to}: node {} gets a new replica",
             list(&new)
         ),
     }

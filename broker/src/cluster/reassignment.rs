@@ -164,7 +164,10 @@ impl Node {
             let holders: Vec<String> = holders.iter().map(ToString::to_string).collect();
             return Err(BrokerError::InvalidArgument {
                 field: "replace_node_ids".into(),
-                why: format!("node {node} has no replica; nodes {} have", holders.join(", ")),
+                why: format!(
+                    "node {node} has no replica; the replicas are on nodes {}",
+                    holders.join(", ")
+                ),
             });
         }
         self.check_destination(&holders, &nodes, &replace)?;
@@ -174,8 +177,8 @@ impl Node {
             return Err(BrokerError::InvalidArgument {
                 field: "replace_node_ids".into(),
                 why: format!(
-                    "{topic}/{partition} cannot do without what it has on node {}: {why}. Nothing was changed; 'cluster health --wait' \
-                     ends when the other replicas have caught up",
+                    "{topic}/{partition} still needs its replica on node {}: {why}. Nothing was changed; 'cluster health --wait' \
+                     returns once the other replicas have caught up",
                     list(&replace)
                 ),
             });
@@ -222,7 +225,7 @@ impl Node {
         let dead: Vec<NodeId> = nodes.iter().filter(is_new).copied().filter(is_dead).collect();
         if !dead.is_empty() {
             return refuse(format!(
-                "node {} is unreachable, and a new replica there would never be ready; start it first, or name another node",
+                "node {} is unreachable, and a new replica there would never be ready; start it first, or choose another node",
                 list(&dead)
             ));
         }
@@ -231,7 +234,7 @@ impl Node {
             let dead: Vec<NodeId> = nodes.iter().copied().filter(is_dead).collect();
             return refuse(format!(
                 "node {} is unreachable: {alive} of {} replicas would be alive, which is not a majority, and nothing could be published; \
-                 name other nodes",
+                 choose other nodes",
                 list(&dead),
                 nodes.len()
             ));

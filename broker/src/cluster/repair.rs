@@ -68,7 +68,7 @@ impl Node {
         let node = self.clone();
         match self.off_thread(move || node.reopen(group)).await {
             Ok(()) => {
-                tracing::info!(group, "there is room again: the replica is in service");
+                tracing::info!(group, "disk space is available again: the replica is in service");
                 self.inner.replicas.clear_out_of_service(group);
             }
             Err(ReplicaError::Storage(error)) if error.is_disk_full() => {}

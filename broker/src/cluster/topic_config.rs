@@ -74,14 +74,14 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: "max.message.bytes",
         default_value: "1048576",
-        bounds: "1..1048576 (bytes; more counts as 1048576)",
+        bounds: "1..1048576 (bytes; larger values are capped)",
         description: "Largest record: key, value and headers together, before compression.",
         kind: Kind::Limit { max: RECORD_BYTES_MAX as i64 },
     },
     TopicKey {
         name: "message.timestamp.type",
         default_value: "CreateTime",
-        bounds: "CreateTime (LogAppendTime comes with a later version)",
+        bounds: "CreateTime (LogAppendTime is not supported yet)",
         description: "Source of a record's timestamp: CreateTime uses the publisher's clock.",
         kind: Kind::Word { accepted: &["CreateTime"], later: &["LogAppendTime"] },
     },
@@ -209,7 +209,7 @@ impl TopicKey {
             Kind::Word { accepted, later } => {
                 let word = normalize_word(value);
                 if later.iter().any(|later| normalize_word(later) == word) {
-                    return Err(format!("'{}' comes with a later version", excerpt(value)));
+                    return Err(format!("'{}' is not supported yet", excerpt(value)));
                 }
                 let known = accepted.iter().find(|known| known.eq_ignore_ascii_case(&word));
                 known.map(|known| (*known).to_owned())
@@ -503,8 +503,8 @@ mod tests {
         assert_eq!(checked(kept.clone()).unwrap(), kept);
         for (name, value, why) in [
             ("min.insync.replicas", "3", "majority"),
-            ("unclean.leader.election.enable", "true", "never leads"),
-            ("remote.storage.enable", "true", "own disks"),
+            ("unclean.leader.election.enable", "true", "never elected"),
+            ("remote.storage.enable", "true", "tiered storage"),
         ] {
             let error = checked(one(name, value)).unwrap_err().to_string();
             assert!(error.contains(name) && error.contains(why), "{error}");
@@ -544,6 +544,6 @@ mod tests {
     #[test]
     fn unsupported_value_is_reported_as_planned() {
         let error = checked(one("message.timestamp.type", "LogAppendTime")).unwrap_err();
-        assert!(error.to_string().contains("later version"), "{error}");
+        assert!(error.to_string().contains("not supported yet"), "{error}");
     }
 }

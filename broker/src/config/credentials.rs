@@ -23,12 +23,11 @@ impl Config {
         }
         match &self.tls {
             TlsSection { cert_file: Some(_), key_file: None, .. } => {
-                conflict("tls.key_file", "is missing: tls.cert_file is of no use without its key")
+                conflict("tls.key_file", "is missing: tls.cert_file requires its key")
             }
-            TlsSection { cert_file: None, key_file: Some(_), .. } => conflict(
-                "tls.cert_file",
-                "is missing: tls.key_file is of no use without its certificate",
-            ),
+            TlsSection { cert_file: None, key_file: Some(_), .. } => {
+                conflict("tls.cert_file", "is missing: tls.key_file requires its certificate")
+            }
             TlsSection { cert_file: None, client_ca_file: Some(_), .. } => conflict(
                 "tls.client_ca_file",
                 "client certificates require TLS: set tls.cert_file and tls.key_file too",

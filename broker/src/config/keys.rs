@@ -34,7 +34,7 @@ pub(super) struct Key {
 }
 
 /// What a bound address takes.
-pub(super) const ADDRESS_VALUES: &str = "HOST:PORT; port 0 takes any free one";
+pub(super) const ADDRESS_VALUES: &str = "HOST:PORT; port 0 picks a free port";
 /// What an advertised address takes.
 pub(super) const ADVERTISE_VALUES: &str = "HOST:PORT, or auto: the bound address";
 /// What `listeners.NAME.tls` takes.
@@ -363,7 +363,7 @@ pub(super) const KEYS: &[Key] = &[
                 uri.is_some_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
             };
             if !address.as_ref().is_none_or(is_one) {
-                return Err("takes an address as http://127.0.0.1:4318".to_owned());
+                return Err("takes an address such as http://127.0.0.1:4318".to_owned());
             }
             config.traces.otlp = address;
             Ok(())

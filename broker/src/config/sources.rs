@@ -29,35 +29,35 @@ pub(super) struct Assignment {
 #[derive(Debug, clap::Parser)]
 #[command(name = "broker", version)]
 pub struct Invocation {
-    /// What to do; without it the broker runs.
+    /// The subcommand. Without one, the broker runs.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// What to run it with.
+    /// Configuration flags.
     #[command(flatten)]
     pub flags: Flags,
 }
 
-/// What the binary does beside running the broker.
+/// Subcommands that do not start the broker.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Inspects the configuration without starting the broker.
     Config {
-        /// What to do with it.
+        /// The configuration subcommand.
         #[command(subcommand)]
         command: ConfigCommand,
     },
 }
 
-/// What can be done with a configuration.
+/// Subcommands of `broker config`.
 #[derive(Clone, Copy, Debug, clap::Subcommand)]
 pub enum ConfigCommand {
     /// Validates the configuration; exits with 2 if it is invalid.
     Check,
-    /// Prints every key with its value and where that came from.
+    /// Prints every key with its value and source.
     Print,
 }
 
-/// The flags. A flag wins over the environment, which wins over the file.
+/// Command-line flags. They override the environment, which overrides the file.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Flags {
     /// Configuration file (TOML)
@@ -66,13 +66,13 @@ pub struct Flags {
     /// This node's id (node.id) [default: assigned by the cluster]
     #[arg(long, global = true, value_name = "ID")]
     pub node_id: Option<String>,
-    /// The rack this node stands in (node.rack) [default: none]
+    /// This node's rack (node.rack) [default: none]
     #[arg(long, global = true, value_name = "NAME")]
     pub rack: Option<String>,
-    /// Where everything is kept (node.data_dir) [default: data]
+    /// Data directory (node.data_dir) [default: data]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Internal addresses of the founding nodes, or of members to join (node.seeds) [default: none,
+    /// Internal addresses of the initial nodes, or of members to join (node.seeds) [default: none,
     /// a cluster of one]
     #[arg(long, global = true, value_name = "HOST:PORT,...")]
     pub seeds: Option<String>,
@@ -92,13 +92,13 @@ pub struct Flags {
     /// Where health and metrics are served (listen.http) [default: 127.0.0.1:7422]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
-    /// Where clients of Kafka connect, or off (kafka.listen) [default: 127.0.0.1:9092]
+    /// Where Kafka clients connect, or off (kafka.listen) [default: 127.0.0.1:9092]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub kafka_listen: Option<String>,
     /// Where the console and the HTTP API are served, or off (web.listen) [default: 127.0.0.1:7424]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub web_listen: Option<String>,
-    /// Sets any key of the configuration; may be repeated
+    /// Sets any configuration key; may be repeated
     #[arg(long = "set", global = true, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }

@@ -79,7 +79,7 @@ impl Connection {
             let host = &*self.client.host;
             match error.kind() {
                 io::ErrorKind::InvalidData => {
-                    tracing::info!(host, %error, "a connection of a Kafka client was closed");
+                    tracing::info!(host, %error, "a Kafka client's connection was closed");
                 }
                 _ => tracing::debug!(host, %error, "a Kafka client's connection was lost"),
             }
@@ -138,7 +138,7 @@ impl Connection {
                     }
                 }
                 () = kafka.service.access_revoked(&kafka.caller) => {
-                    return Err(io::Error::other("what the client has shown does not hold any more"));
+                    return Err(io::Error::other("the client's credentials are no longer valid"));
                 }
                 () = turned_on(&mut closing) => return Ok(()),
                 () = tokio::time::sleep(IDLE_TIMEOUT), if self.responses.is_empty() => return Ok(()),

@@ -81,7 +81,7 @@ pub(super) async fn begin(
         }
         -1 => Ok(v1::Acks::QuorumFsync),
         0 | 1 => Ok(v1::Acks::Leader),
-        _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks is 0, 1 or all")),
+        _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks must be 0, 1 or all")),
     };
     let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
     let bytes = bytes.map(|it| it.len() as u64).sum();

@@ -103,7 +103,7 @@ impl Kafka {
                 return failure("a replica is placed on a node that is not in the cluster");
             }
             if *replicas.get_or_insert(nodes.len()) != nodes.len() {
-                return failure("all partitions have the same number of replicas here");
+                return failure("all partitions must have the same number of replicas");
             }
         }
         Ok(replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0))

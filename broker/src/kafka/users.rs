@@ -56,7 +56,7 @@ impl QuotaEntry {
         let invalid = |why: &str| (errors::INVALID_REQUEST, format!("quota: {why}"));
         let user = match &self.entity[..] {
             [(kind, name)] if kind == USER => name.as_deref().unwrap_or(DEFAULT_USER).to_owned(),
-            _ => return Err(invalid("is for users alone; clients and addresses have none")),
+            _ => return Err(invalid("applies only to users, not to client IDs or IP addresses")),
         };
         let mut change = AlterQuota { user, ..Default::default() };
         for (name, value) in &self.limits {

@@ -44,7 +44,7 @@ impl AccessSeries {
         );
         registry.register(
             "throttled_seconds",
-            "Pauses of callers that moved more than their quotas",
+            "Times that callers were throttled for exceeding a quota",
             self.throttled.clone(),
         );
     }

@@ -322,7 +322,7 @@ impl Certificates {
                         self.warn();
                     }
                     Reload::Refused { why, is_new: true } => {
-                        tracing::error!(%why, "new certificates cannot be used; the old ones stay");
+                        tracing::error!(%why, "new certificates cannot be used; the old ones remain in use");
                     }
                 }
             }

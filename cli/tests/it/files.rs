@@ -92,7 +92,7 @@ fn invalid_changes_are_rejected_before_any_step_runs() {
     let file = folder.path().join("shop.yaml");
     cluster.run_ok(&["topic", "create", "orders", "-p", "3"]);
     for (entry, why) in [
-        ("orders: {partitions: 2}", "not taken away"),
+        ("orders: {partitions: 2}", "cannot be reduced"),
         ("orders: {replication-factor: 2}", "replication factor from 1 to 2"),
         ("orders: {config: {retention: 1}}", "retention"),
         ("a/b: {}", "a/b"),

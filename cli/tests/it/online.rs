@@ -51,7 +51,7 @@ fn topic_is_created_described_altered_and_deleted() {
     assert_eq!(described["partitions"][2]["state"], "healthy");
     let fewer = cluster.cli(&["topic", "alter", "orders", "--partitions", "1"]);
     assert_eq!(fewer.status.code(), Some(2), "{}", stderr(&fewer));
-    assert!(stderr(&fewer).contains("not taken away"), "{}", stderr(&fewer));
+    assert!(stderr(&fewer).contains("cannot be reduced"), "{}", stderr(&fewer));
 
     cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
     let gone = cluster.cli(&["topic", "describe", "orders"]);
@@ -151,7 +151,7 @@ fn balanced_cluster_has_no_moves_and_its_last_node_cannot_be_removed() {
     let last = cluster.cli(&["--yes", "cluster", "remove-node", "1"]);
     assert_eq!(last.status.code(), Some(2), "{}", stderr(&last));
     let unknown = cluster.cli(&["--yes", "cluster", "add-node", "7"]);
-    assert!(stderr(&unknown).contains("joins by itself"), "{}", stderr(&unknown));
+    assert!(stderr(&unknown).contains("joins automatically"), "{}", stderr(&unknown));
 }
 
 #[test]

@@ -99,7 +99,7 @@ impl Metadata {
         }
         if started.boot_counter < node.boot_counter {
             let message = format!(
-                "the data directory of node {} is an old copy: this is its start {}, start {} was seen",
+                "the data directory of node {} is an old copy: its boot counter is {}, but {} was already seen",
                 node.id, started.boot_counter, node.boot_counter
             );
             return refused(OLD_COPY, &message);
@@ -151,8 +151,8 @@ impl Metadata {
             Some(known) if known.awaits_directory => true,
             Some(_) => {
                 let message = format!(
-                    "node {id} of the cluster has another data directory. If that is lost for good, \
-                     'broker-cli cluster add-node {id}' lets this one take its place; a new node needs an id that is free"
+                    "node {id} of the cluster has another data directory. If that is permanently lost, \
+                     'broker-cli cluster add-node {id}' lets this one take its place; a new node needs an unused id"
                 );
                 return refused("FOREIGN_NODE", &message);
             }
@@ -239,7 +239,7 @@ impl Metadata {
         }
         let Some(node) = self.nodes.get_mut(&id) else {
             let message = format!(
-                "node {id} was never in the cluster. A new node joins by itself: start it with an empty data directory and \
+                "node {id} was never in the cluster. A new node joins automatically: start it with an empty data directory and \
                  the cluster's --seeds"
             );
             return refused("INVALID_ARGUMENT", &message);
@@ -295,8 +295,8 @@ impl Metadata {
 /// Formats the error for a node whose version is too old for its cluster.
 pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u32) -> String {
     format!(
-        "node {id} runs version {version}, which understands feature level {level}, and the cluster is at {cluster}, which never goes \
-         back; start the node with the version that the others run"
+        "node {id} runs version {version}, which understands feature level {level}, and the cluster is at {cluster}, which cannot be \
+         lowered; start the node with the version that the others run"
     )
 }
 

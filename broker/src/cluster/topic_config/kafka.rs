@@ -30,8 +30,8 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 
 const DESCRIPTION: &str = "A Kafka setting that is stored for compatibility and has no effect.";
 const NEVER: &str = "9223372036854775807";
-const TIERED: &str = "records are kept on the brokers' own disks only";
-const TIMESTAMPS: &str = "every timestamp is taken";
+const TIERED: &str = "tiered storage is not supported";
+const TIMESTAMPS: &str = "any timestamp is accepted";
 
 const KEYS: &[KafkaKey] = &[
     anything("compression.gzip.level", Int, "-1"),
@@ -69,7 +69,7 @@ const KEYS: &[KafkaKey] = &[
         "unclean.leader.election.enable",
         Boolean,
         &["false"],
-        "a replica that lacks acknowledged records never leads",
+        "a replica that lacks acknowledged records is never elected leader",
     ),
 ];
 

@@ -89,7 +89,7 @@ impl Dialer {
         match found {
             Some(found) if !nodes.is_empty() && !nodes.contains(&found) => {
                 Err(io::Error::other(format!(
-                    "the certificate at {address} is node {found}'s, expected was node {nodes:?}'s"
+                    "the certificate at {address} is node {found}'s, but node {nodes:?} was expected"
                 )))
             }
             _ => Ok(TokioIo::new(wire)),

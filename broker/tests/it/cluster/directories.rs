@@ -50,7 +50,7 @@ async fn sigterm_interrupts_a_slow_startup() {
     until("the start", async || !process.http_response("/livez").await.is_empty()).await;
     process.terminate();
     assert_eq!(process.ended().await.code(), Some(0));
-    assert!(process.logged().contains("stopping before the start was over"));
+    assert!(process.logged().contains("stopping before startup finished"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

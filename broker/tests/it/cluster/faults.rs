@@ -135,7 +135,7 @@ async fn stopping_node_transfers_leadership_and_exits_with_0() {
     publisher.publish(300).await;
     publisher.all_kept(&client).await;
     let logged = cluster.nodes[leader].logged();
-    assert!(!logged.contains("stopping with leaderships still here"), "{logged}");
+    assert!(!logged.contains("before all leaderships were transferred"), "{logged}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -76,7 +76,7 @@ async fn conflicting_seed_lists_block_bootstrap_and_are_reported() {
     }
     let (right_text, turned_text) = (format!("{right:?}"), format!("{turned:?}"));
     for index in 0..3 {
-        nodes.waits_for(index, &["another seed list", &right_text, &turned_text]).await;
+        nodes.waits_for(index, &["different seed list", &right_text, &turned_text]).await;
     }
     for index in 0..3 {
         assert_eq!(nodes.cluster_id(index), "");

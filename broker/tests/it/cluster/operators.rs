@@ -51,7 +51,10 @@ async fn only_copy_of_a_partition_cannot_be_replaced() {
     publish(&nodes, group, 0..5).await;
     let holder = nodes.leader(group).await;
     let why = reassign(&nodes, holder, &[], &[holder as u64 + 1]).await.unwrap_err();
-    assert!(why.contains("cannot do without") && why.contains("Nothing was changed"), "{why}");
+    assert!(
+        why.contains("still needs its replica") && why.contains("Nothing was changed"),
+        "{why}"
+    );
     assert_eq!(read(&nodes, group).await, numbers(0..5));
     nodes.stop_all().await;
 }

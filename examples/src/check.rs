@@ -16,7 +16,7 @@ use crate::history::Happening;
 /// The maximum number of problems to describe; further ones are only counted.
 const DESCRIBED_MAX: usize = 20;
 
-/// What the checker found.
+/// The result of checking a history.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// Events given to the producer.
@@ -32,7 +32,7 @@ pub struct Verdict {
     pub pause_ms_longest: u64,
     /// Longest time from publication to acknowledgement, in milliseconds.
     pub acknowledgement_ms_slowest: u64,
-    /// From the first publication to the last acknowledgement, in milliseconds.
+    /// Time from the first publication to the last acknowledgement, in milliseconds.
     pub duration_ms: u64,
     /// Results by reader name.
     pub readers: BTreeMap<String, Reading>,
@@ -40,14 +40,14 @@ pub struct Verdict {
     pub problems: Vec<String>,
 }
 
-/// What one reader saw.
+/// The event counts of one reader.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Reading {
     /// Events read.
     pub read: u64,
-    /// Acknowledged events that it did not see.
+    /// Acknowledged events that the reader did not receive.
     pub lost: u64,
-    /// Events seen again.
+    /// Repeated deliveries of an event.
     pub duplicated: u64,
     /// Events read after a later event of their partition, or in a different partition from earlier
     /// events with their key.

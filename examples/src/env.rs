@@ -14,18 +14,18 @@ impl Stopwatch {
         Self(Instant::now())
     }
 
-    /// Time since the start.
+    /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
         self.0.elapsed()
     }
 
-    /// Time since the start, in whole milliseconds.
+    /// Returns the time since the start, in whole milliseconds.
     pub fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// The machine's date and time.
+/// Returns the machine's date and time.
 pub fn wall_clock() -> SystemTime {
     SystemTime::now()
 }

@@ -44,7 +44,7 @@ pub struct Row {
 pub struct Departure {
     /// The zero-based row index.
     pub sequence: u64,
-    /// The row.
+    /// The flight's columns.
     #[serde(flatten)]
     pub row: Row,
 }
@@ -84,7 +84,7 @@ fn number_or_na<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i32
     }
 }
 
-/// The departures of a flights file, compressed (`.gz`) or not, in order.
+/// Returns the departures of a flights file in order. A `.gz` file is decompressed.
 pub fn departures(
     path: &Path,
 ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Departure>> + Send + use<>> {

@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 #[serde(tag = "what", rename_all = "snake_case", deny_unknown_fields)]
 #[expect(missing_docs, reason = "the fields' names are explained above and in the glossary")]
 pub enum Happening {
-    /// The producer was given the event.
+    /// The event was passed to the producer.
     Published { sequence: u64, key: String, hash: u32, at_ms: u64 },
-    /// The broker acknowledged it as durable.
+    /// The broker acknowledged the event as durable.
     Acknowledged { sequence: u64, partition: u32, offset: i64, duplicate: bool, at_ms: u64 },
-    /// The producer gave up.
+    /// The producer reported that the event failed.
     Refused { sequence: u64, may_have_been_written: bool, at_ms: u64 },
-    /// A reader saw it. Each reader reads every partition from its start, once.
+    /// A reader received the event. Each reader reads every partition from its start, once.
     Read {
         reader: String,
         partition: u32,
@@ -34,7 +34,7 @@ pub enum Happening {
     },
 }
 
-/// The hash of an event's value.
+/// Returns the CRC-32 of an event's value.
 pub fn hash(value: &[u8]) -> u32 {
     let mut crc = flate2::Crc::new();
     crc.update(value);
@@ -62,7 +62,7 @@ impl Recorder {
         Ok(Self { file: Mutex::new(BufWriter::with_capacity(1 << 20, file)) })
     }
 
-    /// Adds a line.
+    /// Appends an entry to the history.
     pub fn note(&self, happening: &Happening) -> anyhow::Result<()> {
         let mut line = serde_json::to_vec(happening)?;
         line.push(b'\n');
@@ -76,7 +76,7 @@ impl Recorder {
     }
 }
 
-/// The lines of a history file.
+/// Returns the entries of a history file.
 pub fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Happening>>> {
     let name = path.display().to_string();
     let file = File::open(path).with_context(|| format!("cannot open {name}"))?;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "order.placed", key = "order_id")]
 pub struct OrderPlaced {
-    /// The order.
+    /// The ID of the order.
     pub order_id: String,
     /// The item ordered.
     pub item: String,
@@ -23,7 +23,7 @@ pub struct OrderPlaced {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "order.confirmed", key = "order_id")]
 pub struct OrderConfirmed {
-    /// The order.
+    /// The ID of the order.
     pub order_id: String,
 }
 
@@ -31,7 +31,7 @@ pub struct OrderConfirmed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "order.cancelled", key = "order_id")]
 pub struct OrderCancelled {
-    /// The order.
+    /// The ID of the order.
     pub order_id: String,
     /// The reason for the cancellation.
     pub why: String,
@@ -52,7 +52,7 @@ pub enum Paid {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "payment.changed", key = "order_id")]
 pub struct PaymentChanged {
-    /// The order.
+    /// The ID of the order.
     pub order_id: String,
     /// The new state.
     pub to: Paid,
@@ -73,7 +73,7 @@ pub enum Stocked {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
 #[event(name = "stock.changed", key = "order_id")]
 pub struct StockChanged {
-    /// The order.
+    /// The ID of the order.
     pub order_id: String,
     /// The new state.
     pub to: Stocked,

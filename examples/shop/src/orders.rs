@@ -22,7 +22,7 @@ use crate::events::{
 };
 use crate::store::{Rows, Store, Transaction};
 
-/// Orders by id.
+/// Orders, by order ID.
 pub const ORDERS: Rows = TableDefinition::new("orders");
 /// Events waiting to be published, by sequence number.
 const OUTBOX: Rows = TableDefinition::new("outbox");
@@ -46,7 +46,7 @@ pub enum Status {
 /// A row of [`ORDERS`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Order {
-    /// What was ordered.
+    /// The event that describes the order.
     pub placed: OrderPlaced,
     /// The first result from the payment service.
     pub paid: Option<Paid>,
@@ -59,11 +59,11 @@ pub struct Order {
 /// Order counts by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Not decided.
+    /// Orders whose payment or stock result is pending.
     pub open: usize,
-    /// Paid and reserved.
+    /// Orders that are paid and reserved.
     pub confirmed: usize,
-    /// Cancelled.
+    /// Cancelled orders.
     pub cancelled: usize,
 }
 

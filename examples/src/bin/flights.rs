@@ -129,7 +129,7 @@ impl Shared {
         *offset = next.max(*offset);
     }
 
-    /// Whether the reader has passed every acknowledged event.
+    /// Returns whether the reader has read every acknowledged event.
     fn reader_is_done(&self) -> bool {
         let positions = self.positions.lock().unwrap_or_else(PoisonError::into_inner);
         let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
@@ -182,7 +182,7 @@ async fn run(command: Command) -> anyhow::Result<bool> {
     }
 }
 
-/// Prints the verdict on a history file; true if it is clean.
+/// Checks a history file and prints the verdict. Returns whether the history is clean.
 fn check_history(path: &std::path::Path) -> anyhow::Result<bool> {
     let mut checker = Checker::default();
     for line in history::read(path)? {
@@ -375,7 +375,7 @@ async fn read(mut events: Events, reader: String, shared: Arc<Shared>) -> anyhow
     bail!("reader '{reader}': the stream ended")
 }
 
-/// Waits until the reader has passed every acknowledged event or stops making progress.
+/// Waits until the reader has read every acknowledged event or stops making progress.
 async fn wait_for_reader(shared: &Shared, reader: &tokio::task::JoinHandle<anyhow::Result<()>>) {
     let mut last = (shared.read.load(Ordering::Relaxed), Stopwatch::start());
     while !shared.reader_is_done() && !reader.is_finished() {

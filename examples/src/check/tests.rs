@@ -22,7 +22,7 @@ fn read_by(reader: &str, sequence: u64, partition: u32, offset: i64, key: &str) 
     Happening::Read { reader, partition, offset, sequence, key, hash, at_ms: 0 }
 }
 
-/// Three events of two keys, acknowledged.
+/// Returns a history of three acknowledged events with two keys.
 fn three() -> Vec<Happening> {
     let mut lines = vec![published(0, "a"), published(1, "b"), published(2, "a")];
     lines.extend([acknowledged(0, 0, 0), acknowledged(1, 1, 0), acknowledged(2, 0, 1)]);

@@ -15,9 +15,9 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// The workspace crates that each crate may depend on. `client`, `cli` and the rest may use the
 /// broker only in their tests.
 const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
-    // A checking tool, in a separate workspace.
+    // A CI tool, in a separate workspace.
     ("scripts/public-api.d", &[]),
-    // Behind a feature that re-exports transport's modules at their old paths.
+    // For the feature that re-exports the modules of `transport` at their released paths.
     ("proto", &["transport"]),
     // A separate workspace, because it builds a protobuf compiler.
     ("proto/generate", &[]),

@@ -1,13 +1,15 @@
-//! Protocol code reaches data only through service methods that take a principal and check it.
+//! Checks that protocol code reaches data only through service methods that take a principal and
+//! authorize it.
 //!
-//! The compiler keeps handlers away from whatever is private to `service/`. These tests keep the
-//! node, the groups and the checks private, and inspect every method that a handler calls.
+//! The compiler prevents handlers from using items that are private to `service/`. These tests
+//! verify that the node, the groups and the permission checks stay private, and inspect every
+//! method that a handler calls.
 
 use std::collections::BTreeSet;
 
 use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
 
-/// The methods that decide. Only `service/` may call them.
+/// The methods that make authorization decisions. Only `service/` may call them.
 const CHECKS: &[&str] = &[
     "authorize",
     "authorize_admin",
@@ -61,11 +63,11 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     ("a number or a memory budget, no data", &["allocate_producer_id", "forwarded_in_flight"]),
 ];
 
-/// A function in `service/`, as rustfmt lays it out.
+/// A function in `service/`, parsed from source that rustfmt has formatted.
 struct Function {
     path: String,
     name: String,
-    /// A method of `Service` that code outside `service/` can call.
+    /// Whether this is a method of `Service` that code outside `service/` can call.
     is_exposed: bool,
     takes_principal: bool,
     body: String,
@@ -110,7 +112,7 @@ fn calls(code: &str, name: &str) -> bool {
     })
 }
 
-/// The names of the functions that pass a principal on to a check, directly or through others.
+/// Returns the names of the functions that pass a principal to a check, directly or indirectly.
 fn checking(functions: &[Function]) -> BTreeSet<&str> {
     let mut names: BTreeSet<&str> = CHECKS.iter().copied().collect();
     loop {
@@ -126,7 +128,8 @@ fn checking(functions: &[Function]) -> BTreeSet<&str> {
     }
 }
 
-/// `rpc/peers/` serves other nodes, which the internal listener authenticates.
+/// Returns whether the file implements a client protocol. `rpc/peers/` is excluded: it serves other
+/// nodes, which the internal listener authenticates.
 fn is_protocol(path: &str) -> bool {
     let within = |folder: &str| path.starts_with(&format!("broker/src/{folder}/"));
     (within("rpc") || within("kafka") || within("web")) && !within("rpc/peers")

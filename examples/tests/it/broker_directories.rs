@@ -1,4 +1,5 @@
-//! Checks that every directory of `broker/src` has a place in the broker's layering.
+//! Checks that every directory of `broker/src` is assigned to a layer, and imports only from the
+//! directories allowed for it.
 
 use std::collections::BTreeSet;
 

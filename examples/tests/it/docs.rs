@@ -179,7 +179,7 @@ fn every_link_leads_to_a_file_and_to_a_heading_that_exist() {
 #[test]
 fn pages_referenced_from_code_exist() {
     let code = files(&[".rs", ".toml", ".py", ".proto", ".yml"]);
-    // The examples below refer to pages that do not exist.
+    // Skip this file, whose test cases refer to pages that do not exist.
     let code = code.iter().filter(|file| !file.path.ends_with("tests/it/docs.rs"));
     assert_no_problems(code.flat_map(|file| missing_pages(file, path_exists)).collect());
 }

@@ -8,7 +8,7 @@ const MESSAGES: [&str; 6] = ["message", "message()", "what", "why", "to_string()
 const SEARCHES: [&str; 7] =
     ["contains", "starts_with", "ends_with", "find", "split_once", "strip_prefix", "strip_suffix"];
 
-/// Files in which a `message` is protocol data: SCRAM's.
+/// Files whose `message` variables hold SCRAM protocol data, not human-readable text.
 const EXEMPT: [&str; 1] = ["broker/src/access/secrets.rs"];
 
 fn searches_a_message(line: &str) -> bool {

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_is_the_first_week_of_january() {
+    fn sample_is_the_first_week_of_january() {
         let sample = sample();
         assert_eq!(sample.len(), 6_099);
         assert!(sample.iter().all(|event| event.row.month == 1 && event.row.day <= 7));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn events_survive_json() {
+    fn events_round_trip_through_json() {
         for event in sample().iter().step_by(97) {
             assert_eq!(Departure::from_json(&event.to_json().unwrap()).unwrap(), *event);
         }

@@ -42,7 +42,7 @@ fn live(verdict: &Verdict) -> &Reading {
 }
 
 #[test]
-fn a_clean_history_is_clean() {
+fn history_without_faults_is_reported_as_clean() {
     let verdict = check([read(1, 1, 0, "b"), read(0, 0, 0, "a"), read(2, 0, 1, "a")]);
     assert!(verdict.is_clean(), "{verdict}");
     assert_eq!((verdict.published, verdict.acknowledged, live(&verdict).read), (3, 3, 3));
@@ -93,7 +93,7 @@ fn event_at_an_unacknowledged_offset_is_altered() {
 }
 
 #[test]
-fn an_event_with_other_bytes_is_altered() {
+fn event_with_different_bytes_is_altered() {
     let mut other = read(1, 1, 0, "b");
     if let Happening::Read { hash, .. } = &mut other {
         *hash += 1;

@@ -308,12 +308,12 @@ fn every_source_file_has_a_module_comment() {
 }
 
 #[test]
-fn nothing_unfinished_is_left_behind() {
+fn no_placeholder_or_debug_macros_remain() {
     assert_no_problems(files(&[".rs"]).iter().flat_map(leftovers).collect());
 }
 
 #[test]
-fn unsafe_code_lives_in_two_files() {
+fn unsafe_code_is_confined_to_two_files() {
     assert_no_problems(files(&[".rs"]).iter().flat_map(unsafe_elsewhere).collect());
 }
 
@@ -360,20 +360,20 @@ mod each_rule_detects_a_violation {
     }
 
     #[test]
-    fn a_file_without_an_opening_comment() {
+    fn file_without_a_module_comment() {
         assert!(opening_comment(&file("a.rs", "use std::fmt;\n")).is_some());
         assert!(opening_comment(&file("a.rs", "//! A.\n")).is_none());
     }
 
     #[test]
-    fn a_leftover() {
+    fn leftover_placeholder_macro() {
         let text = concat!("fn a() {\n    to", "do!()\n}\n");
         assert_eq!(leftovers(&file("a.rs", text)).len(), 1);
         assert!(leftovers(&file("a.rs", "// nothing to do! here\n")).is_empty());
     }
 
     #[test]
-    fn a_block_that_is_not_safe() {
+    fn unsafe_block_outside_the_allowed_files() {
         let text = concat!("    un", "safe { read() }\n");
         assert_eq!(unsafe_elsewhere(&file("broker/src/a.rs", text)).len(), 1);
         assert!(unsafe_elsewhere(&file("storage/src/mapping.rs", text)).is_empty());
@@ -382,7 +382,7 @@ mod each_rule_detects_a_violation {
     }
 
     #[test]
-    fn a_long_file() {
+    fn file_over_the_line_limit() {
         let body = "//! A.\n".repeat(FILE_LINES_MAX + 1);
         assert!(too_long(&file("a/src/a.rs", &body)).is_some());
         assert!(too_long(&file("a/src/a/tests.rs", &body)).is_none());
@@ -432,7 +432,7 @@ mod each_rule_detects_a_violation {
     }
 
     #[test]
-    fn a_crate_that_depends_upwards() {
+    fn crate_with_a_forbidden_dependency() {
         let manifest = "[dependencies]\nhighwater-broker.workspace = true\n";
         assert_eq!(crate_directions("storage", manifest).len(), 1);
         assert_eq!(crate_directions("storage", "[dependencies]\ntokio = \"1\"\n").len(), 1);

@@ -185,7 +185,7 @@ fn handlers_reach_data_only_with_a_checked_principal() {
 }
 
 #[test]
-fn each_way_around_a_check_is_reported() {
+fn each_authorization_bypass_is_reported() {
     let problems = |service: &str, handler: &str| {
         let file = |path: &str, text: &str| File { path: path.into(), text: text.into() };
         let sources =

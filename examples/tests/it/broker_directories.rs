@@ -62,7 +62,7 @@ fn violations(file: &File) -> Vec<String> {
 }
 
 #[test]
-fn every_directory_is_listed_and_imports_only_what_it_may() {
+fn every_directory_is_listed_and_has_only_allowed_imports() {
     let files = files(&[".rs"]);
     assert_no_problems(files.iter().flat_map(violations).collect());
     let existing: BTreeSet<&str> = files

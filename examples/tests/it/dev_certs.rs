@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 #[test]
-fn keys_are_for_their_owner_only_and_nothing_is_overwritten() {
+fn keys_are_owner_only_and_existing_files_are_not_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("certs");
     let run = || {

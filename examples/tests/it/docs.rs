@@ -168,7 +168,7 @@ fn path_exists(path: &str) -> bool {
 }
 
 #[test]
-fn every_link_leads_to_a_file_and_to_a_heading_that_exist() {
+fn every_link_resolves_to_a_file_and_heading() {
     let pages = files(&[".md"]);
     assert!(pages.iter().any(|page| !targets(&page.text).is_empty()), "no links were found");
     assert_no_problems(
@@ -185,7 +185,7 @@ fn pages_referenced_from_code_exist() {
 }
 
 #[test]
-fn the_tests_in_the_table_of_faults_exist() {
+fn tests_listed_in_the_fault_tables_exist() {
     let pages = files(&["internals.md"]);
     let [page] = &pages[..] else { panic!("docs/internals.md has the table of faults") };
     assert_no_problems(missing_tests(page, &files(&[".rs"])));
@@ -258,7 +258,7 @@ mod each_rule_detects_a_violation {
     }
 
     #[test]
-    fn a_page_that_nothing_links_to() {
+    fn unlinked_page() {
         let pages = [file("docs/a.md", "see b.md\nand more\n"), file("docs/b.md", "one\ntwo\n")];
         assert_eq!(unlinked(&pages, &pages), ["docs/a.md: nothing links to it"]);
         let decision = [file("docs/adr/0001-why.md", "one\ntwo\n")];

@@ -33,12 +33,12 @@ const READY_CHECK_MAX: Duration = Duration::from_millis(100);
 /// How long shutdown waits for connections and tasks to finish.
 const CLOSE_MAX: Duration = Duration::from_secs(2);
 
-/// What a broker runs on; tests replace parts of it.
+/// The dependencies of a broker, which tests can replace.
 #[derive(Clone)]
 pub struct BrokerOptions {
-    /// Where files are kept.
+    /// The disk that holds the broker's files.
     pub disk: Arc<dyn Disk>,
-    /// Where time comes from.
+    /// The source of monotonic and wall-clock time.
     pub clock: Arc<dyn Clock>,
     /// Seeds every random choice.
     pub seed: u64,
@@ -169,7 +169,7 @@ impl Broker {
         };
         let node_config = config.to_node_config(&addresses);
         let confirmation = config.to_confirmation_policy();
-        // Recovery reads files.
+        // Recovery blocks on file reads.
         let node =
             tasks.run_blocking(move || Node::start_with(node_config, deps, confirmation)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
@@ -246,7 +246,7 @@ impl Broker {
             Ok(socket) => {
                 serving.push(self.tasks.spawn(serve_administrators(self.servers.clone(), socket)))
             }
-            // Some file systems hold no sockets, and only Linux can bind a long path.
+            // Some file systems do not support sockets, and only Linux can bind a long path.
             Err(error) => tracing::warn!(
                 %error,
                 "the admin socket (admin.sock) is unavailable; set auth.socket to another path"
@@ -271,12 +271,12 @@ impl Broker {
         serving.push(self.tasks.spawn(servers.serve_nodes(sockets.internal)));
     }
 
-    /// Where the default client listener is bound.
+    /// Returns the address of the default client listener.
     pub fn client_addr(&self) -> SocketAddr {
         self.listener_addr(DEFAULT_LISTENER).unwrap_or(self.addresses.internal)
     }
 
-    /// Where a named client listener is bound.
+    /// Returns the address of the client listener with this name.
     pub fn listener_addr(&self, name: &str) -> Option<SocketAddr> {
         self.addresses.clients.get(name).copied()
     }
@@ -291,12 +291,12 @@ impl Broker {
         self.listener_addr(WEB_LISTENER)
     }
 
-    /// Where other nodes connect.
+    /// Returns the address of the listener for other nodes.
     pub fn internal_addr(&self) -> SocketAddr {
         self.addresses.internal
     }
 
-    /// Where health and metrics are served.
+    /// Returns the address of the health and metrics endpoints.
     pub fn http_addr(&self) -> SocketAddr {
         self.http_address
     }
@@ -306,17 +306,16 @@ impl Broker {
         &self.node
     }
 
-    /// Completes when the node serves: it has joined its cluster and caught up.
+    /// Waits until the node has joined its cluster and caught up.
     pub async fn wait_ready(&self) {
         let mut ready = self.ready.clone();
         if ready.wait_for(|ready| *ready).await.is_err() {
-            // It was stopped before it was ready, and never will be.
+            // The broker was stopped before it became ready.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Completes with the reason when the node met a fault it must not survive; the process should
-    /// exit with 1.
+    /// Waits for a fatal fault and returns its reason. The process should then exit with code 1.
     pub async fn wait_fatal(&self) -> String {
         self.node.fatal_fault().await
     }
@@ -327,8 +326,8 @@ impl Broker {
         self.node.abandon();
     }
 
-    /// Stops gracefully: not serving, leaderships handed over, appends drained, everything synced,
-    /// connections closed.
+    /// Stops gracefully: reports the node as not ready, transfers its leaderships, drains pending
+    /// appends, syncs all data and closes the connections.
     pub async fn stop(&self) {
         self.close().await;
     }
@@ -430,8 +429,8 @@ enum OptionalListener {
 }
 
 impl Sockets {
-    /// Binds all sockets. The health and metrics socket is returned separately, because it serves
-    /// first.
+    /// Binds all sockets. The health and metrics socket is returned separately, because it starts
+    /// serving before recovery.
     async fn bind(config: &Config) -> Result<(Self, TcpListener), StartError> {
         let mut clients = Vec::new();
         for (name, address, ..) in config.client_listeners() {

@@ -40,7 +40,7 @@ pub(crate) const KAFKA_PREFIX: &str = "kafka:";
 /// The default address of the Kafka listener.
 const KAFKA_ADDRESS: &str = "127.0.0.1:9092";
 
-/// Where a value came from.
+/// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The built-in default.
@@ -73,9 +73,9 @@ pub enum ConfigError {
     UnknownKey {
         /// The key as written.
         key: String,
-        /// Where it was written.
+        /// The source that set the key.
         place: Origin,
-        /// The known key that looks most like it.
+        /// The most similar known key.
         nearest: String,
     },
     /// A value is invalid for its key.
@@ -85,9 +85,9 @@ pub enum ConfigError {
         key: String,
         /// The value as written.
         value: String,
-        /// Where it was written.
+        /// The source that set the value.
         place: Origin,
-        /// What the key accepts.
+        /// A description of the accepted values.
         why: String,
     },
     /// A file cannot be read.
@@ -123,7 +123,7 @@ pub enum ConfigError {
     Conflict {
         /// The key to change.
         key: String,
-        /// What is wrong and how to fix it.
+        /// The conflict and how to resolve it.
         why: String,
     },
 }
@@ -147,22 +147,22 @@ pub struct NodeSection {
 /// `listen.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenSection {
-    /// Where the default client listener binds.
+    /// The bind address of the default client listener.
     pub client: String,
     /// The address advertised to clients; `None`: the bound address.
     pub advertise: Option<String>,
-    /// Where other nodes connect.
+    /// The bind address of the listener for other nodes.
     pub internal: String,
     /// The address advertised to other nodes; `None`: the bound address.
     pub internal_advertise: Option<String>,
-    /// Where health and metrics are served.
+    /// The bind address of the health and metrics endpoints.
     pub http: String,
 }
 
-/// One of `[[listeners]]`: another client listener with an address of its own.
+/// An entry of `[[listeners]]`: an additional client listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedListener {
-    /// Where it binds.
+    /// The bind address.
     pub bind: String,
     /// The address advertised to clients; `None`: the bound address.
     pub advertise: Option<String>,
@@ -263,7 +263,7 @@ pub struct RaftSection {
 /// `cluster.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSection {
-    /// Partitions whose replicas this node moves at the same time.
+    /// The maximum number of partitions whose replicas this node moves concurrently.
     pub moves_max: u32,
     /// The interval of preferred-leader balancing, in milliseconds; 0 disables it.
     pub leader_balance_ms: u64,
@@ -287,9 +287,9 @@ pub struct TopicsSection {
 /// `groups.*`: consumer groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupsSection {
-    /// Partitions of the internal topic that groups are kept in, when it is created.
+    /// The number of partitions with which the internal offsets topic is created.
     pub offsets_partitions: u32,
-    /// Replicas of each; bounded by the number of nodes.
+    /// The replication factor of the offsets topic, capped at the number of nodes.
     pub offsets_replication_factor: u32,
     /// How long committed offsets are kept after the last member has left, in milliseconds.
     pub offsets_retention_ms: u64,
@@ -297,9 +297,9 @@ pub struct GroupsSection {
     pub session_timeout_ms: u32,
     /// The default time that a member may hold partitions without progress, in milliseconds.
     pub progress_timeout_ms: u32,
-    /// Groups in one partition of the internal topic.
+    /// The maximum number of groups per partition of the offsets topic.
     pub groups: u32,
-    /// Members of one group.
+    /// The maximum number of members per group.
     pub members: u32,
 }
 
@@ -331,14 +331,14 @@ pub struct LimitsSection {
     pub subscribe_partitions: u32,
     /// Topics in the cluster.
     pub topics: u32,
-    /// Partitions in the cluster, replicas not counted.
+    /// Partitions in the cluster, regardless of their replication factor.
     pub partitions: u32,
 }
 
-/// `metrics.*`: what `/metrics` shows.
+/// `metrics.*`: the `/metrics` endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsSection {
-    /// Topics, and pairs of group and topic, that get series of their own.
+    /// The maximum number of topics, and of (group, topic) pairs, that get their own series.
     pub series_max: u32,
 }
 
@@ -423,7 +423,7 @@ pub struct ConfigLine {
     pub key: String,
     /// Its value, as it would be written.
     pub value: String,
-    /// Where the value came from.
+    /// The source of the value.
     pub origin: Origin,
     /// A description of the accepted values.
     pub values: &'static str,
@@ -521,7 +521,7 @@ impl Config {
         }
     }
 
-    /// Every key with its value and where it came from, in the order of the documentation.
+    /// Returns every key with its value and source, in the order of the documentation.
     pub fn lines(&self) -> Vec<ConfigLine> {
         let line = |key: String, value: String, values: &'static str| {
             let origin = self.origins.get(&key).cloned().unwrap_or(Origin::Default);
@@ -599,7 +599,7 @@ impl Config {
         is_exempt || self.tls.cert_file.is_none()
     }
 
-    /// Checks every value against the others.
+    /// Checks that the values are valid and consistent with each other.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.validate_addresses()?;
         self.validate_seeds()?;
@@ -676,7 +676,7 @@ impl Config {
         Ok(())
     }
 
-    /// Key and value of every bound address, with key and value of what is advertised for it.
+    /// Returns (bind key, bind address, advertise key, advertised address) for every listener.
     fn bindings(&self) -> Vec<(String, String, Option<String>, Option<String>)> {
         let mut all = vec![
             (

@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 /// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use
 /// [`Clock::wall_ms`].
 pub trait Clock: Send + Sync + Debug {
-    /// Time since an arbitrary start; never goes back.
+    /// Returns the time since an arbitrary start. It never decreases.
     fn monotonic(&self) -> Duration;
     /// Milliseconds since the Unix epoch; may jump.
     fn wall_ms(&self) -> i64;
@@ -34,7 +34,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// Starts its monotonic time at zero.
+    /// Creates a clock whose monotonic time starts at zero.
     pub fn new() -> Self {
         Self { start: Instant::now() }
     }
@@ -62,8 +62,8 @@ impl Clock for SystemClock {
     }
 }
 
-/// Starts tasks on the runtime a [`crate::Broker`] was given, and knows when all of them have
-/// ended.
+/// Spawns tasks on a [`crate::Broker`]'s runtime, and tracks them so that shutdown can wait for
+/// them.
 #[derive(Clone, Debug)]
 pub struct Tasks {
     runtime: tokio::runtime::Handle,
@@ -71,12 +71,12 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Tasks on this runtime.
+    /// Creates a spawner for this runtime.
     pub fn new(runtime: tokio::runtime::Handle) -> Self {
         Self { runtime, tracker: TaskTracker::new() }
     }
 
-    /// Threads that run tasks.
+    /// Returns the number of the runtime's worker threads.
     pub fn threads(&self) -> usize {
         self.runtime.metrics().num_workers()
     }
@@ -93,7 +93,7 @@ impl Tasks {
         self.tracker.spawn_on(future, &self.runtime)
     }
 
-    /// Runs work that blocks (file access) off the runtime's threads.
+    /// Runs blocking work, such as file access, on the runtime's blocking pool.
     pub fn spawn_blocking<F, T>(&self, work: F) -> tokio::task::JoinHandle<T>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -102,8 +102,8 @@ impl Tasks {
         self.tracker.spawn_blocking_on(work, &self.runtime)
     }
 
-    /// Like [`Self::spawn_blocking`], with a single task type. The work starts immediately, and
-    /// continues if the future is dropped.
+    /// Like [`Self::spawn_blocking`], but type-erased, so that the task code is compiled only once.
+    /// The work starts immediately, and continues if the future is dropped.
     pub(crate) fn run_blocking<F, T>(&self, work: F) -> BoxFuture<'static, Result<T, JoinError>>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -113,14 +113,14 @@ impl Tasks {
         Box::pin(typed(self.spawn_blocking(work)))
     }
 
-    /// Completes when every task started so far has ended.
+    /// Waits until every task started so far has finished.
     pub async fn finished(&self) {
         self.tracker.close();
         self.tracker.wait().await;
     }
 }
 
-/// What blocking work returned.
+/// The type-erased result of blocking work.
 type Erased = Box<dyn Any + Send>;
 
 async fn typed<T: 'static>(task: tokio::task::JoinHandle<Erased>) -> Result<T, JoinError> {
@@ -151,13 +151,13 @@ pub fn memory_bytes() -> Option<u64> {
     allowed.iter().filter_map(|path| number(path)).chain(machine).min()
 }
 
-/// The first line of `/proc/meminfo`: "MemTotal:  16384 kB".
+/// Parses the `MemTotal` line of `/proc/meminfo`, and returns the size in bytes.
 fn memory_of_machine(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// A seed for a generator, from the operating system.
+/// Returns a random seed from the operating system.
 pub fn random_seed() -> u64 {
     SmallRng::from_os_rng().next_u64()
 }

@@ -17,7 +17,7 @@ pub enum BrokerError {
     /// No topic has this name.
     #[error("topic '{topic}' does not exist; create it with 'broker-cli topic create {topic}'")]
     UnknownTopic {
-        /// The name asked for.
+        /// The requested topic.
         topic: String,
     },
     /// The topic has fewer partitions.
@@ -25,9 +25,9 @@ pub enum BrokerError {
     UnknownPartition {
         /// The topic.
         topic: String,
-        /// The partition asked for.
+        /// The requested partition.
         partition: u32,
-        /// How many there are.
+        /// The topic's partition count.
         partitions: u32,
     },
     /// The topic was deleted and created again since the client learned its id.
@@ -37,7 +37,7 @@ pub enum BrokerError {
         topic: String,
         /// The id the client holds.
         expected: String,
-        /// The id it has now.
+        /// The topic's current id.
         found: String,
     },
     /// Another node leads the partition, or none does at the moment.
@@ -49,7 +49,7 @@ pub enum BrokerError {
     /// Leadership was lost, or the wait for durability ended, after the batch had been appended.
     #[error("outcome unknown: {why}; the batch may have been written")]
     OutcomeUnknown {
-        /// What happened.
+        /// The cause.
         why: &'static str,
     },
     /// The batch is malformed or not allowed.
@@ -72,9 +72,9 @@ pub enum BrokerError {
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,
-        /// The sequence that would follow.
+        /// The expected sequence number.
         expected: i32,
-        /// The sequence that came.
+        /// The received sequence number.
         found: i32,
     },
     /// A newer instance of this producer has written.
@@ -95,12 +95,12 @@ pub enum BrokerError {
         /// The producer.
         producer_id: i64,
     },
-    /// The position is not in the log.
+    /// The offset is outside the readable range of the log.
     #[error(
         "offset {offset} is out of range: records {log_start_offset} to {high_watermark} (exclusive) can be read"
     )]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// First retained offset.
         log_start_offset: u64,
@@ -126,15 +126,15 @@ pub enum BrokerError {
     /// No consumer group has this name.
     #[error("consumer group '{group}' does not exist")]
     UnknownGroup {
-        /// The name asked for.
+        /// The requested group.
         group: String,
     },
-    /// The group has members, and only they may change its progress.
+    /// The group has members, and only they may change its committed offsets.
     #[error("consumer group '{group}' has {members} members; stop them first")]
     GroupNotEmpty {
         /// The group.
         group: String,
-        /// How many there are.
+        /// The number of members.
         members: usize,
     },
     /// The caller is no longer a member of the group.
@@ -142,10 +142,10 @@ pub enum BrokerError {
     MemberFenced {
         /// The machine-readable cause: SILENT, STUCK or REPLACED.
         cause: &'static str,
-        /// Why.
+        /// The human-readable cause.
         why: &'static str,
     },
-    /// No such instance of a service is announced, or its lease has ended.
+    /// The service instance was never announced, or its lease has expired.
     #[error(
         "service '{service}' has no instance '{id}': it was not announced, or its lease has ended; announce it again"
     )]
@@ -187,7 +187,7 @@ pub enum BrokerError {
     /// A limit was reached; try again when the load is lower.
     #[error("overloaded: {what} is at its limit of {limit}")]
     Overloaded {
-        /// What is full.
+        /// The exhausted resource.
         what: &'static str,
         /// The limit, with its unit.
         limit: String,
@@ -200,19 +200,19 @@ pub enum BrokerError {
     /// The replica on this node found damaged data.
     #[error("the replica on this node is quarantined: {why}")]
     Quarantined {
-        /// What it found.
+        /// The reason for the quarantine.
         why: String,
     },
     /// The node has not joined its cluster yet, or is shutting down.
     #[error("node not ready: {why}")]
     NotReady {
-        /// Why.
+        /// The reason.
         why: String,
     },
     /// The operation timed out, and nothing was written.
     #[error("timed out: {what}")]
     Timeout {
-        /// What was waited for.
+        /// The operation that timed out.
         what: String,
     },
     /// A topic of this name exists.
@@ -226,19 +226,19 @@ pub enum BrokerError {
     InvalidArgument {
         /// The field, as the client wrote it.
         field: String,
-        /// What is wrong and what would be right.
+        /// The problem and how to fix it.
         why: String,
     },
     /// This version does not implement the feature.
     #[error("{what} is not available in this version")]
     Unimplemented {
-        /// What was asked for.
+        /// The requested feature.
         what: &'static str,
     },
     /// The caller's credentials are missing or invalid.
     #[error("not authenticated: {why}")]
     NotAuthenticated {
-        /// What is missing or wrong.
+        /// The problem with the credentials.
         why: String,
     },
     /// The caller lacks a permission.
@@ -247,7 +247,7 @@ pub enum BrokerError {
         /// The missing permission, and how to grant it.
         why: String,
     },
-    /// A defect or a fault of the machine.
+    /// A bug in the broker, or a hardware or operating system failure.
     #[error("internal error: {0}")]
     Internal(String),
 }
@@ -296,7 +296,7 @@ impl BrokerError {
         }
     }
 
-    /// Whether the same request may succeed when it is tried again, here or at the leader hint.
+    /// Whether a retry may succeed, on this node or on the leader that the error specifies.
     pub fn is_retriable(&self) -> bool {
         matches!(
             self,

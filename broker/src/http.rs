@@ -25,8 +25,8 @@ const RECOVERING: &str = "waiting process: the data directory is being read\n";
 /// The `?verbose` line while the wall clock is not trusted.
 const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree\n";
 
-/// Set once the node has recovered. That can take minutes, during which liveness probes must
-/// succeed.
+/// The service, which is set once the node has recovered. Recovery can take minutes, during which
+/// liveness probes must succeed.
 pub(crate) type Recovered = Arc<OnceLock<Arc<Service>>>;
 
 #[derive(Clone)]
@@ -35,7 +35,7 @@ struct ProbeState {
     metrics: Arc<Metrics>,
 }
 
-/// Serves until closing turns true or its sender is gone.
+/// Serves the endpoints until `closing` is set or its sender is dropped.
 pub(crate) async fn serve(
     socket: TcpListener,
     recovered: Recovered,
@@ -71,7 +71,8 @@ async fn serve_one(
     }
 }
 
-/// 200 while the node serves, 503 otherwise; with `?verbose` one line for each check.
+/// Responds with 200 while the node is ready, and 503 otherwise. `?verbose` adds one line per
+/// check.
 async fn readyz(State(shown): State<ProbeState>, RawQuery(query): RawQuery) -> impl IntoResponse {
     let state = shown.recovered.get().map(|service| service.ready_state());
     let (code, verdict) = match state.as_ref().is_some_and(|state| state.ready) {

@@ -1,7 +1,7 @@
 //! The names of the topics that the broker itself writes.
 
-/// Includes names reserved for later features. Other names that begin with `__` belong to users:
-/// Debezium and other connectors create such topics.
+/// The internal topics, including names reserved for later features. Other names that begin with
+/// `__` belong to users: Debezium and other connectors create such topics.
 const INTERNAL_TOPICS: [&str; 6] = [
     "__consumer_offsets",
     "__transaction_state",

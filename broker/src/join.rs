@@ -1,5 +1,5 @@
-//! A `join_all` that is compiled once. The one in `futures` costs 4,000 lines per future type, so
-//! only hot paths use it.
+//! A `join_all` that is compiled only once. The one in `futures` generates 4,000 lines of code per
+//! future type, so it is reserved for hot paths.
 
 use futures::FutureExt;
 

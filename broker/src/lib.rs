@@ -1,8 +1,8 @@
 //! Highwater's broker as a library: replicates logs with Raft and serves them.
 //!
 //! Each layer depends only on those to its right: `protocols -> service -> groups -> cluster ->
-//! replica -> storage`. [`Broker`] is the whole of it as one value: several can live in one
-//! process, and nothing is global.
+//! replica -> storage`. A [`Broker`] owns all layers and uses no globals, so several can run in
+//! one process.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,8 +41,8 @@ mod shared_map;
 mod traces;
 mod web;
 
-/// The binary's allocator. With the C library's, the simulator spends a third of its time
-/// allocating.
+/// Tests use the same allocator as the binary. With the C library's, the simulator spends a third
+/// of its time allocating.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -54,6 +54,6 @@ pub use net::certificate_warnings;
 /// alias.
 pub use service::FaultPoint as Call;
 pub use service::{FaultHook, FaultPoint};
-/// The name that [`FaultHook`] had.
+/// The former name of [`FaultHook`].
 #[deprecated(note = "it is called FaultHook")]
 pub type Screen = FaultHook;

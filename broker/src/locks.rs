@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWri
 /// The lock order. A thread may only acquire a rank later than all that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
-    /// The replicas of a node that cannot be used.
+    /// A node's out-of-service replicas.
     OutOfService,
     /// The replicas that an engine has open.
     Replicas,
@@ -20,9 +20,9 @@ pub(crate) enum Rank {
     Worker,
     /// The hard states of all replicas.
     Journal,
-    /// What waits for the next sync.
+    /// The work queued for the next sync.
     Gathered,
-    /// How long syncs take.
+    /// The recent sync latency.
     Recent,
     /// A briefly held lock, under which no other ranked lock is acquired.
     Leaf,
@@ -32,7 +32,7 @@ thread_local! {
     static HELD: RefCell<Vec<Rank>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A lock with its place in the order.
+/// A lock with its rank in the lock order.
 #[derive(Debug)]
 pub(crate) struct Ordered<L> {
     rank: Rank,
@@ -82,7 +82,7 @@ impl Rank {
     }
 }
 
-/// A lock that is held.
+/// The guard of a ranked lock.
 #[derive(Debug)]
 pub(crate) struct Held<G> {
     // Dropped first, so the rank stays recorded for as long as the lock is held.
@@ -125,7 +125,7 @@ impl<G: DerefMut> DerefMut for Held<G> {
     }
 }
 
-/// The note that this thread holds a lock.
+/// Removes a rank from this thread's held ranks when dropped.
 #[derive(Debug)]
 struct Noted(Rank);
 

@@ -13,9 +13,9 @@ use highwater_broker::{Broker, StartError, certificate_warnings, open_files, ser
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// Each batch that arrives is a large block of memory for a moment. The C library's allocator
-/// returns such blocks to the system, which clears them for the next batch: a fifth of a loaded
-/// broker's processor time (docs/adr/0015-bodies-without-copies.md).
+/// The allocator. Each incoming batch is a large, short-lived allocation. The C library's allocator
+/// returns such blocks to the kernel, which zeroes them again for the next batch. That costs a
+/// fifth of a loaded broker's CPU time (docs/adr/0015-bodies-without-copies.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -196,7 +196,7 @@ impl Signals {
     }
 }
 
-/// Log lines go to standard error. `RUST_LOG` wins over `log.level`.
+/// Sets up logging to standard error. `RUST_LOG` takes precedence over `log.level`.
 fn start_logging(config: &Config) {
     let level = || EnvFilter::new(&config.log.level);
     let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {

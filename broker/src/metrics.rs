@@ -30,7 +30,7 @@ pub use plain::{PLAIN_TYPE, plain};
 /// Prefix of every series.
 const PREFIX: &str = "highwater";
 
-/// From 50 microseconds to about 26 seconds, a factor of two apart.
+/// Returns buckets that double from 50 microseconds to about 26 seconds.
 fn latency_buckets() -> impl Iterator<Item = f64> {
     exponential_buckets(0.000_05, 2.0, 20)
 }
@@ -88,7 +88,7 @@ struct FollowerLabels {
     node: u64,
 }
 
-/// What one replica on this node looked like when it was scraped.
+/// The state of a local replica at scrape time.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaFigures {
     /// The topic's name; `__metadata` for the metadata group.
@@ -109,16 +109,16 @@ pub struct ReplicaFigures {
     pub size_bytes: u64,
     /// Whether the replica is quarantined.
     pub is_quarantined: bool,
-    /// Entries each follower still lacks, by node; only on the leader.
+    /// Each follower's node and lag in entries. Only set on the leader.
     pub follower_lag_entries: Vec<(u64, u64)>,
-    /// Replicas that the partition is to have, and those that could lead now; only on the leader.
+    /// The intended number of replicas, and the number that are in sync. Only set on the leader.
     pub replicas: Option<(usize, usize)>,
 }
 
-/// What is read at the moment of a scrape rather than counted as it happens.
+/// The values that are read at scrape time rather than updated continuously.
 #[derive(Clone, Debug, Default)]
 pub struct ScrapeFigures {
-    /// Whether the node serves.
+    /// Whether the node is ready.
     pub ready: bool,
     /// Nodes of the cluster that are alive, as this node sees it.
     pub nodes_alive: u64,
@@ -136,7 +136,7 @@ pub struct ScrapeFigures {
     pub group_lags: Vec<GroupLag>,
 }
 
-/// Every series that is counted as things happen. Cheap to share; all methods take `&self` and may
+/// The metrics that are updated as events happen. Cheap to share; all methods take `&self` and may
 /// be called from any thread.
 pub struct Metrics {
     registry: Registry,
@@ -195,7 +195,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All series, at zero.
+    /// Creates the metrics, with all series at zero.
     pub fn new() -> Self {
         Self::with_series_max(SERIES_MAX)
     }
@@ -428,25 +428,25 @@ impl Metrics {
         );
     }
 
-    /// One sync made `groups` replicas durable in `seconds`.
+    /// Records a sync that made `groups` replicas durable in `seconds`.
     pub fn sync_done(&self, seconds: f64, groups: usize) {
         self.sync_seconds.observe(seconds);
         self.sync_groups.observe(u32::try_from(groups).map_or(f64::MAX, f64::from));
     }
 
-    /// Entries were appended to a log.
+    /// Counts entries appended to a log.
     pub fn append_done(&self, bytes: u64, entries: u64) {
         self.append_bytes.inc_by(bytes);
         self.append_entries.inc_by(entries);
     }
 
-    /// Sealed segments were read again.
+    /// Counts scrubbed bytes and the corruptions found in them.
     pub fn scrubbed(&self, bytes: u64, findings: u64) {
         self.scrub_bytes.inc_by(bytes);
         self.scrub_findings.inc_by(findings);
     }
 
-    /// A partition was compacted.
+    /// Records a compaction of a partition.
     pub fn compacted(&self, read_bytes: u64, written_bytes: u64, dropped_records: u64) {
         self.compactions.inc();
         self.compaction_read_bytes.inc_by(read_bytes);
@@ -454,7 +454,7 @@ impl Metrics {
         self.compaction_dropped_records.inc_by(dropped_records);
     }
 
-    /// The repair of a damaged replica ended.
+    /// Records the outcome of repairing a damaged replica, and the entries fetched for it.
     pub fn repaired(&self, is_whole: bool, entries: u64) {
         let outcome = if is_whole { "repaired" } else { "failed" };
         self.repairs.get_or_create(&OutcomeLabels { outcome }).inc();
@@ -476,28 +476,28 @@ impl Metrics {
         self.clock_doubted.get() != 0
     }
 
-    /// Replicas on this node started elections.
+    /// Counts elections started by local replicas.
     pub fn elections_started(&self, n: u64) {
         self.elections_started.inc_by(n);
     }
 
-    /// Replicas on this node saw other leaders.
+    /// Counts leader changes observed by local replicas.
     pub fn leader_changes(&self, n: u64) {
         self.leader_changes.inc_by(n);
     }
 
-    /// Raft messages were queued for other nodes.
+    /// Counts Raft messages queued for other nodes.
     pub fn raft_messages_sent(&self, n: u64, bytes: u64) {
         self.raft_messages_sent.inc_by(n);
         self.raft_sent_bytes.inc_by(bytes);
     }
 
-    /// Raft messages were dropped.
+    /// Counts dropped Raft messages.
     pub fn raft_messages_dropped(&self, n: u64) {
         self.raft_messages_dropped.inc_by(n);
     }
 
-    /// An append was committed this long after it came in.
+    /// Records the time from the arrival of an append to its commit.
     pub fn commit_latency(&self, seconds: f64) {
         self.commit_seconds.observe(seconds);
     }
@@ -511,24 +511,24 @@ impl Metrics {
         }
     }
 
-    /// A batch was acknowledged to its publisher.
+    /// Counts a batch that was acknowledged to its publisher.
     pub fn produced(&self, records: u64, bytes: u64) {
         self.produce_batches.inc();
         self.produce_records.inc_by(records);
         self.produce_bytes.inc_by(bytes);
     }
 
-    /// A batch was answered with an error.
+    /// Counts a batch that failed.
     pub fn produce_failed(&self, reason: &'static str) {
         self.produce_failures.get_or_create(&ReasonLabels { reason }).inc();
     }
 
-    /// A batch begins to wait for its acknowledgement; the guard ends it.
+    /// Counts a batch's bytes as in flight until the guard is dropped.
     pub fn produce_in_flight(&self, bytes: u64) -> GaugeGuard {
         GaugeGuard::add(&self.produce_in_flight_bytes, i64::try_from(bytes).unwrap_or(i64::MAX))
     }
 
-    /// Records were sent to a consumer.
+    /// Counts records sent to a consumer.
     pub fn fetched(&self, records: u64, bytes: u64) {
         self.fetch_records.inc_by(records);
         self.fetch_bytes.inc_by(bytes);
@@ -539,27 +539,27 @@ impl Metrics {
         self.fetch_follower_bytes.inc_by(bytes);
     }
 
-    /// A stream is open until the guard is dropped.
+    /// Counts a stream as open until the guard is dropped.
     pub fn stream_opened(&self, kind: &'static str) -> GaugeGuard {
         GaugeGuard::add(&self.streams.get_or_create(&KindLabels { kind }), 1)
     }
 
-    /// A client connection is open until the guard is dropped.
+    /// Counts a client connection as open until the guard is dropped.
     pub fn connection_opened(&self) -> GaugeGuard {
         GaugeGuard::add(&self.connections, 1)
     }
 
-    /// A client connection was closed at once.
+    /// Counts a client connection that was rejected at the connection limit.
     pub fn connection_refused(&self) {
         self.connections_refused.inc();
     }
 
-    /// A connection was closed because its TLS handshake failed.
+    /// Counts a failed TLS handshake.
     pub fn handshake_failed(&self) {
         self.handshakes_failed.inc();
     }
 
-    /// Whether the files for TLS hold something that cannot be used.
+    /// Sets whether the TLS files on disk are invalid.
     pub fn set_tls_files_refused(&self, is_refused: bool) {
         self.tls_files_refused.set(i64::from(is_refused));
     }
@@ -569,17 +569,16 @@ impl Metrics {
         self.tls_certificate_expires.get_or_create(&PortLabels { port }).set(seconds);
     }
 
-    /// What has gone through this node.
+    /// Returns the number of records published and read through this node.
     pub(crate) fn totals(&self) -> Totals {
         Totals { published: self.produce_records.get(), read: self.fetch_records.get() }
     }
 
-    /// Every series in Prometheus' text format (OpenMetrics 1.0), with what the scraper read just
-    /// now.
+    /// Renders all series, including those in `figures`, in the OpenMetrics 1.0 text format.
     pub fn render(&self, figures: &ScrapeFigures) -> String {
         let mut text = String::new();
-        // Writing to a String cannot fail; if an encoder refused a value, what there is so far is
-        // still worth having.
+        // Writing to a `String` cannot fail. If an encoder rejects a value, return the partial
+        // output.
         let mut scraped = scrape_registry(figures);
         self.topics.register(&mut scraped, &figures.group_lags);
         let outcome = encode_registry(&mut text, &self.registry)
@@ -602,7 +601,7 @@ pub(crate) struct Totals {
     pub(crate) read: u64,
 }
 
-/// Takes back what it added to a gauge when it is dropped.
+/// Subtracts the amount that it added to a gauge when it is dropped.
 #[derive(Debug)]
 pub struct GaugeGuard {
     gauge: Gauge,
@@ -622,7 +621,8 @@ impl Drop for GaugeGuard {
     }
 }
 
-/// Gauges that exist only for one scrape, so that a replica that is gone leaves no series behind.
+/// Per-replica gauges. They are rebuilt for each scrape, so that a removed replica leaves no stale
+/// series.
 #[derive(Default)]
 struct ReplicaGauges {
     leader: Family<PartitionLabels, Gauge>,

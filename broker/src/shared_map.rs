@@ -1,15 +1,14 @@
-//! An ordered map whose copies share their entries, for state that is published after every change.
+//! An ordered map whose clones share their entries, for state that is published after every change.
 //!
-//! Owns: that a copy costs the same whatever the size, and that a change or a comparison of two
-//! copies touches few entries. Never: what the entries mean, or locks.
+//! Cloning takes constant time, and changing a clone or comparing two touches few entries.
 //!
-//! The entries lie in sorted chunks. A change copies the list of chunks, which is one pointer for
-//! some 64 entries, and one chunk.
+//! The entries are stored in sorted chunks. A change copies one chunk and the list of chunks, which
+//! has one pointer per roughly 64 entries.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-/// Entries in one chunk. Small in tests, so that a few dozen keys are split and joined.
+/// Maximum entries per chunk. Small in tests, so that a few dozen keys cause splits and merges.
 const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 128 };
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
@@ -32,7 +31,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.len
     }
 
-    /// All entries, by key.
+    /// Iterates over the entries in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
         self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
@@ -56,7 +55,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// Other copies of the map keep the value as it is.
+    /// Returns a mutable reference to a value. Clones of the map are not affected.
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -99,8 +98,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
-    /// The entries that `other` lacks, or holds with a value that is not the same. Chunks that the
-    /// two share are not looked into, so this is quick between a map and an earlier copy of it.
+    /// Returns the entries that are missing from `other` or have a different value there. Shared
+    /// chunks are skipped, so comparing a map with an earlier clone is fast.
     pub(crate) fn difference(&self, other: &Self, is_same: fn(&V, &V) -> bool) -> Vec<&(K, V)> {
         let mut different = Vec::new();
         if Arc::ptr_eq(&self.chunks, &other.chunks) {
@@ -120,7 +119,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         different
     }
 
-    /// The chunk in which a key is or belongs; none while the map is empty.
+    /// Returns the index of the chunk that holds or would hold `key`, or `None` if the map is
+    /// empty.
     fn chunk_of<Q: Ord + ?Sized>(&self, key: &Q) -> Option<usize>
     where
         K: Borrow<Q>,
@@ -142,8 +142,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])
     }
 
-    /// Joins a chunk to the one before it. Otherwise the few keys that outlive their neighbours
-    /// would each keep a chunk.
+    /// Merges a chunk into its predecessor if both are small. Otherwise removals could leave many
+    /// nearly empty chunks.
     fn join_if_small(&mut self, chunk: usize) {
         let Some([lower, upper]) = self.chunks.get(chunk.wrapping_sub(1)..=chunk) else { return };
         if lower.len() + upper.len() <= CHUNK_MAX / 2 {

@@ -1,9 +1,9 @@
 //! The small files next to a replica's log: the `replica` file (identity and applied control state)
 //! and checkpoints of derived state.
 //!
-//! A checkpoint never claims more than the log holds. Its entry is durable before it is written,
-//! and it is durable itself before the log start moves past that entry. A checkpoint whose entry
-//! was truncated is recognized by its term and ignored.
+//! A checkpoint is never ahead of the log: it is written only after its entry is durable. It must
+//! be durable itself before the log start moves past that entry. A checkpoint whose entry was
+//! truncated is recognized by its term and ignored.
 
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
@@ -248,7 +248,8 @@ mod tests {
         assert_eq!(files.load_checkpoint(7).unwrap().unwrap().term, 7);
     }
 
-    /// The log start moved past the entry before the background thread got to its checkpoint.
+    /// The log start moved past the entry before the background thread wrote the entry's
+    /// checkpoint.
     #[test]
     fn a_checkpoint_that_is_durable_is_not_written_again_without_a_sync() {
         for seed in 0..20 {

@@ -300,7 +300,7 @@ fn rest_if_compressed(
     }
 }
 
-/// Returns the log start that would follow `segment`.
+/// Returns where the log would start if everything up to and including `segment` were dropped.
 fn segment_end(
     reader: &PartitionReader,
     segment: &SegmentInfo,

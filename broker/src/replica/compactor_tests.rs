@@ -212,7 +212,7 @@ fn keyless_records_are_kept() {
 #[test]
 fn small_key_map_reaches_the_same_result_in_more_passes() {
     let mut partition = Partition::new();
-    // 24 bytes a slot, three quarters of them used: six keys.
+    // Eight slots of 24 bytes, of which three quarters may be used, hold six keys.
     partition.map_bytes_max = 8 * 24;
     let mut live = BTreeMap::new();
     for n in 0..400_u64 {

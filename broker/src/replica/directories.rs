@@ -46,11 +46,11 @@ impl Engine {
         }
         match self.state_of(group) {
             Ok(Some(state)) => state.replica_id < assigned,
-            // Partially created: it never voted or acknowledged, and creating the replica clears
-            // it.
+            // A partially created replica has never voted or acknowledged anything, and its
+            // directory is cleared when the replica is created again.
             Ok(None) => false,
-            // The replica ID is unreadable. It can be the assigned replica only if that has ever
-            // been in service.
+            // The replica ID is unreadable. The directory can belong to the assigned replica only
+            // if the journal shows that replica to have been in service.
             Err(error) if error.is_corrupt() => {
                 self.inner.journal.lock().get(joined_key(assigned)).is_none()
             }

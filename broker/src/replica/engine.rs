@@ -142,7 +142,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Opens the journal and starts the threads; replicas are opened one by one.
+    /// Opens the journals and starts the threads. The caller then opens each replica.
     pub fn start(mut config: EngineConfig) -> Result<Self, StorageError> {
         let groups = config.dir.join("groups");
         let made = config.disk.create_dir_all(&groups);
@@ -254,7 +254,7 @@ impl Engine {
         self.inner.node.load(Ordering::Acquire)
     }
 
-    /// Groups that have a directory here.
+    /// Returns the groups that have a directory on this node.
     pub fn groups_on_disk(&self) -> Result<Vec<u64>, StorageError> {
         let dir = self.groups_dir();
         let names = self.inner.config.disk.list(&dir).map_err(|source| StorageError::Io {
@@ -347,7 +347,7 @@ impl Engine {
             heartbeat_ticks: config.heartbeat_ticks,
             election_ticks: config.election_ticks,
             quiet_ticks: QUIET_TIMEOUTS * config.election_ticks,
-            // Different for each group and node, the same for each run of a test.
+            // The seed differs per group and node, but is reproducible across test runs.
             seed: config.seed ^ group.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.node(),
             machine,
             logger: self.inner.logger.clone(),

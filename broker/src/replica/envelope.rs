@@ -188,8 +188,8 @@ pub(crate) fn to_raft_entry(stored: &StoredEntry) -> Entry {
     entry
 }
 
-/// The first bytes of a batch with base offset and leader epoch stamped; the rest of the batch
-/// follows unchanged.
+/// Returns the first 16 bytes of a batch, with the base offset and leader epoch filled in. The rest
+/// of the batch is stored unchanged.
 pub(crate) fn stamp(data: &[u8], base_offset: u64, term: u64) -> [u8; 16] {
     let base_offset = i64::try_from(base_offset).unwrap_or(i64::MAX);
     // Kafka's field is an `i32`, so it gets the term's low 31 bits. The frame stores all 64.

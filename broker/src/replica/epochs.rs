@@ -1,4 +1,4 @@
-//! Where leader epochs end in a partition's log (KIP-101, KIP-320).
+//! Looks up the end offsets of leader epochs in a partition's log (KIP-101, KIP-320).
 
 use highwater_storage::StorageError;
 
@@ -13,10 +13,12 @@ pub(crate) struct EpochEnd {
 }
 
 impl PartitionReader {
-    /// The latest epoch that is not above `leader_epoch`, and where it ends. May read from disk.
+    /// Returns the latest epoch that is at most `leader_epoch`, and its end offset. May read from
+    /// disk.
     ///
-    /// Retention and compaction delete the evidence of old epochs. Such an epoch is reported as
-    /// ending at the first remaining record of a later one: no record in between can be read.
+    /// Retention and compaction can delete the boundaries of old epochs. Such an epoch is reported
+    /// as ending at the first remaining record of a later one, which is safe because no record in
+    /// between can be read.
     pub(super) fn epoch_end(&self, leader_epoch: u64) -> Result<EpochEnd, StorageError> {
         let epochs = self.log.epochs();
         let later = epochs.partition_point(|epoch| epoch.term <= leader_epoch);
@@ -33,15 +35,16 @@ impl PartitionReader {
         Ok(EpochEnd { leader_epoch, end_offset })
     }
 
-    /// The epoch of the record before `offset`. Below the dense log it is the last epoch there,
-    /// which also ends at or after `offset`.
+    /// Returns the epoch of the record before `offset`. If that record precedes the uncompacted
+    /// log, returns the last epoch before the log start, which also ends at or after `offset`.
     pub(super) fn epoch_before(&self, offset: u64) -> u64 {
         let epochs = self.log.epochs();
         let found = epochs.iter().rfind(|epoch| epoch.base_offset < offset);
         found.map_or_else(|| self.log.start().prev_term, |epoch| epoch.term)
     }
 
-    /// The base offset of the first compacted batch of a later epoch, by binary search.
+    /// Finds the base offset of the first compacted batch with an epoch above `leader_epoch`, by
+    /// binary search.
     fn first_compacted_after(&self, leader_epoch: u64) -> Result<Option<u64>, StorageError> {
         let (mut low, mut high, mut found) = (0, self.compacted.end_offset(), None);
         while low < high {

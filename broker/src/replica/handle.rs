@@ -91,7 +91,8 @@ pub enum Source {
     /// Only the leader.
     Leader,
     /// Any replica in service, up to its own high watermark. Lag is not an error. All errors are
-    /// reported as `NotLeader`, so that the leader decides on them.
+    /// reported as `NotLeader`, so that the client retries on the leader and gets an authoritative
+    /// response.
     Replica,
 }
 
@@ -261,17 +262,17 @@ impl PartitionHandle {
         self.members().nodes.len() > 1
     }
 
-    /// Its replica id.
+    /// Returns the replica's ID.
     pub fn replica_id(&self) -> u64 {
         self.shared.replica
     }
 
-    /// The members of the group, as applied here.
+    /// Returns the membership as applied on this replica.
     pub fn members(&self) -> Arc<Members> {
         Arc::clone(&self.shared.members.read())
     }
 
-    /// On the leader: what it knows of the other replicas.
+    /// On the leader: returns its view of the other replicas.
     pub(crate) fn followers(&self) -> Vec<Follower> {
         self.shared.followers.lock().clone()
     }
@@ -347,7 +348,7 @@ impl PartitionHandle {
         self.shared.visible.borrow().log_start_offset
     }
 
-    /// The leader epoch this replica is in.
+    /// Returns this replica's current leader epoch.
     pub fn leader_epoch(&self) -> u64 {
         self.shared.visible.borrow().term
     }
@@ -357,7 +358,8 @@ impl PartitionHandle {
         self.shared.visible.borrow().log_end_offset
     }
 
-    /// The latest epoch that is not above `leader_epoch`, and where it ends. May read from disk.
+    /// Returns the latest epoch that is at most `leader_epoch`, and its end offset. May read from
+    /// disk.
     pub(crate) fn epoch_end(&self, leader_epoch: u64) -> Result<EpochEnd, BrokerError> {
         self.shared.reader.epoch_end(leader_epoch).map_err(|error| self.unreadable(error))
     }
@@ -367,7 +369,7 @@ impl PartitionHandle {
         self.shared.reader.epoch_before(offset)
     }
 
-    /// Waits until the record at `offset` is readable from that source.
+    /// Waits until the record at `offset` is readable from `source`.
     pub async fn wait_readable(&self, offset: u64, source: Source) -> Result<(), BrokerError> {
         match source {
             Source::Leader => self.wait_readable_on_leader(offset).await,
@@ -637,7 +639,7 @@ impl PartitionHandle {
         Ok(self.status())
     }
 
-    /// The state of the replica at this moment.
+    /// Returns the replica's current status, without confirming leadership.
     pub fn status(&self) -> PartitionStatus {
         let visible = *self.shared.visible.borrow();
         let members = self.members();

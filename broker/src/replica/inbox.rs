@@ -97,8 +97,8 @@ impl Inbox {
         waiting.added(was_empty)
     }
 
-    /// Runs the worker inline or wakes its thread. If the queue was not empty, an earlier caller
-    /// has already arranged an iteration that has yet to drain it.
+    /// Runs the worker inline or wakes its thread. Does nothing if the queue was not empty, because
+    /// an earlier caller has then already triggered an iteration that will drain it.
     fn work_or_wake(&self, added: Added, may_sync: MaySync) {
         if !added.is_first {
             return;

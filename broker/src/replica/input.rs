@@ -39,12 +39,12 @@ pub(crate) struct Synced {
     pub(crate) point: SyncPoint,
 }
 
-/// Something for a worker to do.
+/// A unit of work for a worker.
 #[derive(Debug)]
 pub(crate) enum Input {
     /// A Raft message from a replica on `node`.
     Step { group: u64, node: u64, message: Message, wants_appended: bool },
-    /// A follower has appended, not yet synced.
+    /// A follower has appended entries, but may not have fsynced them yet.
     PeerAppended {
         /// The node it came from.
         node: u64,
@@ -66,7 +66,7 @@ pub(crate) enum Input {
     },
     /// Confirm leadership, and respond with the replica's state.
     Prove { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
-    /// The syncer has made these durable.
+    /// The syncer has made these sync points durable.
     Synced(Vec<Synced>),
     /// The result of storing a discard request.
     Discard { group: u64, stored: Result<Box<DurableDiscard>, StorageError> },

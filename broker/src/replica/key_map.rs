@@ -54,7 +54,7 @@ impl KeyMap {
         (offset != u64::MAX).then_some(offset)
     }
 
-    /// The slot that holds the hash, or where it would go.
+    /// Returns the index of the slot that holds `hash`, or of the free slot for inserting it.
     fn find(&self, hash: [u64; 2]) -> usize {
         let count = self.slots.len();
         let mut at = usize::try_from(hash[0] % count as u64).unwrap_or(0);

@@ -14,9 +14,9 @@ use raft::eraftpb::{
 /// The members of a group, as one of its replicas has applied them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Replicas that vote; in a joint configuration those of the new half.
+    /// The voters. In a joint configuration, these are the new half.
     pub voters: BTreeSet<u64>,
-    /// The old half of a joint configuration; else empty.
+    /// The old half of a joint configuration, and otherwise empty.
     pub outgoing: BTreeSet<u64>,
     /// Replicas that receive the log but do not vote.
     pub learners: BTreeSet<u64>,
@@ -27,16 +27,16 @@ pub struct Members {
 /// Another replica of the group, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Follower {
-    /// Its id.
+    /// The replica ID.
     pub replica: u64,
     /// Number of entries by which it trails the leader.
     pub lag_entries: u64,
-    /// It has all entries up to a recent commit index. A new leader assumes this until it has
-    /// evidence.
+    /// The follower has all entries up to a recent commit index. A new leader assumes this until it
+    /// has evidence.
     pub in_sync: bool,
-    /// The leader has confirmed that it has all entries up to a recent commit index.
+    /// The leader has confirmed that the follower has all entries up to a recent commit index.
     pub caught_up: bool,
-    /// It has responded within the last election timeout.
+    /// The follower has responded within the last election timeout.
     pub is_active: bool,
 }
 
@@ -316,8 +316,8 @@ mod tests {
 
     #[test]
     fn caught_up_learner_replaces_a_dead_voter_while_others_lag() {
-        // 11 replaces 1 on the same node. That node waits until the group can spare 1, which
-        // requires replacing 3 first.
+        // Replica 11 replaces replica 1 on the same node. That node waits until the group can spare
+        // replica 1, which requires replacing the dead replica 3 first.
         let group = members(&[1, 2, 3], &[], &[11, 14]);
         let dead = Follower { is_active: false, ..follower(3, true) };
         let followers = [follower(1, true), dead, follower(11, false), follower(14, true)];

@@ -1,7 +1,7 @@
 //! Tracks node liveness, which sleeping groups rely on instead of Raft heartbeats.
 //!
-//! This module counts what arrives from each node and uses no clock. A worker samples the counts
-//! once per tick, so a stall of the worker is not mistaken for a peer's silence.
+//! This module counts the batches received from each node and uses no clock. A worker samples the
+//! counts once per tick, so a stall of the worker is not mistaken for a peer's silence.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::locks::{Ordered, Rank};
 
-/// Counts of what was received from one node.
+/// The counts of batches received from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ReceivedCounts {
     batches: u64,
@@ -20,7 +20,7 @@ struct ReceivedCounts {
     start: u64,
 }
 
-/// Counts of what was received, by node.
+/// The counts of received batches, by node.
 #[derive(Debug)]
 pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, ReceivedCounts>>>);
 
@@ -75,7 +75,7 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    /// The nodes from which anything came within the last election timeout.
+    /// Returns the nodes from which any batch arrived within the last election timeout.
     pub(super) fn live(&self) -> &BTreeSet<u64> {
         &self.live
     }

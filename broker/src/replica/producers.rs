@@ -122,8 +122,8 @@ impl Producers {
         producer.push(header.producer_epoch, produced);
         self.by_last_index.insert(produced.index, id);
         if self.by_id.len() >= PRODUCERS_MAX {
-            // Set this once the table is full, to distinguish our checkpoints from those of older
-            // releases.
+            // Set this as soon as the table is full, because a full table without it marks a
+            // checkpoint from an older release.
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {
@@ -133,7 +133,7 @@ impl Producers {
         }
     }
 
-    /// Whether this producer may have been in the table before.
+    /// Returns whether this producer may have been evicted from the table.
     pub(crate) fn may_have_evicted(&self, producer_id: i64) -> bool {
         Some(producer_id) <= self.evicted_id_max
     }
@@ -143,7 +143,7 @@ impl Producers {
         self.evicted_id_max
     }
 
-    /// The state for a checkpoint or snapshot, by producer id.
+    /// Exports the producer states for a checkpoint or snapshot, ordered by producer ID.
     pub(crate) fn to_images(&self) -> Vec<ProducerImage> {
         self.by_id
             .iter()
@@ -155,7 +155,7 @@ impl Producers {
             .collect()
     }
 
-    /// The state that a checkpoint or snapshot holds.
+    /// Restores the producer states from a checkpoint or snapshot.
     pub(crate) fn from_images(images: &[ProducerImage], evicted_id_max: Option<i64>) -> Self {
         let mut producers = Self::default();
         for image in images {

@@ -20,17 +20,18 @@ pub(crate) struct Shared {
     pub(crate) group: u64,
     pub(crate) replica: u64,
     pub(crate) node: u64,
-    /// Replaced as a whole when they change.
+    /// The membership, which is replaced as a whole on every change.
     pub(crate) members: Ordered<RwLock<Arc<Members>>>,
     pub(crate) reader: PartitionReader,
     pub(crate) settings: Ordered<Mutex<PartitionSettings>>,
     /// The last entry that is applied and durable here.
     pub(crate) settled: AtomicU64,
     pub(crate) visible: watch::Sender<ReplicaView>,
-    /// Refreshed a few times a second.
+    /// The leader's view of its followers, refreshed a few times a second.
     pub(crate) followers: Ordered<Mutex<Vec<Follower>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,
-    /// Cached, so that counting produce and fetch traffic takes no lock.
+    /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
+    /// lock.
     pub(crate) traffic: OnceLock<Arc<TopicTraffic>>,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct ReplicaCopy {
     pub(crate) leader_epoch: u64,
     pub(crate) last_index: u64,
     pub(crate) end_offset: u64,
-    /// Why it cannot be used.
+    /// The reason why the copy is unusable, if it is.
     pub(crate) damage: Option<String>,
     /// The copy's directory, if it was set aside.
     pub(crate) set_aside: Option<PathBuf>,

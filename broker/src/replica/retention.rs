@@ -290,7 +290,7 @@ mod tests {
         for days in 1..=8 {
             assert_eq!(at(&mut core, days, day(days)), None, "day {days}");
         }
-        // Sealed on the second day.
+        // The segment was sealed on day 2, so it has expired by day 10.
         assert_eq!(at(&mut core, 10, day(10)), Some(3));
     }
 

@@ -62,8 +62,10 @@ impl PartitionHandle {
     }
 }
 
-/// A segment is deleted only if the rest still holds at least `bytes_max`. The active one counts
-/// too: once it is rolled, its empty successor alone satisfies a tiny limit.
+/// Returns the first offset that a size limit of `bytes_max` retains.
+///
+/// A segment is deleted only if the rest still holds at least `bytes_max`. That includes the active
+/// segment: once it is rolled, its empty successor alone satisfies a tiny limit.
 fn first_within_size(segments: &[Segment], bytes_max: u64) -> u64 {
     let mut rest = EMPTY_SEGMENT_BYTES + segments.iter().map(|segment| segment.bytes).sum::<u64>();
     let deleted = segments.iter().take_while(|segment| {

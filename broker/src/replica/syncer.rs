@@ -27,7 +27,7 @@ const INLINE_SYNC_LATENCY_MAX: Duration = Duration::from_millis(2);
 /// The work that is queued for the next sync.
 #[derive(Debug, Default)]
 pub(super) struct PendingSync {
-    /// By group; a later point covers an earlier one.
+    /// The `Ready` number and sync point of each group. A later point covers an earlier one.
     points: BTreeMap<u64, (u64, SyncPoint)>,
     pub(super) journal: bool,
     /// Checkpoints of entries that this sync makes durable, by group.

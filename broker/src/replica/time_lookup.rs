@@ -1,4 +1,4 @@
-//! Finding the first record at or after a timestamp within one stored batch.
+//! Finds the first record at or after a timestamp within one stored batch.
 
 use highwater_proto::batch::{BatchError, BatchHeader};
 use highwater_storage::StoredEntry;
@@ -8,12 +8,12 @@ use crate::budget::BatchKey;
 use crate::env::Tasks;
 use crate::error::BrokerError;
 
-/// Replicas do not know their topic, so all lookups share one queue for decompression slots. No
-/// topic has this name.
+/// The decompression queue of all timestamp lookups. Queues are normally named by topic, but
+/// replicas do not know theirs. No topic has this name.
 const QUEUE: &str = "";
 
-/// The offset and timestamp of the first record from offset `start` on with at least
-/// `timestamp_ms`.
+/// Returns the offset and timestamp of the batch's first record whose offset is at least `start`
+/// and whose timestamp is at least `timestamp_ms`.
 pub(super) async fn first_in_batch(
     handle: &PartitionHandle,
     entry: StoredEntry,

@@ -35,12 +35,12 @@ use crate::metrics::Metrics;
 const PEER_BATCH_BYTES: usize = 3 << 20;
 /// Ticks between attempts to refill the disk reserve.
 const RESERVE_TICKS: u64 = 8;
-/// Ticks between two refreshes of what a leader publishes about its followers.
+/// Ticks between refreshes of the follower state that a leader publishes.
 const FOLLOWERS_TICKS: u64 = 4;
 /// Ticks between clock readings sent to peers. The first is sent when a peer becomes reachable.
 const SEND_CLOCK_TICKS: u64 = 256;
-/// Ticks between records of log progress in the journal. If a log loses recorded entries, that is
-/// detected when it is opened.
+/// Ticks between writes of log progress to the journal. The recorded progress reveals lost entries
+/// when a log is opened.
 const PROGRESS_TICKS: u64 = 16;
 
 const _: () =
@@ -49,7 +49,7 @@ const _: () =
 /// The response channel and arrival time of each pending request, by token.
 type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, BrokerError>>, Duration)>;
 
-/// What the calling thread must do after an iteration.
+/// The action that the calling thread must take after an iteration.
 pub(crate) enum IterationResult {
     Nothing,
     /// Sync these points immediately. The syncer is blocked until then.

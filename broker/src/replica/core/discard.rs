@@ -203,8 +203,8 @@ impl Core {
         };
         if first_index.is_some_and(|first_index| first_index > applied) {
             // The log would start with a segment that a new leader may still truncate, or replace
-            // while it is empty. Discard synchronously so that neither can interleave. Such a log
-            // is nearly idle.
+            // while it is empty. Discard synchronously, so that neither can happen during the
+            // discard. Blocking is acceptable because such a log is nearly idle.
             self.discard(discard.store(), effects);
         } else {
             effects.discard = Some(Box::new(discard));

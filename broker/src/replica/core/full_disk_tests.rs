@@ -265,7 +265,8 @@ fn new_log_start_reaches_followers_with_full_disks() {
     let trim = Proposal { token: 1_000, body: ProposalBody::AdvanceLogStart(7) };
     group.call(1, |core, effects| core.propose(vec![trim], 1, effects));
     assert_eq!(group.outcome(1_000), "ok");
-    // There is a limit: the other half of the reserve is kept for control entries.
+    // Followers eventually stop accepting batches, because half of the reserve is kept for control
+    // entries.
     let mut waiting = None;
     for _ in 0..60 {
         let token = group.publish(1, 1, 20 << 10)[0];

@@ -14,8 +14,8 @@ use crate::error::BrokerError;
 use crate::replica::convert;
 use crate::replica::members::{self, Follower, Members};
 
-/// Maximum number of senders to remember that are not yet known members, so that responses can
-/// reach them.
+/// Maximum number of remembered senders that are not yet known members. They are remembered so that
+/// responses can reach them.
 const UNKNOWN_SENDERS_MAX: usize = 16;
 
 impl Core {
@@ -29,8 +29,9 @@ impl Core {
                 why: "another membership change of the partition is not applied yet".into(),
             });
         }
-        // The change may have been planned before another one was applied. A replica removed by
-        // that one has no known node, so as a voter it would never receive a vote request.
+        // The change may have been planned before an intervening change removed one of its
+        // replicas. That replica has no known node, so as a voter it would never receive a vote
+        // request.
         let is_known =
             |id: &u64| self.state.nodes.contains_key(id) || change.nodes.contains_key(id);
         let mut stay = change.changes.iter().filter(|it| !members::removes(it));
@@ -236,8 +237,8 @@ pub(super) fn describe_members(state: &ReplicaState, checkpoint: &mut ReplicaChe
 /// Copies a checkpoint's membership data into `state`, except for the `members` field itself.
 pub(super) fn take_from_checkpoint(checkpoint: &ReplicaCheckpoint, state: &mut ReplicaState) {
     if !checkpoint.nodes.is_empty() {
-        // Checkpoints from before membership changes existed list no nodes. The known ones then
-        // remain valid.
+        // Checkpoints that predate membership changes list no nodes. In that case, keep the known
+        // nodes.
         state.nodes.clone_from(&checkpoint.nodes);
     }
     state.members_index = checkpoint.members_index;

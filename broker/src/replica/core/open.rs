@@ -112,7 +112,7 @@ impl Core {
         Self::open_new(config, preferred)
     }
 
-    /// Puts the files of a new replica into its directory.
+    /// Writes the files of a new replica to its directory.
     pub(crate) fn write_files(config: &CoreConfig, new: NewCore) -> Result<(), OpenError> {
         let disk = Arc::clone(&config.disk);
         let io = |operation: &'static str| {
@@ -209,8 +209,8 @@ impl Core {
             // From this index, raft replays only entries that the `replica` file may not reflect.
             (rebuilt.state, state.applied_index.max(rebuilt.applied_index))
         };
-        // Dropped entries had been applied, even if no file records that, and raft cannot start
-        // before the log.
+        // Entries that were dropped from the log had been applied, even if no file records that.
+        // Raft's applied index must not precede the log start.
         let applied = applied.max(log.first_index() - 1);
         commit = commit.max(applied);
         if commit > log.last_index() {

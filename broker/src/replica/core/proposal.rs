@@ -27,9 +27,9 @@ const COMPACTED_BATCHES_LEVEL: u32 = 5;
 pub(crate) enum FirstSequence {
     #[default]
     Zero,
-    /// Any, if the partition may have evicted the producer from its table.
+    /// Any sequence number, if the partition may have evicted the producer from its table.
     AnyIfEvicted,
-    /// Any: the log that the producer wrote to may be gone.
+    /// Any sequence number, because the log that the producer wrote to may be gone.
     Any,
 }
 

@@ -246,8 +246,8 @@ impl Core {
             if !error.is_disk_full() {
                 return Err(self.reject(draft.waiters, Rejection::NoRoom, effects));
             }
-            // Releasing the reserve rejects further batches individually, while entries that free
-            // space (a new log start) still get through.
+            // Once the reserve is released, further batches are rejected individually, while
+            // entries that free space (a new log start) still get through.
             self.reserve.release();
             return Err(self.reject(draft.waiters, Rejection::DiskFull, effects));
         }

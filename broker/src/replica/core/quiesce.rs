@@ -193,7 +193,7 @@ impl Core {
             && 2 * there > members.voters.len()
     }
 
-    /// Whether a replica's node is reachable. True for this one.
+    /// Returns whether a replica's node is reachable. The local replica always is.
     fn is_reachable(&self, id: u64, live: &BTreeSet<u64>) -> bool {
         id == self.replica || self.node_of(id).is_some_and(|node| live.contains(&node))
     }

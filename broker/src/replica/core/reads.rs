@@ -77,8 +77,8 @@ impl Core {
 
     /// Starts a round for the waiting requests unless one is in flight. Returns true if it did.
     pub(super) fn begin_round(&mut self) -> bool {
-        // With a single voter, the raft crate confirms without a round trip, even on a leader that
-        // is no longer that voter. `step_down_if_removed` rules this out.
+        // If the group has a single voter, the raft crate confirms without a round trip, even if
+        // that voter is not this leader. `step_down_if_removed` rules that case out.
         let may_begin = !self.reads.waiting.is_empty()
             && self.reads.round.is_none()
             && self.broken.is_none()

@@ -92,7 +92,7 @@ fn new_leader_serves_reads_after_committing_in_its_term() {
     let mut group = Group::new();
     group.publish(1, Acks::QuorumFsync);
     group.cut.insert(1);
-    // Votes and heartbeats get through to the third replica, entries do not arrive yet.
+    // Drop appends, so that only votes and heartbeats reach the third replica.
     group.lose = Some(MessageType::MsgAppend);
     group.run(|group| [2, 3].iter().any(|id| group.core(*id).visible().is_leader));
     let new = [2, 3].into_iter().find(|id| group.core(*id).visible().is_leader).unwrap();

@@ -23,8 +23,8 @@ use crate::replica::raft_log::decode_snapshot;
 const COMMANDS_PER_CHECKPOINT: u64 = if cfg!(test) { 64 } else { 1024 };
 /// Upper bound on a frame's size beyond its payload.
 const FRAME_OVERHEAD_BYTES: u64 = 128;
-/// Kept free in the active segment for entries that raft adds by itself, so that a full disk does
-/// not stop an election.
+/// Space kept free in the active segment for entries that raft itself adds, so that a full disk
+/// does not block an election.
 const SLACK_BYTES: u64 = 8 << 10;
 
 /// The kind of entries to append, which determines whether they may use the disk reserve.
@@ -78,8 +78,9 @@ impl Core {
         let wants_appended = self.waiters.has_quorum_waiters();
         let mut leader_messages = ready.take_messages();
         // A leader normally sends immediately, because its term was durable before it requested
-        // votes. A sole voter becomes leader earlier. After a power loss it may lead the same term
-        // again with different entries, so learners must not have received the first ones.
+        // votes. A sole voter becomes leader before its term is durable. After a power loss it may
+        // lead the same term again with different entries, so learners must not have received the
+        // original entries.
         let is_term_durable = self.durable_term >= self.raw.raft.term;
         if is_term_durable {
             self.send(std::mem::take(&mut leader_messages), wants_appended, effects);
@@ -294,13 +295,13 @@ impl Core {
     fn append_one(&mut self, entry: &Entry, described: &ParsedEntry) -> Result<(), StorageError> {
         let base_offset = match described.header {
             Some(_) => {
-                // The stamp lies outside the batch's checksum, so the payload itself goes to the
-                // file untouched.
+                // The stamp (base offset and leader epoch) is not covered by the batch's checksum,
+                // so the rest of the payload is written unchanged.
                 let stamp = envelope::stamp(&entry.data, self.log.next_offset(), entry.term);
                 let parts: [&[u8]; 2] = [&stamp, &entry.data[stamp.len()..]];
                 // Derive the frame's checksum from the batch's, which was verified on arrival. This
-                // avoids reading the records again, and detects a bit flip between then and the
-                // disk.
+                // avoids reading the records again, and detects a bit flip in memory since that
+                // check.
                 let sum = stamped_checksum(&stamp, &entry.data);
                 self.retry_with_reserve(|core| {
                     core.log.append_summed(&described.meta, &parts, sum)

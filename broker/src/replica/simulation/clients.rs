@@ -52,7 +52,7 @@ struct Consumer {
 pub(super) struct Clients {
     pub(super) producers: Vec<Producer>,
     consumers: Vec<Consumer>,
-    /// By token.
+    /// The pending requests, by token.
     attempts: BTreeMap<u64, Attempt>,
     next_token: u64,
     /// Clients send no new requests.
@@ -101,7 +101,7 @@ impl World {
     fn send_next(&mut self, at: usize) {
         let known = self.clients.producers[at].leader.take();
         let Some(node) = known.or_else(|| self.pick_node()) else { return };
-        // Most are small; some are larger than a segment.
+        // Most batches are small, but some are larger than a segment.
         let bytes = match self.random.random_range(0..100) {
             0 => self.random.random_range(1_000..20_000usize),
             _ => self.random.random_range(1..1_200usize),

@@ -70,7 +70,7 @@ const DATA_DIR: &str = "/data";
 /// machine.
 static METRICS: LazyLock<Arc<Metrics>> = LazyLock::new(Arc::default);
 
-/// What all machines of a run have in common.
+/// The settings that all machines of a run share.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
     pub(super) kind: Kind,
@@ -85,13 +85,13 @@ pub(super) struct Machine {
     pub(super) disk: SimDisk,
     /// The replica assigned to this machine.
     pub(super) replica: Option<u64>,
-    /// That replica has been in service: its files must be there.
+    /// The replica has been in service, so its files must exist.
     pub(super) was_created: bool,
-    /// `None` while it is down.
+    /// The process, or `None` while the machine is down.
     pub(super) running: Option<Running>,
-    /// The slice in which it restarts.
+    /// The time slice in which the process restarts.
     pub(super) restart_at: u64,
-    /// It never restarts.
+    /// The machine has failed permanently.
     pub(super) is_dead: bool,
     pub(super) boots: u64,
     pub(super) paused_until: u64,
@@ -112,7 +112,7 @@ pub(super) struct Machine {
 pub(super) struct Running {
     worker: Worker,
     clock: Arc<MachineClock>,
-    /// What the worker has sent.
+    /// The batches that the worker has sent.
     sent: Arc<Sent>,
     /// The reason for a fatal error, if any.
     fault: Arc<Mutex<Option<String>>>,

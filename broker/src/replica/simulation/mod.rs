@@ -37,19 +37,19 @@ pub(crate) use runs::Runs;
 
 /// Slices per simulated second.
 const SLICES_PER_SECOND: u64 = 100;
-/// Machines beyond those with the first replicas.
+/// The number of machines that start without a replica.
 const SPARE_MACHINES: u64 = 3;
 /// Ticks between two steps of a membership change.
 const TICKS_PER_STEP: u64 = 4;
 /// Lines of the trace that a failure shows.
 const TRACE_LINES: usize = 80;
 
-/// The world of one run.
+/// The complete state of one run: machines, network, clients and oracle.
 pub(super) struct World {
     random: SmallRng,
     setting: Setting,
     faults: Faults,
-    /// In slices.
+    /// The current time, in slices.
     now: u64,
     next_accident: u64,
     machines: BTreeMap<u64, Machine>,

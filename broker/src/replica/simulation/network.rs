@@ -91,7 +91,7 @@ impl Network {
         true
     }
 
-    /// The next packet that has arrived by now.
+    /// Takes the next packet that is due by `now`, with its destination node.
     pub(super) fn arrive(&mut self, now: u64) -> Option<(u64, Packet)> {
         let entry = self.in_flight.first_entry()?;
         (entry.key().0 <= now).then(|| entry.remove())

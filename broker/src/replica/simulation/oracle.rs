@@ -52,7 +52,7 @@ pub(super) struct View {
     log_start: u64,
     /// The state machine's applied index.
     applied: u64,
-    /// The term in which it led.
+    /// The term in which the replica was the leader at the last observation, if any.
     leads_in: Option<u64>,
     is_new: bool,
     /// The replica's applied membership. `before` is the previous one, if it has just changed.
@@ -107,11 +107,11 @@ pub(super) struct Oracle {
     /// the final logs. Tests turn it off to show that a bug is visible to clients.
     pub(super) omniscient: bool,
     entries: HashMap<(u64, u64), KnownEntry>,
-    /// Batches by base offset and term: index and checksum.
+    /// The index and checksum of each batch, by base offset and term.
     batches: HashMap<(u64, u64), (u64, u32)>,
     committed: BTreeMap<u64, Committed>,
     leaders: BTreeMap<u64, u64>,
-    /// By (producer, sequence): base offset, term, index.
+    /// The base offset, term and index of each acknowledged batch, by producer and sequence.
     acknowledged: BTreeMap<(i64, i32), (u64, u64, u64)>,
     /// The highest end offset in `acknowledged`.
     acknowledged_end: u64,

@@ -1,4 +1,4 @@
-//! Partitions in simulation.
+//! Simulation tests of a partition's Raft group.
 
 use super::World;
 use super::plan::{FaultEvent, Faults, InjectedBug, OF_PARTITIONS};
@@ -51,7 +51,8 @@ fn group_that_stays_asleep_without_a_leader_is_detected() {
 
 #[test]
 fn stale_end_offset_from_a_deposed_leader_is_found() {
-    // The paused leader resumes after a new election, and gets a request before it learns of that.
+    // The paused leader resumes after a new election, and gets a request before it learns that it
+    // was deposed.
     PARTITION.assert_detects_replication_bug(
         InjectedBug::UnconfirmedRead,
         Some(FaultEvent::Pause),

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_of_the_machine_is_read_from_its_first_line() {
+    fn total_memory_is_parsed_from_meminfo() {
         let text = "MemTotal:       16301532 kB\nMemFree:         1024 kB\n";
         assert_eq!(memory_of_machine(text), Some(16_301_532 << 10));
         assert_eq!(memory_of_machine("MemFree: 7 kB\n"), None);

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locks_are_taken_in_order_and_let_go_in_any() {
+    fn locks_acquired_in_rank_order_can_be_released_in_any_order() {
         let replicas = Ordered::new(Rank::Replicas, RwLock::new(1));
         let worker = Ordered::new(Rank::Worker, Mutex::new(2));
         let leaf = Ordered::new(Rank::Leaf, Mutex::new(3));
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "locks out of order")]
-    fn two_leaves_are_never_held_together() {
+    fn holding_two_leaf_locks_panics() {
         let (one, two) =
             (Ordered::new(Rank::Leaf, Mutex::new(())), Ordered::new(Rank::Leaf, Mutex::new(())));
         let _held = one.lock();

@@ -819,7 +819,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scrape_shows_counted_and_scraped_figures_and_ends_properly() {
+    fn scrape_includes_counters_and_scrape_time_gauges_and_ends_with_eof() {
         let (metrics, figures) = touched();
         metrics.append_done(100, 2);
         let text = metrics.render(&figures);
@@ -839,7 +839,7 @@ mod tests {
     }
 
     #[test]
-    fn guards_take_back_what_they_added() {
+    fn dropping_a_guard_restores_the_gauge() {
         let metrics = Metrics::new();
         let guard = metrics.produce_in_flight(10);
         assert_eq!(metrics.produce_in_flight_bytes.get(), 10);

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_arrives_by_path_and_by_abstract_name() {
+    fn notification_reaches_path_and_abstract_sockets() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let name = format!("highwater-test-{}", std::process::id());

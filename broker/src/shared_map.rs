@@ -184,7 +184,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_an_ordered_map_whose_copies_stay_as_they_were(
+        fn behaves_like_a_btree_map_and_clones_are_unaffected_by_changes(
             steps in prop::collection::vec((0..3_u8, 0..40_u8, 0..3_u8), 0..150),
         ) {
             let (mut map, mut model) = (SharedMap::default(), Model::new());

@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_calls_of_traces_that_are_recorded_have_a_span() {
+    fn only_valid_sampled_traceparent_headers_are_accepted() {
         let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
         let found = Trace::sampled(&format!("00-{trace}-{parent}-01"));
         assert_eq!(found, Some(Trace { id: trace.to_owned(), parent: parent.to_owned() }));

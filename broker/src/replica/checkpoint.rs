@@ -251,7 +251,7 @@ mod tests {
     /// The log start moved past the entry before the background thread wrote the entry's
     /// checkpoint.
     #[test]
-    fn a_checkpoint_that_is_durable_is_not_written_again_without_a_sync() {
+    fn unsynced_write_does_not_replace_a_durable_checkpoint() {
         for seed in 0..20 {
             let sim = SimDisk::new(seed);
             let disk: Arc<dyn Disk> = Arc::new(sim.clone());

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_offset_of_each_key_is_kept_and_a_full_map_takes_known_keys_only() {
+    fn keeps_the_last_offset_per_key_and_rejects_new_keys_when_full() {
         let mut map = KeyMap::new(1_000_000, 100 * SLOT_BYTES, [1, 2]);
         let keys: Vec<String> = (0..75).map(|n| format!("key-{n}")).collect();
         for (offset, key) in (0..).zip(keys.iter().chain(&keys)) {

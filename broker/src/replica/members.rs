@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_come_first_and_votes_move_when_they_have_caught_up() {
+    fn new_replica_joins_as_a_learner_and_is_promoted_once_caught_up() {
         let step =
             members(&[1, 2, 3], &[], &[]).step_towards(&target(&[1, 2, 14]), &target(&[]), 1, &[]);
         let Step::Change(change) = &step else { panic!("{step:?}") };
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_of_a_target_that_was_given_up_are_removed() {
+    fn learners_of_an_abandoned_target_are_removed() {
         let step = members(&[1, 2, 3], &[], &[14]).step_towards(
             &target(&[1, 2, 15]),
             &target(&[]),

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn images_round_trip_and_the_longest_silent_producer_is_forgotten_first() {
+    fn snapshots_round_trip_and_the_least_recently_active_producer_is_evicted() {
         let mut producers = Producers::default();
         for n in 0..=PRODUCERS_MAX {
             let id = i64::try_from(n).unwrap();

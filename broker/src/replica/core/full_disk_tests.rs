@@ -229,7 +229,7 @@ fn proposals_beyond_the_free_space_are_rejected() {
 }
 
 #[test]
-fn batches_are_refused_but_a_new_log_start_is_taken_while_the_disk_is_full() {
+fn full_disk_rejects_batches_but_accepts_a_new_log_start() {
     let mut group = Group::new(1, RESERVE_BYTES);
     group.publish(1, 8, 20 << 10);
     group.fill(1, 0);

@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_log_gives_the_same_state_from_its_start_and_from_every_checkpoint(
+        fn replay_from_any_checkpoint_gives_the_same_state(
             entries in prop::collection::vec(
                 (prop::option::of(-1..4_i64), 0..3_i16, 1..4_u8, 0..1_000_i64), 1..40
             )

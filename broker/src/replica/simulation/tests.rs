@@ -50,7 +50,7 @@ fn group_that_stays_asleep_without_a_leader_is_detected() {
 }
 
 #[test]
-fn stale_end_offset_from_a_deposed_leader_is_found() {
+fn stale_end_offset_from_a_deposed_leader_is_detected() {
     // The paused leader resumes after a new election, and gets a request before it learns that it
     // was deposed.
     PARTITION.assert_detects_replication_bug(

@@ -29,8 +29,7 @@ use crate::report::Measured;
 use table::{Measurement, Table};
 pub(crate) use tonic_limit::serve as serve_limit;
 
-/// The servers are idle when together they use less than this fraction of a core. The poll interval
-/// and timeout follow.
+/// The servers count as idle when together they use less than this fraction of a core.
 const IDLE_CORES: f64 = 0.3;
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(300);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -128,9 +127,9 @@ const fn publish(
 /// A participant: a broker in one configuration, or a raw baseline.
 trait Side: Send + Sync {
     fn name(&self) -> &str;
-    /// What an acknowledgement means here.
+    /// Describes how durable a record is once this side has acknowledged it.
     fn durability(&self) -> &'static str;
-    /// Its process IDs, if it runs in separate processes.
+    /// Returns the side's process IDs; empty if it runs in this process.
     fn pids(&self) -> &[u32] {
         &[]
     }
@@ -235,7 +234,7 @@ async fn wait_until_idle(servers: &Processes) {
     }
 }
 
-/// One measurement.
+/// Runs a workload once on one side. Returns `None` if it does not apply to that side.
 async fn measure_once(
     side: &dyn Side,
     workload: &Workload,

@@ -13,7 +13,7 @@ use crate::env::Clock;
 use crate::load::{Load, Reading};
 use crate::report::Measured;
 
-/// How long to wait for a next batch before giving up.
+/// How long to wait for the next batch before giving up.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(
@@ -77,7 +77,7 @@ fn value_bytes(event: &Event) -> u64 {
     event.value.as_ref().map_or(0, |value| value.len() as u64)
 }
 
-/// The ways to read.
+/// The read mode: in batches or one event at a time, with or without a consumer group.
 enum Source {
     Batches(Events),
     Each(Events),

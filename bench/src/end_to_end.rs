@@ -36,7 +36,7 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     for task in tasks {
         produce::merge(&mut all, task.await?);
     }
-    // The reader stops when it has seen as many as were acknowledged.
+    // The reader stops once it has received as many records as were acknowledged.
     enough.send_replace(Some(all.acknowledged));
     let read = tokio::time::timeout(TIMEOUT, reader).await;
     let read = read.context("acknowledged records did not arrive")??;

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// The histogram's upper bound.
 const LONGEST_US: u64 = 600_000_000;
 
-/// Latencies of one kind.
+/// A latency histogram.
 #[derive(Clone, Debug)]
 pub(crate) struct Latencies(Histogram<u64>);
 
-/// Steps of a curve from one nine (90 %) to the next (99 %).
+/// The number of curve points per nine, for example from 90 % to 99 %.
 const STEPS_PER_NINE: i32 = 10;
 const NINES_MAX: i32 = 4;
 /// A percentile with fewer samples above it is noise, and is not plotted.
@@ -48,7 +48,7 @@ impl Latencies {
         self.0.add(&other.0).expect("both have the same bounds");
     }
 
-    /// The percentiles; `None` if nothing was recorded.
+    /// Returns the percentiles, or `None` if nothing was recorded.
     pub(crate) fn percentiles(&self) -> Option<Percentiles> {
         let at = |quantile| self.0.value_at_quantile(quantile);
         (!self.0.is_empty()).then(|| Percentiles {

@@ -1,4 +1,4 @@
-//! The options that several commands share: what is published, and how it is read.
+//! The load and read options that several commands share.
 
 use clap::{Args, ValueEnum};
 use highwater_client::{Acks, Compression};

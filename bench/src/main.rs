@@ -32,8 +32,8 @@ use crate::load::{Load, Output, Reading};
 use crate::processes::Processes;
 use crate::report::Report;
 
-/// The same allocator as the broker's. The C library's gets fresh pages for large blocks, which the
-/// kernel must zero each time.
+/// The same allocator as the broker's. The C library's allocator maps fresh pages for large blocks,
+/// which the kernel must zero each time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -24,7 +24,8 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// When this producer's `n`th record is due, if there is a rate. Producers take turns.
+    /// Returns when this producer's `n`th record is due, or `None` at full speed. The producers'
+    /// schedules are interleaved.
     pub(crate) fn due(&self, n: u64) -> Option<Duration> {
         let rate = self.rate?;
         let place = n.saturating_mul(self.producers).saturating_add(self.index);
@@ -33,8 +34,8 @@ impl Share {
         Some(Duration::from_secs(seconds) + Duration::from_nanos(rest_ns))
     }
 
-    /// Whether this producer's `n`th record is still to be sent at `now` (its due time, where there
-    /// is a rate).
+    /// Whether this producer should send its `n`th record at `now`. At a fixed rate, `now` is the
+    /// record's due time.
     pub(crate) fn includes(&self, n: u64, now: Duration) -> bool {
         match (self.records, self.duration) {
             (Some(records), _) => {
@@ -47,8 +48,8 @@ impl Share {
     }
 }
 
-/// Yields each record's due time when it arrives. Uses a thread, because the runtime's timers are
-/// up to a millisecond late. `begin` is the schedule's start on `clock`.
+/// Returns a channel that yields each record's due time at that time. Uses a thread, because the
+/// runtime's timers are up to a millisecond late. `begin` is the schedule's start on `clock`.
 pub(crate) fn punctual(
     share: Share,
     clock: Clock,

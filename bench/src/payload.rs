@@ -33,7 +33,7 @@ impl Payloads {
         other
     }
 
-    /// The next value; no copy.
+    /// Returns the next value without copying it.
     pub(crate) fn next(&mut self) -> Bytes {
         if self.next + self.record_bytes > self.pool.len() {
             self.next = 0;
@@ -43,7 +43,7 @@ impl Payloads {
         self.pool.slice(begin..self.next)
     }
 
-    /// The next value, beginning with `stamp`.
+    /// Returns the next value, with `stamp` in its first bytes.
     pub(crate) fn next_stamped(&mut self, stamp: u64) -> Bytes {
         let mut value = self.next().to_vec();
         value[..STAMP_BYTES].copy_from_slice(&stamp.to_le_bytes());
@@ -51,7 +51,7 @@ impl Payloads {
     }
 }
 
-/// The stamp of a value; `None` if it is too short to have one.
+/// Returns the timestamp at the start of a value, or `None` if the value is too short.
 pub(crate) fn stamp_of(value: &[u8]) -> Option<u64> {
     value.first_chunk::<STAMP_BYTES>().map(|bytes| u64::from_le_bytes(*bytes))
 }

@@ -13,11 +13,11 @@ pub(crate) struct Processes {
     pids: Vec<u32>,
 }
 
-/// A process at one moment.
+/// A snapshot of a process's CPU time and memory.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Sample {
     pub(crate) pid: u32,
-    /// User and system time since it began.
+    /// User and system time since the process started.
     pub(crate) cpu_seconds: f64,
     /// Resident memory, mapped files included.
     pub(crate) rss_bytes: u64,
@@ -45,13 +45,13 @@ impl Processes {
         Self { pids: pids.to_vec() }
     }
 
-    /// Their counters now; processes that are gone or hidden are left out.
+    /// Samples each process, omitting those that have exited or cannot be read.
     pub(crate) fn sample(&self) -> Vec<Sample> {
         self.pids.iter().filter_map(|pid| sample(*pid)).collect()
     }
 }
 
-/// Processor time of this process so far.
+/// Returns the CPU time that this process has used.
 pub(crate) fn own_cpu_seconds() -> f64 {
     sample(std::process::id()).map_or(0.0, |sample| sample.cpu_seconds)
 }
@@ -62,7 +62,7 @@ fn local_port(address: &str) -> Option<u16> {
     port.parse().ok().filter(|_| local)
 }
 
-/// Inodes of the sockets that listen on these ports.
+/// Returns the inodes of the sockets that listen on these ports.
 fn listening_inodes(ports: &HashSet<u16>) -> HashSet<u64> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
     let text: String = tables.iter().filter_map(|table| fs::read_to_string(table).ok()).collect();
@@ -77,7 +77,7 @@ fn listening_inode(line: &str, ports: &HashSet<u16>) -> Option<u64> {
     (ports.contains(&port) && *fields.get(3)? == LISTEN).then(|| fields.get(9)?.parse().ok())?
 }
 
-/// Processes that hold one of these sockets.
+/// Returns the processes that hold one of these sockets.
 fn owners(inodes: &HashSet<u64>) -> BTreeSet<u32> {
     let Ok(processes) = fs::read_dir("/proc") else { return BTreeSet::new() };
     processes

@@ -19,14 +19,14 @@ use crate::report::Measured;
 /// At full speed, poll for completed tickets after this many records.
 const POLL_EVERY: u64 = 32;
 
-/// What one producer did.
+/// The results of one or more producers.
 #[derive(Debug)]
 pub(crate) struct Produced {
     pub(crate) acknowledged: u64,
     pub(crate) errors: u64,
     pub(crate) first_error: Option<SendError>,
     pub(crate) latencies: Latencies,
-    /// When the last acknowledgement came.
+    /// The time of the last acknowledgement, since the start of the run.
     pub(crate) end: Duration,
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     Ok(measured)
 }
 
-/// The figures of all producers together.
+/// Converts the merged results of all producers to a measurement.
 pub(crate) fn measured(all: &Produced, load: &Load) -> Measured {
     Measured {
         records: all.acknowledged,
@@ -87,7 +87,7 @@ pub(crate) fn measured(all: &Produced, load: &Load) -> Measured {
     }
 }
 
-/// Adds one producer's figures.
+/// Adds one producer's results to `all`.
 pub(crate) fn merge(all: &mut Produced, one: Produced) {
     all.acknowledged += one.acknowledged;
     all.errors += one.errors;
@@ -150,7 +150,7 @@ struct Sender {
     payloads: Payloads,
     share: Share,
     clock: Clock,
-    /// The schedule's zero on the clock.
+    /// The start of the schedule on `clock`.
     begin: Duration,
     stamped: bool,
 }

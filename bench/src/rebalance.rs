@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
 
-/// Pause between two rounds of records.
+/// The interval between bursts of records.
 const PACE: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]
@@ -69,7 +69,7 @@ impl Bench {
         Ok(builder.client_id("bench").connect().await?)
     }
 
-    /// Joins with connections of its own, as a process would.
+    /// Adds a member with its own client, as a separate process would have.
     async fn join(&self, number: u32) -> anyhow::Result<Member> {
         let client = self.client().await?;
         let timeout = Duration::from_millis(self.args.session_timeout_ms);

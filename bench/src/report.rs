@@ -9,7 +9,7 @@ use crate::latency::Percentiles;
 use crate::load::Load;
 use crate::processes::Sample;
 
-/// What was measured.
+/// The raw results of one measurement.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Measured {
     pub(crate) records: u64,

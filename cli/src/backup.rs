@@ -1,4 +1,4 @@
-//! The on-disk format of backups (ADR 25).
+//! The on-disk format of backups (ADR 25). Each `backup create` adds one run.
 //!
 //! ```text
 //! backup.json             the list of runs, and a second copy of the newest manifest

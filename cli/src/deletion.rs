@@ -23,7 +23,7 @@ const PLAUSIBLE_RETENTION_MS_MIN: u64 = 1_000;
 pub(crate) struct Loss {
     /// Null if the number is not known.
     pub(crate) records_deleted: Option<u64>,
-    /// Starts with a verb: `deletes 5 of 9 records`.
+    /// A description that starts with a verb: `deletes 5 of 9 records`.
     #[serde(skip)]
     pub(crate) summary: String,
     #[serde(skip)]
@@ -62,8 +62,8 @@ pub(crate) fn can_delete<'a>(mut keys: impl Iterator<Item = &'a String>) -> bool
     keys.any(|key| KEYS.contains(&key.as_str()))
 }
 
-/// Asks for confirmation on a terminal. A script gets a warning and continues: these changes have
-/// never needed `--yes`.
+/// Asks for confirmation on a terminal. Otherwise prints a warning and continues, because existing
+/// scripts make these changes without `--yes`.
 pub(crate) fn confirm_or_warn(yes: bool, loss: &str) -> Result<(), Failure> {
     if !yes && is_interactive() {
         return confirm(false, loss);

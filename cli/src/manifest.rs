@@ -58,7 +58,8 @@ pub(crate) struct TopicEntry {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct UserEntry {
-    /// The user's permissions. Next to a quota, even an empty list declares that the user exists.
+    /// The user's permissions. In an entry with a quota, even an empty list declares that the user
+    /// exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) may: Option<Vec<RightText>>,
     /// A file with the initial password. Never exported, because passwords cannot be read back.

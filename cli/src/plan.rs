@@ -78,14 +78,15 @@ pub(crate) enum Action {
     Unsupported,
 }
 
-/// The order of steps. An interrupted run never leaves a grant without the denials that limit it.
+/// The order of steps. Deny rules are added first and removed last, so an interrupted run never
+/// leaves a grant without the deny rules that limit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     AddDenials,
     AddAndAlter,
     Remove,
     RemoveDenials,
-    /// Last, because the caller may have no credentials.
+    /// Runs last, because turning authorization on locks out a caller without credentials.
     SetAuth,
 }
 

@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Returns `text` as one shell word. Characters that a terminal would not show as they are become
-/// escapes within `$'...'` (POSIX.1-2024).
+/// Quotes `text` as one shell word. Unprintable characters become escapes within `$'...'`
+/// (POSIX.1-2024).
 pub(crate) fn quote(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -29,7 +29,7 @@ pub(crate) fn quote(text: &str) -> Cow<'_, str> {
     (quoted + "'").into()
 }
 
-/// Returns `text` unchanged if a terminal shows it as it is, and quoted otherwise.
+/// Returns `text` unchanged if it is printable, and quoted otherwise.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_printable) { text.into() } else { quote(text) }
 }

@@ -1,7 +1,7 @@
 //! The JSON views that `-o json` and `-o yaml` print.
 //!
-//! Scripts depend on these keys and types, so they may only be added to, and snapshot tests check
-//! them. They are separate from the client's types, which may change.
+//! Scripts depend on these keys and types, so keys may be added but never changed or removed.
+//! Snapshot tests check them. The views are separate from the client's types, which may change.
 
 mod access;
 mod group;
@@ -207,7 +207,7 @@ impl From<TopicOption> for OptionView {
     }
 }
 
-/// What `topic trim` prints.
+/// The output of `topic trim`.
 #[derive(Debug, Serialize)]
 pub(crate) struct TrimView {
     pub(crate) topic: String,
@@ -215,7 +215,7 @@ pub(crate) struct TrimView {
     pub(crate) log_start_offset: i64,
 }
 
-/// What `cluster info` prints.
+/// The output of `cluster info`.
 #[derive(Debug, Serialize)]
 pub(crate) struct ClusterView {
     pub(crate) cluster_id: String,
@@ -243,7 +243,7 @@ impl From<ClusterInfo> for ClusterView {
     }
 }
 
-/// What `cluster health` prints.
+/// The output of `cluster health`.
 #[derive(Debug, Serialize)]
 pub(crate) struct HealthView {
     pub(crate) healthy: bool,
@@ -316,7 +316,7 @@ impl From<NodeDescription> for NodeView {
     }
 }
 
-/// What `cluster rebalance` prints.
+/// The output of `cluster rebalance`.
 #[derive(Debug, Serialize)]
 pub(crate) struct PlanView {
     pub(crate) moves: Vec<MoveView>,
@@ -340,7 +340,7 @@ impl From<RebalancePlan> for PlanView {
     }
 }
 
-/// What `cluster transfer-leader` prints.
+/// The output of `cluster transfer-leader`.
 #[derive(Debug, Serialize)]
 pub(crate) struct LeaderView {
     pub(crate) topic: String,
@@ -356,7 +356,7 @@ pub(crate) struct ProfileView {
     pub(crate) current: bool,
 }
 
-/// What `version` prints.
+/// The output of `version`.
 #[derive(Debug, Serialize)]
 pub(crate) struct VersionView {
     pub(crate) version: &'static str,

@@ -14,8 +14,8 @@ use crate::load::{Load, Output, Reading};
 use crate::report::Measured;
 use crate::{consume, end_to_end, produce};
 
-/// Segments that a long-lived topic retains. It recycles the files of older ones, as in steady
-/// state.
+/// The number of segments that a long-lived topic retains. The broker recycles the files of older
+/// segments, as it does in steady state.
 const KEPT_SEGMENTS: u64 = 4;
 /// Segment size, which shrinks as partitions increase. Active segments are preallocated in MiB
 /// steps, so a thousand of the default size would fill the disk.
@@ -23,7 +23,8 @@ const SEGMENT_BYTES: RangeInclusive<u64> = 1 << 20..=64 << 20;
 /// Total size of the active segments on one node.
 const ACTIVE_BYTES: u64 = 256 << 20;
 
-/// Returns the bytes that fill a long-lived topic, and its settings. Kafka uses the same settings.
+/// Returns the bytes needed to fill a long-lived topic past its retention limit, and the topic's
+/// settings. Kafka uses the same settings.
 pub(super) fn lasting_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
     let segment_bytes =
         (ACTIVE_BYTES / u64::from(partitions)).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
@@ -41,7 +42,7 @@ struct Highwater {
     topics: AtomicU64,
 }
 
-/// Adds a side for each kind of acknowledgement that is compared.
+/// Adds a side for each `acks` level that is compared.
 pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
     let client = ClientBuilder::from_env()?
         .servers(server.addresses.join(",").as_str())

@@ -41,7 +41,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A larger length prefix indicates a protocol error.
 const RESPONSE_BYTES_MAX: u32 = 64 << 20;
 
-/// An API key and a version with fixed-length fields.
+/// An API key and version. The versions used here predate the flexible encoding (KIP-482).
 #[derive(Clone, Copy)]
 struct Api(i16, i16);
 
@@ -53,12 +53,12 @@ const DELETE_TOPICS: Api = Api(20, 1);
 
 struct Kafka {
     address: String,
-    /// Settings of its topics.
+    /// The configuration of the topics that this side creates.
     settings: &'static [(&'static str, &'static str)],
     partitions: AtomicU64,
 }
 
-/// Adds a side for each way of acknowledging that is compared.
+/// Adds a side for each durability setting that is compared.
 pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
     type Settings = &'static [(&'static str, &'static str)];
     let ways: &[(&str, &str, Settings)] = match server.setting.as_str() {
@@ -197,11 +197,11 @@ fn parse_fetch(body: Bytes) -> anyhow::Result<Bytes> {
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "reading the partition failed with error code {code}");
-    // The high watermark, the last stable offset and the log's start.
+    // Skip the high watermark, the last stable offset and the log start offset.
     fields.take(3 * 8)?;
     let aborted = fields.i32()?.max(0);
     fields.take(usize::try_from(aborted)? * 16)?;
-    // The replica to read from.
+    // Skip the preferred read replica.
     fields.i32()?;
     let bytes = usize::try_from(fields.i32()?).unwrap_or(0);
     fields.take(bytes)
@@ -312,7 +312,7 @@ impl Kafka {
         Ok(Lasting::New)
     }
 
-    /// Reads from an offset on.
+    /// Streams the values of partition 0, starting at `offset`.
     async fn read_from(mut wire: Wire, stream: &str, offset: i64) -> anyhow::Result<Values> {
         send(&mut wire.write, &fetch(stream, 0, offset, 1), &[]).await?;
         let state = (wire, stream.to_owned(), offset);

@@ -62,8 +62,8 @@ impl Side for Disk {
     }
 }
 
-/// Baselines time one operation at a time, so they appear only in the workload with this lower
-/// rate.
+/// The rate of the one latency workload that includes the baselines. They time one operation at a
+/// time regardless of the rate, so one workload is enough.
 pub(super) const BASELINE_RATE: u64 = 2_000;
 
 /// Converts a throughput result from bytes to the workload's records. Latency results are
@@ -78,7 +78,7 @@ pub(super) fn in_records(measured: Measured, workload: &Workload) -> Measured {
     }
 }
 
-/// Calls `operation` until the time is over, and times each call.
+/// Calls `operation` repeatedly for `time`, and times each call.
 fn repeat(
     time: Duration,
     bytes: usize,

@@ -24,7 +24,7 @@ use crate::report::Measured;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Long enough at full speed for every broker to reach its retention limit.
 const FILL_TIME: Duration = Duration::from_secs(3);
-/// Payloads are the same as Highwater's.
+/// The payload seed, the same as on Highwater's side.
 const SEED: u64 = 1;
 
 /// Resolves when all submitted records are acknowledged.
@@ -44,15 +44,15 @@ pub(super) enum Lasting {
 /// A client for one broker's protocol.
 #[tonic::async_trait]
 pub(super) trait Driver: Send + Sync {
-    /// Creates a stream that is empty.
+    /// Creates an empty stream.
     async fn create(&self, stream: &str) -> anyhow::Result<()>;
     async fn remove(&self, stream: &str) -> anyhow::Result<()>;
-    /// Creates a long-lived stream with retention unless it exists, for brokers that are faster in
-    /// steady state.
+    /// Creates a long-lived stream with a retention limit, unless it exists. Only drivers of
+    /// brokers that are faster in steady state override this.
     async fn create_lasting(&self, _stream: &str) -> anyhow::Result<Lasting> {
         Ok(Lasting::Not)
     }
-    /// A publisher with a connection of its own.
+    /// Returns a publisher with its own connection.
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>>;
     /// Reads from the start, and waits for more at the end.
     async fn read(&self, stream: &str) -> anyhow::Result<Values>;
@@ -158,7 +158,7 @@ impl<D: Driver> Peer<D> {
         workload: &Workload,
         time: Duration,
     ) -> anyhow::Result<Option<Measured>> {
-        // Sides may share a server.
+        // Include the side in the stream name, because sides may share a server.
         let side = self.name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
         let stream = format!("{side}.{}", workload.name);
         let lasting = self.driver.create_lasting(&stream).await;

@@ -29,7 +29,7 @@ const PALE: RGBColor = RGBColor(110, 110, 110);
 const GRID: RGBColor = RGBColor(225, 225, 225);
 const FONT: &str = "sans-serif";
 
-/// What to draw.
+/// The contents of a plot.
 enum Picture {
     Bars { unit: &'static str, digits: usize, bars: Vec<Bar> },
     Curves(Vec<Curve>),
@@ -173,7 +173,7 @@ where
             let Spread { median, least, greatest } = bar.spread;
             let corners = [self.at((NAMES, top)), self.at((place(median), bottom))];
             self.area.draw(&Rectangle::new(corners, colour(&bar.side, bar.synced).filled()))?;
-            // The spread.
+            // Draw a whisker from the minimum to the maximum.
             self.line((place(least), middle), (place(greatest), middle), INK, 1)?;
             for end in [least, greatest] {
                 self.line((place(end), middle - 4), (place(end), middle + 4), INK, 1)?;
@@ -194,7 +194,7 @@ where
         let least = all().map(|point| point.1).fold(f64::INFINITY, f64::min).max(1.0);
         let most = all().map(|point| point.1).fold(least, f64::max);
         let nines_max = all().map(|point| nines(point.0)).fold(1.0, f64::max);
-        // Whole powers of ten.
+        // Round the axis limits to powers of ten.
         let (low, high) = (least.log10().floor(), (most.log10() + 1e-9).ceil().max(1.0));
         let (left, right, top, bottom) = (74, WIDTH - LEGEND, HEAD + 8, CURVES_HEIGHT - 52);
         let x = |nine: f64| left + whole(nine / nines_max * f64::from(right - left));

@@ -44,7 +44,7 @@ const OPEN: u16 = 21;
 const DATA_SHORT: [u8; 4] = [0x00, 0x53, 0x75, 0xa0];
 const DATA_LONG: [u8; 4] = [0x00, 0x53, 0x75, 0xb0];
 
-/// Streams of one server.
+/// The driver for the streams of one server.
 pub(super) struct Streams {
     address: String,
 }
@@ -170,7 +170,7 @@ impl Driver for Streams {
         let subscribe = |body: &mut BytesMut| {
             body.put_u8(1);
             put_string(body, stream);
-            // From the first offset.
+            // Offset type 1 starts at the first message.
             body.put_u16(1);
             body.put_u16(CREDIT);
         };
@@ -195,10 +195,10 @@ impl Driver for Streams {
     }
 }
 
-/// The messages of a chunk.
+/// Splits a delivered chunk into its messages.
 fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
-    // Subscription, magic, kind, entries; records; time, epoch, offset; checksum; length; trailer,
-    // reserved.
+    // The header fields: subscription ID, magic, chunk type, entry count, record count, timestamp,
+    // epoch, first offset, checksum, data length, trailer length, reserved.
     const HEAD: usize = 1 + 1 + 1 + 2 + 4 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
     ensure!(chunk.len() >= HEAD, "a chunk of {} bytes", chunk.len());
     let entries = chunk.slice(3..5).get_u16();

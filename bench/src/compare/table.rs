@@ -18,7 +18,7 @@ pub(super) struct Measurement {
     workload: String,
     side: String,
     durability: String,
-    /// Round 0 is the cold round.
+    /// The round number. Round 0 is the cold round, which the medians exclude.
     round: u32,
     /// The requested duration.
     seconds: u64,
@@ -30,7 +30,7 @@ pub(super) struct Measurement {
     ack_latency_us: Option<Percentiles>,
     end_to_end_latency_us: Option<Percentiles>,
     server_cpu_seconds_per_million_records: Option<f64>,
-    /// Anonymous resident memory of all its processes after the measurement.
+    /// Anonymous resident memory of all the side's processes after the measurement.
     server_memory_bytes: Option<u64>,
 }
 
@@ -97,7 +97,7 @@ pub(super) struct Spread {
     pub(super) greatest: f64,
 }
 
-/// A figure of a side, to be drawn as a bar.
+/// One side's result for a metric, drawn as a bar.
 pub(super) struct Bar {
     pub(super) side: String,
     /// Whether this side syncs before it acknowledges.
@@ -184,7 +184,7 @@ impl Table {
         self.slots.iter().any(timed)
     }
 
-    /// Bars of a figure for the sides that have it.
+    /// Returns a bar for each side that has the metric that `figure` extracts.
     fn bars(&self, workload: &str, figure: fn(&Measurement) -> Option<f64>) -> Vec<Bar> {
         let bar = |slot: &Measurement| {
             let spread = self.spread(workload, &slot.side, figure)?;
@@ -248,7 +248,7 @@ impl Table {
         self.slots.iter().filter(counts)
     }
 
-    /// Summarizes one figure of a side, without the cold round.
+    /// Summarizes one metric of a side, without the cold round.
     fn spread(
         &self,
         workload: &str,
@@ -373,7 +373,7 @@ mod tests {
     }
 
     impl Table {
-        /// Two workloads with two sides, to be drawn.
+        /// Returns a table with two workloads and two sides.
         pub(in super::super) fn example() -> Self {
             let mut table = Self::new();
             for (round, ours, other) in [(1, 4000.0, 2000.0), (2, 6000.0, 1000.0)] {

@@ -130,7 +130,7 @@ struct Strategy {
     figures: Figures,
 }
 
-/// Everything that was measured.
+/// The results of all cases.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     rounds: u32,

@@ -8,10 +8,11 @@ use highwater_storage::{Disk, Log, LogOptions, RealDisk};
 use super::compare::{Case, Repeat, Report, Target};
 use super::sides::{MIB, START, append, payload, sync};
 
-/// Entries above the durable floor at startup, as after a power loss.
+/// The number of trailing entries that are not known to be durable at startup, as after a power
+/// loss.
 const UNKNOWN: u64 = 16;
 
-/// Opens a log of 1 GiB and one of `gib` GiB, in turns.
+/// Compares the time to open a 1 GiB log with the time to open one of `gib` GiB.
 pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<()> {
     let (small, large) = (dir.join("one-gib"), dir.join("large"));
     let small_floor = write(&small, 1)?;
@@ -24,7 +25,7 @@ pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<
     let case = Case {
         name: "open a large log (bare: the log with 1 GiB in it)",
         calls: 5,
-        // Within 20 % of it.
+        // The large log may take at most 20 % longer.
         target: Target::Speed(1.0 / 1.2),
         ..Case::default()
     };
@@ -35,7 +36,8 @@ pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<
     )
 }
 
-/// Writes a log of `gib` GiB with a half-full active segment, and returns its durable floor.
+/// Writes a log of `gib` GiB with a half-full active segment. Returns its durable floor: the last
+/// index to treat as durable when opening it.
 fn write(path: &Path, gib: u32) -> anyhow::Result<u64> {
     let body = payload(MIB);
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());

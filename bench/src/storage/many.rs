@@ -25,7 +25,7 @@ use crate::env;
 const THREADS: usize = 8;
 /// Space preallocated in every file, including the log's.
 const RESERVED_BYTES: u64 = 256 << 10;
-/// How often the settling thread checks whether to stop.
+/// How often the [`Settler`] thread checks whether to stop.
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// One file per partition, for the bare strategies.
@@ -98,7 +98,8 @@ pub(super) fn one_durable_point(
         }
         Ok(())
     });
-    // Warm up, as for the bare journals: in steady state both halves are already written.
+    // Warm up, as for the bare journals: in steady state, both halves of the journal have been
+    // written before.
     let mut cold = Vec::new();
     for _ in 0..(2 * JournaledDisk::HALF_BYTES_MAX).div_ceil(journal_bytes as u64) {
         let clock = env::Clock::start();
@@ -178,7 +179,8 @@ pub(super) fn one_durable_point(
     settler.stop()
 }
 
-/// A thread that settles full journal halves, as in a broker.
+/// A thread that frees each full half of the journal by syncing the files that it covers, as in a
+/// broker.
 struct Settler {
     stopping: Arc<AtomicBool>,
     thread: JoinHandle<std::io::Result<()>>,

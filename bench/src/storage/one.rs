@@ -15,7 +15,7 @@ use super::sides::{
     open_new, payload, sync,
 };
 
-/// Positioned reads of one measured call.
+/// The number of positioned reads in one timed call.
 const READS: usize = 1000;
 
 pub(super) fn appends(report: &mut Report, dir: &Path) -> anyhow::Result<()> {

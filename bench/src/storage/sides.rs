@@ -83,7 +83,7 @@ impl Side for BareAppend {
     }
 }
 
-/// A log that drops what it sealed between the rounds, so that the disk does not fill up.
+/// A log that deletes its sealed segments between rounds, so that the disk does not fill up.
 pub(super) struct LogAppend {
     pub(super) log: Log,
     body: Vec<u8>,
@@ -172,7 +172,7 @@ fn meta(index: u64) -> EntryMeta {
     }
 }
 
-/// Bytes that do not compress.
+/// Returns `len` incompressible bytes.
 pub(super) fn payload(len: usize) -> Vec<u8> {
     let mut word = 1_u64;
     let mut bytes = Vec::with_capacity(len + 8);

@@ -126,7 +126,7 @@ impl Batches {
         head.copy_from_slice(&prefix);
         self.reader.read_exact(rest).map_err(|error| Damage::io(&self.path, &error))?;
         let batch = StoredBatch::parse(bytes.into()).map_err(|why| self.bad_batch(&why))?;
-        // A batch's own checksum does not cover its base offset, and format 1 has no other.
+        // A batch's checksum does not cover its base offset, and format 1 has no file checksum.
         if !(self.digest.next_offset..self.expected.next_offset).contains(&batch.first_offset())
             || batch.next_offset() > self.expected.next_offset
         {

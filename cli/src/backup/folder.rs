@@ -50,7 +50,8 @@ impl Folder {
             return Err(no_backup());
         }
         let locks = lock(path, access)?;
-        // Read before `runs/`, so that a concurrent commit cannot look like a missing manifest.
+        // Read the index before `runs/`, so that a concurrent commit cannot look like a missing
+        // manifest.
         let index_path = path.join(INDEX);
         let text = fs::read(&index_path);
         let has_no_index = text.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
@@ -90,7 +91,8 @@ impl Folder {
         if index.format != 1 {
             return;
         }
-        // A format 1 backup is one run. An interrupted upgrade has written its manifest already.
+        // A format 1 backup is a single run. If an upgrade was interrupted, that run already has a
+        // manifest, whose number is reused.
         let is_same = |run: Run| run.created_at_ms == index.newest.created_at_ms;
         let number = match self.runs.last() {
             Some(last) if self.read_manifest(*last).is_ok_and(is_same) => *last,
@@ -137,7 +139,7 @@ impl Folder {
         }
     }
 
-    /// Checks a run's own manifest file, which [`Self::load`] may not need.
+    /// Checks a run's file in `runs/`. [`Self::load`] skips that file if `backup.json` has a copy.
     pub(crate) fn check_manifest(&self, number: u64) -> Result<(), Damage> {
         if self.is_format_1() && self.runs.last() == Some(&number) {
             return Ok(());
@@ -173,8 +175,8 @@ impl Folder {
     /// Prepares the next run.
     pub(crate) fn begin(&self) -> Result<Staging, Failure> {
         if self.runs.is_empty() {
-            // Distinguishes the data of an interrupted first run from data whose manifests were
-            // lost.
+            // An empty index distinguishes the data of an interrupted first run from data whose
+            // manifests were lost.
             self.write_index(Run::default(), 0)?;
         }
         let topics = self.path.join(TOPICS);
@@ -252,8 +254,9 @@ impl Folder {
     }
 }
 
-/// Locks the backup directory against other writers, as format 1 did, and `topics/` between readers
-/// and `prune`. The operating system releases both locks when a process is killed.
+/// Locks the backup directory to exclude other writers, including format 1 releases, and `topics/`
+/// to keep readers and `prune` apart. The operating system releases both locks when a process is
+/// killed.
 fn lock(folder: &Path, access: Access) -> Result<Vec<File>, Failure> {
     let busy = |by: &str| Failure::error(format!("{} is locked by {by}", folder.display()));
     let mut locks = Vec::new();

@@ -1,7 +1,7 @@
-//! Manifests: what a run saved, and how that is encoded and checksummed.
+//! Manifests, which describe the contents of a run, and their encoding and checksum.
 //!
-//! Format 2 keeps every key of format 1, so that an older `broker-cli` can parse `backup.json`
-//! far enough to report the version.
+//! Format 2 keeps every key of format 1, so that an older `broker-cli` can parse `backup.json` far
+//! enough to report the version.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const FORMAT: u32 = 2;
 pub(super) const TOPICS: &str = "topics";
 
-/// Leaves room for the id within the 255 bytes that file systems allow for a name.
+/// The maximum length of the topic name in a directory name. Leaves room for the topic ID within
+/// the 255 bytes that file systems allow.
 const DIRECTORY_NAME_CHARS_MAX: usize = 200;
 
 /// The manifest of one `backup create`. It does not depend on any other manifest.
@@ -53,7 +54,7 @@ pub(crate) struct PartitionCopy {
     #[serde(default)]
     pub(crate) first_offset: i64,
     pub(crate) next_offset: i64,
-    /// In offset order. The first file may begin before `first_offset`.
+    /// The data files in offset order. The first may start before `first_offset`.
     #[serde(default)]
     pub(crate) files: Vec<DataFile>,
 }
@@ -93,13 +94,13 @@ pub(super) struct RunFile {
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Index {
     pub(super) format: u32,
-    /// Lets `verify` notice a manifest that has disappeared.
+    /// All run numbers, so that `verify` can detect a missing manifest.
     #[serde(default)]
     pub(super) runs: Vec<u64>,
     /// The highest run number so far. Numbers are not reused after a prune.
     #[serde(default)]
     pub(super) last_run: u64,
-    /// Has number 0 until the first run completes.
+    /// A copy of the newest run's manifest. Its number is 0 until the first run completes.
     #[serde(flatten)]
     pub(super) newest: Run,
 }
@@ -193,8 +194,8 @@ pub(crate) fn topic_directory(name: &str, id: &str) -> String {
     format!("{TOPICS}/{name}-{id}")
 }
 
-/// Identifies a batch in a partition's history. By Raft's log matching property, two logs that
-/// share an offset and leader epoch are equal up to there.
+/// Identifies a batch in a partition's history. By Raft's log matching property, two logs with the
+/// same leader epoch at an offset are identical up to that offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchId {
     first_offset: i64,

@@ -19,7 +19,8 @@ const STAGING: &str = ".incomplete-run";
 const FILE_BYTES_MAX: u64 = 128 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// The staging directory of the run in progress. Dropping it deletes what was not moved into place.
+/// The staging directory of the run in progress. Dropping it deletes the files that were not moved
+/// into place.
 pub(crate) struct Staging {
     folder: PathBuf,
     run: u64,

@@ -259,7 +259,7 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
         }
         Action::RemoveUser { name, kept, .. } => {
             let removed = session.with_timeout(&context, admin.remove_user(name)).await;
-            // Even after an error, because the removal may have taken effect.
+            // Restore the rules even after an error, because the removal may have taken effect.
             restore_rules(session, admin, kept).await.and(removed)
         }
         Action::CreateAcls(_) => session.with_timeout(&context, admin.create_acls(&acls)).await,

@@ -120,7 +120,7 @@ async fn consume_in_group(
         }
     }
     let flushed = quiet_on_broken_pipe(out.flush());
-    // Closing commits the offsets, so skip it if a record may not have been printed.
+    // Closing commits the offsets, so do not close if printing a record failed.
     if outcome.is_ok() && flushed.is_ok() {
         events.close().await;
     }

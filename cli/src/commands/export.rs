@@ -81,7 +81,8 @@ fn add_quota(manifest: &mut Manifest, quota: Quota) {
     let limits = limits
         .into_iter()
         .filter_map(|(name, limit)| Some((name.to_owned(), Setting(Some(limit?.to_string())))));
-    // An entry with nothing but a quota would not create the user.
+    // Give an existing user an empty `may`, because `apply` does not create a user whose entry has
+    // only a quota.
     let entry =
         manifest.users.entry(quota.user).and_modify(|user| _ = user.may.get_or_insert_default());
     entry.or_default().quota = limits.collect();

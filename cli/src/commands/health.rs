@@ -30,7 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const HEALTH_CONTEXT: &str = "checking the cluster's health";
 
-/// What `cluster health --without` prints.
+/// The output of `cluster health --without`.
 #[derive(Debug, Serialize)]
 struct NodeStopView {
     node: u64,
@@ -41,7 +41,7 @@ struct NodeStopView {
 /// The result of one check that `--wait` repeats.
 struct Attempt {
     check: HealthCheck,
-    /// Nodes whose advertised address cannot be reached. Only tried once nothing else is wrong.
+    /// Nodes whose advertised address cannot be reached. They are probed only if the check passed.
     unreachable: Vec<String>,
     /// The summary to print; only present if the check of the whole cluster passed.
     summary: Option<HealthView>,
@@ -86,7 +86,7 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
 async fn current_health(session: &Session) -> Result<HealthView, Failure> {
     let admin = session.connect().await?.admin();
     let mut health = summary(session, &admin).await?;
-    // A broker of the first release has no notices.
+    // A broker of the first release cannot report notices, so ignore an error.
     if let Ok(check) = admin.check_health(None).await {
         health.in_progress.retain(|text| !check.notices.contains(text));
         health.notices = check.notices;
@@ -97,8 +97,8 @@ async fn current_health(session: &Session) -> Result<HealthView, Failure> {
     Ok(health)
 }
 
-/// Waits for the cluster to be healthy, and reports the result of the last attempt. An additional
-/// check could fail before the timeout has expired.
+/// Waits for the cluster to be healthy, and reports the result of the last attempt. It does not
+/// check again afterwards, because that check could fail with time still left to wait.
 async fn awaited_health(session: &Session) -> Result<HealthView, Failure> {
     let last = wait_until_safe(session, None).await?;
     let (healthy, problems) = (last.is_safe(), last.problems());

@@ -27,7 +27,8 @@ pub(super) async fn run(
     out: OutputArgs,
 ) -> Result<(), Failure> {
     let unflushed = session.with_timeout("flushing the audit log", admin.flush_audit()).await?;
-    // Also brings the node's metadata up to date, so that it knows a topic that was just created.
+    // Listing the rules also brings the node's metadata up to date, in case the flush has just
+    // created the audit topic.
     super::acl::list(session, admin).await?;
     let tally = read_audit_log(session, admin, since_ms).await?;
 
@@ -56,7 +57,7 @@ pub(super) async fn run(
     output::show(session.format(out), &report, Report::to_text)
 }
 
-/// Reads up to the end that the log had at the first fetch.
+/// Reads the audit log up to its high watermark at the time of the first fetch.
 async fn read_audit_log(
     session: &Session,
     admin: &Admin,

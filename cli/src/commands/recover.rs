@@ -10,7 +10,7 @@ use crate::args::OutputArgs;
 use crate::failure::Failure;
 use crate::output::{self, list, table};
 
-/// What `cluster recover` prints.
+/// The output of `cluster recover`.
 #[derive(Debug, Serialize)]
 struct CopiesView {
     copies: Vec<CopyView>,

@@ -76,7 +76,7 @@ fn check_line_starts(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Where the tokenizer is inside a flow collection.
+/// The tokenizer's state inside a flow collection.
 #[derive(Clone, Copy)]
 enum State {
     BetweenTokens,
@@ -144,10 +144,10 @@ impl State {
 
 /// Checks upper bounds on the depth of flow collections and on the number of their items.
 ///
-/// Only a full parser can determine whether a bracket in block context opens a collection, so every
-/// one is assumed to. Inside a collection the tokens are simple. All interpretations are tracked in
-/// parallel by keeping the greatest depth for each state, so quoted or commented brackets cannot
-/// hide nesting.
+/// Only a full parser can determine whether a bracket in block context opens a collection, so this
+/// check assumes that any of them may. Inside a collection the tokens are simple. All
+/// interpretations are tracked in parallel by keeping the greatest depth for each state, so quoted
+/// or commented brackets cannot hide nesting.
 fn check_flow_depth(text: &str) -> Result<(), String> {
     let mut depths = [0_usize; State::ALL.len()];
     let mut items = 0;
@@ -180,7 +180,7 @@ fn check_flow_depth(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// What the rest of the document may still expand to. Zero once a limit is exceeded.
+/// The remaining allowance for the expanded document. A field is zero once its limit is exceeded.
 struct Budget {
     values: usize,
     text_bytes: usize,
@@ -248,7 +248,7 @@ impl<'de> Visitor<'de> for Measure<'_> {
         Ok(())
     }
 
-    /// A value with a tag.
+    /// Visits a tagged value.
     fn visit_enum<A: EnumAccess<'de>>(mut self, tagged: A) -> Result<(), A::Error> {
         let ((), value) = tagged.variant_seed(self.child())?;
         value.newtype_variant_seed(self.child())

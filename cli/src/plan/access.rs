@@ -1,7 +1,7 @@
 //! Plans the changes to users, rules and the authorization state.
 //!
-//! A deny rule is removed only if `prune.acls` covers its principal. Even removing its user keeps
-//! it, because that user could still log in with a certificate or a token.
+//! A deny rule is removed only if `prune.acls` covers its principal. The rule stays even when its
+//! user is removed, because that user could still log in with a certificate or a token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,15 +16,15 @@ use crate::shell::printable;
 /// The users and rules of a cluster.
 #[derive(Debug)]
 pub(crate) struct AccessState {
-    /// By name, including principals that have only rules.
+    /// The users by name, including principals that have only rules.
     pub(crate) users: BTreeMap<String, User>,
-    /// Without the ACL service, only the rules that [`User::rights`] implies.
+    /// All rules or, without the ACL service, only those that [`User::rights`] implies.
     pub(crate) acls: BTreeSet<Acl>,
     pub(crate) has_acl_service: bool,
 }
 
 impl AccessState {
-    /// `acls` is `None` for a broker that cannot list them.
+    /// Creates the state. `acls` is `None` if the broker cannot list rules.
     pub(crate) fn new(users: Vec<User>, acls: Option<Vec<Acl>>) -> Self {
         let has_acl_service = acls.is_some();
         let acls = acls.unwrap_or_else(|| {
@@ -132,7 +132,7 @@ impl<'a> Planner<'a> {
     }
 
     fn alter_user(&mut self, entry: &UserEntry, user: &User) {
-        // Passwords cannot be compared, so an existing one stays.
+        // Passwords cannot be compared, so an existing password is never replaced.
         if let Some(file) = entry.password_file.clone().filter(|_| !user.has_password) {
             let act = Action::SetPassword { name: user.name.clone(), file };
             let how = "gets a password".to_owned();

@@ -19,7 +19,7 @@ impl From<GroupListing> for GroupListView {
     }
 }
 
-/// What `group describe` prints.
+/// The output of `group describe`.
 #[derive(Debug, Serialize)]
 pub(crate) struct GroupView {
     pub(crate) group: String,
@@ -99,7 +99,7 @@ impl From<GroupDescription> for GroupView {
     }
 }
 
-/// What `group lag` prints: the total lag in records, and the maximum lag in time.
+/// The output of `group lag`: the total lag in records, and the maximum lag in time.
 #[derive(Debug, Serialize)]
 pub(crate) struct LagView {
     pub(crate) group: String,
@@ -143,7 +143,7 @@ impl LagView {
     }
 }
 
-/// What `group reset-offsets` prints.
+/// The output of `group reset-offsets`.
 #[derive(Debug, Serialize)]
 pub(crate) struct ResetView {
     pub(crate) group: String,

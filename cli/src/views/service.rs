@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{HeaderView, Text};
 
-/// One instance: one line of `service list`.
+/// A service instance, as one line of `service list`.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct InstanceView {
     pub(crate) service: String,
@@ -26,7 +26,7 @@ impl From<&Instance> for InstanceView {
     }
 }
 
-/// What `service describe` prints.
+/// The output of `service describe`.
 #[derive(Debug, Serialize)]
 pub(crate) struct ServiceView {
     pub(crate) service: String,

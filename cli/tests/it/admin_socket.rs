@@ -32,7 +32,7 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
         let expected = "x\n".repeat(3 * node as usize);
         assert_eq!(secured.run_ok(node, &["consume", "orders"]), expected);
 
-        // Each node continues where the previous one committed.
+        // Each iteration resumes at the offsets that the previous one committed.
         let as_member = ["consume", "orders", "-g", "billing", "-o", "start", "-n", "3"];
         assert_eq!(secured.run_ok(node, &as_member), "x\nx\nx\n");
         assert_eq!(secured.json(node, &["group", "lag", "billing"])["lag"], 0);

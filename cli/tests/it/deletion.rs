@@ -1,4 +1,4 @@
-//! Changes that delete records report how many, and prompt first on a terminal.
+//! Changes that delete records report the record count, and prompt first on a terminal.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 

@@ -1,4 +1,5 @@
-//! Three nodes with TLS between them and long data paths, administered through their sockets.
+//! A three-node fixture with inter-node TLS and long data paths, administered through the admin
+//! sockets.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

@@ -25,7 +25,7 @@ use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::env;
 use crate::failure::{Exit, Failure};
 
-/// The number of concurrent requests for partition bounds. A failure is reported after one round.
+/// The number of concurrent requests for partition bounds. If any of them fails, no more are sent.
 const CONCURRENT_BOUNDS_REQUESTS: usize = 256;
 
 #[derive(Serialize)]

@@ -23,7 +23,7 @@ pub(super) struct RunSummary {
     topics: Vec<String>,
     groups: usize,
     records: u64,
-    /// Includes the files that it shares with other runs.
+    /// The size of the run's files, including those that it shares with other runs.
     bytes: u64,
     missing: Vec<String>,
 }

@@ -23,11 +23,12 @@ struct Pruned {
     deleted_bytes: u64,
 }
 
-/// Decides which runs `--keep-last` and `--keep-with_timeout` keep, given the newest run first.
+/// Decides which runs `--keep-last` and `--keep-within` keep. Runs must be passed newest first.
 struct Policy {
     keep_last: u32,
     keep_from_ms: i64,
-    /// Counted per selection, so that frequent runs of one topic do not displace the others.
+    /// The number of complete runs seen, per `--topics` selection, so that frequent runs of one
+    /// topic do not displace the others.
     complete_runs: BTreeMap<Vec<String>, u32>,
 }
 
@@ -59,7 +60,7 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
         let run = match folder.load(number) {
             Ok(run) => run,
             Err(_) if is_named => Run::default(),
-            // The files that it uses are unknown, so none can be deleted safely.
+            // The files that this run uses are unknown, so no file can be deleted safely.
             Err(damage) => {
                 let hint = format!("restore a copy of it, or delete that run with --run {number}");
                 return Err(Failure::from(damage).context("nothing was deleted").hint(hint));

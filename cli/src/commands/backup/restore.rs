@@ -1,5 +1,6 @@
 //! `backup restore`: checks everything, then creates topics, fills them, commits offsets, and
-//! applies the topics' own settings. Until that last step, the same command resumes it.
+//! applies the topics' own settings. Until that last step completes, repeating the command resumes
+//! the restore.
 
 mod partition;
 mod plan;

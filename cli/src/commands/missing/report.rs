@@ -11,13 +11,13 @@ use crate::output::{or_dash, table};
 use crate::position::Timestamp;
 use crate::shell::{printable, quote};
 
-/// What `auth missing` prints.
+/// The output of `auth missing`.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     missing: Vec<Permission>,
     /// The commands that grant everything in `missing`, without duplicates.
     commands: Vec<String>,
-    /// Resources that lists omit under `auth on`.
+    /// Resources that list responses omit under `auth on`.
     hidden: Vec<Permission>,
     unauthenticated: Vec<Client>,
     complete: bool,

@@ -1,4 +1,4 @@
-//! Sums up the denials in audit records.
+//! Aggregates the denials in audit records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ struct Record {
     times: u64,
 }
 
-/// How often and when something last happened.
+/// The number of occurrences of an event, and the time of the last one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Seen {
     pub(super) count: u64,
@@ -55,9 +55,10 @@ pub(super) struct Unauthenticated {
 pub(super) struct Tally {
     since_ms: Option<i64>,
     pub(super) denied: BTreeMap<AclCheck, Seen>,
-    /// Resources that lists would omit.
+    /// Resources that list responses would omit.
     pub(super) filtered: BTreeMap<AclCheck, Seen>,
-    /// By client, and by whether the records are of logins or of denied operations.
+    /// Requests without valid credentials, by client and by kind: true for logins, false for denied
+    /// operations.
     unauthenticated: BTreeMap<(Unauthenticated, bool), Seen>,
     /// Events that brokers dropped, by category.
     dropped: BTreeMap<String, Seen>,

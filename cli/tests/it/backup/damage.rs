@@ -23,7 +23,8 @@ fn verify_detects_a_change_to_any_file() {
             let named = format!("{} is damaged", file.display());
             assert_exit(&cluster.cli(&["backup", "verify", path]), 1, &named);
         };
-        // A batch's own checksum does not cover its offset (7), length (11) or leader epoch (15).
+        // Bytes 7, 11 and 15 are in a batch's base offset, length and leader epoch, which its
+        // checksum does not cover.
         for at in [0, 7, 11, 15, intact.len() / 2, intact.len() - 1] {
             let mut changed = intact.clone();
             changed[at] ^= 1;

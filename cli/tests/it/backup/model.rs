@@ -36,7 +36,7 @@ struct Partition {
 }
 
 impl Partition {
-    /// The last value of each key that is not deleted.
+    /// Returns the last value of each key that is not deleted.
     fn table(&self) -> BTreeMap<Option<Bytes>, Option<Bytes>> {
         let mut table: BTreeMap<_, _> = self.records.values().cloned().collect();
         table.retain(|_, value| value.is_some());
@@ -50,7 +50,7 @@ struct World {
     client: Client,
     directory: tempfile::TempDir,
     model: Model,
-    /// What each completed run must restore.
+    /// The expected contents of each completed run, by run number.
     runs: BTreeMap<u64, Model>,
     /// Set once two nodes are permanently lost.
     is_recovered: bool,
@@ -128,7 +128,7 @@ impl World {
             new = new.config("delete.retention.ms", "0");
         }
         self.cluster.create(new).await;
-        // A new client has no cached id of a deleted topic.
+        // Reconnect, because the old client may have cached the ID of a deleted topic.
         self.client = self.cluster.client().await;
         self.model.insert(topic.to_owned(), vec![Partition::default(); PARTITIONS as usize]);
         self.publish(topic).await;
@@ -280,7 +280,8 @@ impl World {
         self.runs.remove(&number);
     }
 
-    /// Recovers everything from a node that lacks records which a backup has saved.
+    /// Loses two nodes permanently, and recovers from the third, which lacks records that a backup
+    /// has saved.
     async fn lose_majority(&mut self) {
         self.wait_healthy().await;
         self.cluster.kill(2).await;
@@ -305,7 +306,7 @@ impl World {
             }
         });
         self.is_recovered = true;
-        // Recovery decides how much survives, so the model adopts the bounds that it left.
+        // The number of surviving records is unpredictable, so the model adopts the actual bounds.
         for topic in TOPICS {
             for partition in 0..PARTITIONS {
                 let found = read(&admin, topic, partition).await;
@@ -315,7 +316,8 @@ impl World {
                 model.records.extend(found.records);
                 *model = Partition { records: std::mem::take(&mut model.records), ..found };
             }
-            // Reuses the lost offsets, so that the end alone does not reveal the truncation.
+            // Write to the lost offsets again, so that the end offset alone does not reveal the
+            // truncation.
             for _ in 0..self.random.random_range(0..4) {
                 self.publish(topic).await;
             }

@@ -187,7 +187,7 @@ fn format_1_file_is_reused_only_if_all_of_it_matches() {
         let old = json!({"format": 1, "created_at_ms": 1, "topics": saved["topics"], "groups": {}});
         fs::write(index, old.to_string()).unwrap();
         fs::remove_dir_all(format!("{path}/runs")).unwrap();
-        // The first batch comes from another history, and the last one still matches.
+        // With `other_epoch`, change the first batch's leader epoch. The last batch still matches.
         let (log, mut bytes) = files(format!("{path}/topics")).pop_first().unwrap();
         bytes[15] ^= u8::from(other_epoch);
         fs::write(log, bytes).unwrap();

@@ -36,7 +36,8 @@ enum Attempt {
 struct Candidate {
     file: DataFile,
     scan: Scan,
-    /// Format 1 appended without checking the history, so its last batch proves nothing.
+    /// Whether the file has format 1. That format appended without checking for divergence, so a
+    /// matching last batch does not imply that the earlier ones match.
     is_format_1: bool,
 }
 
@@ -155,7 +156,7 @@ async fn candidates(
     previous: Option<&PartitionCopy>,
     bounds: Bounds,
 ) -> Vec<Candidate> {
-    // A recovery can move the start of a partition back.
+    // `cluster recover` can move the log start offset backwards.
     let Some(previous) = previous.filter(|it| it.first_offset <= bounds.start) else {
         return Vec::new();
     };
@@ -178,7 +179,7 @@ async fn candidates(
     candidates
 }
 
-/// Reads the partition from `start`, and counts the leading files that it equals byte for byte.
+/// Reads the partition from `start`, and counts the leading files that match it byte for byte.
 async fn matching_prefix(
     reader: &mut Reader<'_>,
     files: impl Iterator<Item = &DataFile>,

@@ -84,8 +84,9 @@ pub(super) struct Reader<'a> {
     source: &'a Source<'a>,
     /// The initial bounds, then one entry for each leader epoch in which the end was extended.
     bounds: Vec<Bounds>,
-    /// Where a copy must end. Compaction drops a record once a newer one has the same key, and the
-    /// newer one may lie past the initial end. So each gap extends this to the high watermark.
+    /// The offset that the copy must reach. Compaction drops a record once a newer one has the same
+    /// key, and the newer one may lie past the initial end. So each gap extends this to the high
+    /// watermark.
     pub(super) end: i64,
     /// Whether the last response skipped offsets of a compacted partition.
     pub(super) found_gap: bool,

@@ -1,7 +1,7 @@
 //! Restoring one partition, with every record at its original offset.
 //!
-//! Each write is conditional on where the partition ends. Whenever that is in doubt, after an
-//! error or an interruption, the records found there are compared with the backup first.
+//! Each write is conditional on the partition's end offset. After an error or an interruption that
+//! offset is uncertain, so the records in the partition are first compared with the backup.
 
 use std::fmt;
 use std::path::Path;
@@ -76,7 +76,7 @@ impl fmt::Display for Target<'_> {
 }
 
 impl Target<'_> {
-    /// Fills the partition from `position`, up to which it is known to match the backup.
+    /// Fills the partition from `position`. The records before it must already match the backup.
     pub(super) async fn restore(&self, mut position: i64) -> Result<(), Failure> {
         let mut batches = self.saved_batches(position);
         let mut next = batches.next_batch()?;
@@ -104,7 +104,8 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Writes `from..to`. After a leader failure, continues with what the new leader lacks.
+    /// Writes the offsets `from..to`. After a leader failure, resumes at the new leader's end
+    /// offset.
     async fn write(
         &self,
         mut from: i64,
@@ -117,7 +118,8 @@ impl Target<'_> {
             let write = self.admin.restore_batches(self.topic, self.partition, from, batches, to);
             let Err(error) = write.await else { return Ok(()) };
             let is_transient = error.is_retriable() || error.may_have_been_written();
-            // The partition ends elsewhere: an earlier request arrived late, or a producer wrote.
+            // The end offset may have changed: an earlier request arrived late, or a producer wrote
+            // to the partition.
             let may_have_moved = error.reason() == reason::INVALID_ARGUMENT;
             if env::now() >= deadline || !(is_transient || may_have_moved) {
                 return Err(Failure::from(error).context(&context));
@@ -140,8 +142,8 @@ impl Target<'_> {
         }
     }
 
-    /// Returns the partition's end offset, if from `from` to there it holds exactly the saved
-    /// records.
+    /// Returns the partition's end offset, or `None` if the records between `from` and that offset
+    /// differ from the backup.
     pub(super) async fn restored_to(&self, from: i64) -> Result<Option<i64>, Failure> {
         let bounds = self.fetch(Start::Latest, 1).await?;
         let (start, end) = (bounds.log_start_offset, bounds.high_watermark);

@@ -24,7 +24,7 @@ const EXISTS_HINT: &str = "delete it first, or restore under another name: --as 
 pub(super) struct Plan {
     pub(super) marker: Marker,
     pub(super) jobs: Vec<Job>,
-    /// Left out because of `--skip-damaged`.
+    /// The topics that `--skip-damaged` excludes.
     pub(super) damaged_topics: Vec<String>,
 }
 
@@ -36,17 +36,17 @@ pub(super) struct Job {
     pub(super) progress: Progress,
     /// The settings that the topic ends up with.
     pub(super) config: Config,
-    /// See [`settings::hold_back_retention`].
+    /// The saved settings that [`settings::hold_back_retention`] turned off.
     pub(super) held_back: Config,
     replication_factor: u32,
     contents: Vec<Contents>,
 }
 
-/// What an earlier attempt at the same restore did to a topic.
+/// How far an earlier attempt at the same restore got with a topic.
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
     New,
-    /// Each partition matches the backup up to its end, given here.
+    /// Each partition matches the backup up to the end offset listed here.
     Partial(Vec<i64>),
     Finished,
 }
@@ -68,7 +68,7 @@ impl Job {
     }
 }
 
-/// The groups that have offsets in these topics.
+/// Returns the groups that have offsets in these topics.
 pub(super) fn groups<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<&'a str> {
     jobs.flat_map(|job| &job.topic.offsets).map(|(group, _)| group.as_str()).collect()
 }
@@ -160,8 +160,9 @@ impl Restorer<'_> {
                 None => unmarked.push((index, has_same_partitions)),
             }
         }
-        // Markers are removed last, one topic at a time. So a topic without one can be ours only
-        // if all others exist and are full, and one of them is still marked.
+        // Markers are removed last, one topic at a time. So an unmarked topic can belong to this
+        // restore only if all other topics exist and are fully restored, and at least one is still
+        // marked.
         let is_full = |job: &Job| match &job.progress {
             Progress::Partial(ends) => {
                 ends.iter().eq(job.topic.copy.partitions.iter().map(|it| &it.next_offset))
@@ -250,7 +251,7 @@ impl Restorer<'_> {
         Ok(())
     }
 
-    /// Offsets can be committed only for a group without members, and only with permission.
+    /// Checks that each group has no members, and that the caller may commit its offsets.
     async fn check_groups(&self, plan: &Plan) -> Result<(), Failure> {
         let Self { session, admin, .. } = self;
         let groups = groups(plan.unfinished());

@@ -23,7 +23,7 @@ pub(super) struct Selected {
     pub(super) offsets: Vec<(String, SavedOffset)>,
 }
 
-/// Collects the newest copy of each topic, given the newest run first.
+/// Collects the newest copy of each topic. Runs must be added newest first.
 struct Selection<'a> {
     arguments: &'a Restore,
     topics: Vec<Selected>,
@@ -106,7 +106,8 @@ impl Selection<'_> {
                         run.number
                     ));
                 }
-                // Typically the cluster that the current one was restored from.
+                // The older run is from another cluster, typically the one that the current cluster
+                // was restored from.
                 Some(_) => {
                     warn(format!(
                         "run {} has a '{source}' from another cluster; restore it with --run",

@@ -20,7 +20,8 @@ const UNLIMITED: &str = "-1";
 /// The settings that [`while_restoring`] may change.
 pub(super) const SUSPENDED: [&str; 4] = [POLICY, COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES];
 
-/// A marker is this compaction lag, 285 million years, plus a 32-bit fingerprint.
+/// A marker is stored as `min.compaction.lag.ms`: this base (285 million years) plus a 32-bit
+/// fingerprint.
 const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
 
 /// Identifies a restore by the data that it writes and the names that it writes to.

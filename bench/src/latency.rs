@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_those_of_what_was_recorded() {
+    fn percentiles_reflect_recorded_and_merged_latencies() {
         let mut latencies = Latencies::new();
         assert_eq!(latencies.percentiles(), None);
         for us in 1..=1000 {

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_take_turns_at_the_rate() {
+    fn producer_schedules_interleave_at_the_total_rate() {
         let ms = Duration::from_millis;
         assert_eq!(share(0).due(0), Some(ms(0)));
         assert_eq!(share(1).due(0), Some(ms(1)));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_add_up_to_the_records() {
+    fn shares_add_up_to_the_total_record_count() {
         let count = |index| (0..).take_while(|n| share(index).includes(*n, Duration::MAX)).count();
         assert_eq!((count(0), count(1), count(2)), (4, 3, 3));
     }

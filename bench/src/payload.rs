@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_values_and_they_do_not_repeat_soon() {
+    fn values_are_deterministic_and_repeat_only_when_the_pool_wraps() {
         let mut one = Payloads::new(7, 1000);
         let mut two = Payloads::new(7, 1000);
         let first = one.next();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_begin_at_different_places() {
+    fn producers_start_at_different_pool_positions() {
         let payloads = Payloads::new(7, 100);
         let firsts: std::collections::HashSet<_> =
             (0..8).map(|index| payloads.for_producer(index, 8).next()).collect();

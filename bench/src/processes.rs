@@ -133,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_memory_and_its_counters_are_read() {
+    fn sample_reads_a_live_process_and_skips_a_missing_one() {
         let found = sample(std::process::id()).unwrap();
         assert!(found.rss_bytes >= found.rss_anonymous_bytes && found.rss_anonymous_bytes > 0);
         assert_eq!(sample(u32::MAX), None);
     }
 
     #[test]
-    fn names_with_blanks_and_parentheses_do_not_shift_the_counters() {
+    fn cpu_ticks_parse_despite_spaces_and_parentheses_in_the_name() {
         let stat = "7 (a ) b) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0 1 0";
         assert_eq!(cpu_ticks(stat), Some(200));
     }

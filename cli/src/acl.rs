@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_entry_gets_defaults() {
+    fn omitted_fields_get_defaults() {
         let acl = parse("{principal: ada, permission: deny, operation: Alter, resource: cluster}");
         let (operation, cluster) = (AclOperation::Alter, AclResourceType::Cluster);
         assert_eq!(acl, Ok(Acl::deny("User:ada", operation, cluster, Acl::CLUSTER_NAME)));

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_line_up_and_have_no_trailing_blanks() {
+    fn tables_are_aligned_without_trailing_spaces() {
         let rows = [["a".to_owned(), "1".to_owned()], ["long".to_owned(), "2".to_owned()]];
         assert_eq!(table(&["name", "n"], rows), "NAME  N\na     1\nlong  2\n");
     }

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn every_escape_is_filled_in() {
+    fn placeholders_and_escapes_are_expanded() {
         assert_eq!(filled(r"%t %p %o %k %v\n"), "orders 2 7 k v\u{e9}\n");
         assert_eq!(filled(r"%h\t%T %%"), "a=1,b=\t1700000000000 %");
     }

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_spread_by_their_nines() {
+    fn axis_converts_quantiles_to_nines_and_formats_durations() {
         assert!((nines(0.999) - 3.0).abs() < 1e-9);
         assert_eq!((duration(50.0), duration(2000.0)), ("50 us".to_owned(), "2 ms".to_owned()));
     }

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_some_workloads_keeps_the_others() {
+    fn partial_run_keeps_earlier_results_of_other_workloads() {
         let (mut now, mut earlier) = (Table::new(), Table::example());
         earlier.slots.retain(|slot| slot.round == 1);
         let again = [&super::super::WORKLOADS[0]];
@@ -416,14 +416,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_can_be_read_again() {
+    fn table_round_trips_through_json() {
         let text = serde_json::to_string(&Table::example()).unwrap();
         let read: Table = serde_json::from_str(&text).unwrap();
         assert_eq!(read.to_string(), Table::example().to_string());
     }
 
     #[test]
-    fn a_row_has_the_median_the_spread_the_cold_round_and_the_ratio() {
+    fn row_shows_median_range_cold_round_and_ratio() {
         let mut table = Table::new();
         for (round, ours, other) in [(0, 9e6, 1000.0), (1, 4000.0, 2000.0), (2, 6000.0, 1000.0)] {
             table.add(slot(OURS[0], round, ours), "");
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_of_an_odd_number_is_the_middle_one() {
+    fn median_of_odd_count_is_the_middle_value() {
         let spread = Spread::of([3.0, 1.0, 20.0].into_iter()).unwrap();
         assert_eq!(spread, Spread { median: 3.0, least: 1.0, greatest: 20.0 });
         assert_eq!(Spread::of(std::iter::empty()), None);

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_taken_of_sorted_values() {
+    fn quantiles_are_read_from_sorted_values() {
         let values = sorted(vec![3.0, 1.0, 2.0, 5.0, 4.0]);
         assert_eq!((at(&values, 0.0), at(&values, 0.5), at(&values, 1.0)), (1.0, 3.0, 5.0));
         assert_eq!(at(&values, 0.99), 5.0);

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_keep_their_keys() {
+    fn group_views_have_stable_json_keys() {
         let listing = GroupListing {
             group: "billing".into(),
             state: GroupState::Empty,
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn reset_view_keeps_its_keys() {
+    fn reset_view_has_stable_json_keys() {
         let moved = OffsetChangeView { topic: "orders".into(), partition: 0, from: None, to: 3 };
         let view = ResetView { group: "billing".into(), executed: false, offsets: vec![moved] };
         assert_snapshot!(

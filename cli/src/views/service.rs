@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn services_keep_their_keys() {
+    fn service_views_have_stable_json_keys() {
         let instance = Instance {
             service: "pricing".into(),
             id: "5ca1ab1e".into(),

@@ -10,7 +10,7 @@ fn json<T: Serialize>(view: &T) -> String {
 }
 
 #[test]
-fn consume_prints_text_where_it_is_utf8_and_base64_elsewhere() {
+fn consume_prints_utf8_as_text_and_other_bytes_as_base64() {
     let mut event = Event {
         topic: "orders".into(),
         partition: 1,
@@ -82,7 +82,7 @@ fn topic_describe_prints_partitions_and_configuration() {
 }
 
 #[test]
-fn topic_list_options_and_trim_have_their_keys() {
+fn topic_list_options_and_trim_have_stable_json_keys() {
     let topic = TopicListing {
         name: "orders".to_owned(),
         id: "7a6c".to_owned(),
@@ -103,7 +103,7 @@ fn topic_list_options_and_trim_have_their_keys() {
 }
 
 #[test]
-fn cluster_views_keep_their_keys() {
+fn cluster_views_have_stable_json_keys() {
     let node = |id, alive| NodeDescription {
         id,
         address: format!("h{id}:7420"),
@@ -155,7 +155,7 @@ fn cluster_views_keep_their_keys() {
 }
 
 #[test]
-fn profile_list_and_version_have_their_keys() {
+fn profile_list_and_version_have_stable_json_keys() {
     let profile =
         ProfileView { name: "local".to_owned(), servers: "h:7420".to_owned(), current: true };
     assert_snapshot!(json(&profile), @r#"{"name":"local","servers":"h:7420","current":true}"#);

@@ -39,7 +39,7 @@ fn described(cluster: &Cluster) -> Value {
 }
 
 #[test]
-fn a_shorter_retention_is_counted_and_a_script_is_warned_but_not_stopped() {
+fn shorter_retention_reports_deleted_records_and_only_warns_a_script() {
     let cluster = Cluster::start();
     orders(&cluster, &["-p", "3", "-c", "retention.ms=30d"], &keyed_lines(1_000, "placed"));
     assert_eq!(planned_step(&cluster, "retention.ms: 90d").get("records_deleted"), None);
@@ -73,7 +73,7 @@ fn count_for_a_size_limit_matches_the_actual_deletion() {
 }
 
 #[test]
-fn a_tiny_size_limit_counts_the_active_segment() {
+fn count_for_a_tiny_size_limit_includes_the_active_segment() {
     let cluster = Cluster::start();
     orders(&cluster, &[], &keyed_lines(10, "placed"));
     assert_eq!(planned_step(&cluster, "retention.bytes: 30")["records_deleted"], 10);
@@ -83,7 +83,7 @@ fn a_tiny_size_limit_counts_the_active_segment() {
 }
 
 #[test]
-fn a_cleanup_policy_that_puts_retention_into_effect_is_counted() {
+fn adding_the_delete_policy_reports_the_records_it_deletes() {
     let cluster = Cluster::start();
     let options = ["-c", "cleanup.policy=compact", "-c", "retention.ms=1s"];
     orders(&cluster, &options, &keyed_lines(10, "placed"));

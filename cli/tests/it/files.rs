@@ -70,7 +70,7 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
 }
 
 #[test]
-fn a_file_beyond_a_limit_is_rejected_with_the_name_of_the_limit() {
+fn error_for_an_oversized_or_too_deep_file_states_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.yaml");
     let server = crate::unused_address();

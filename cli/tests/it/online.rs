@@ -127,7 +127,7 @@ fn health_exits_with_10_and_lists_problems_as_nodes_fail() {
 }
 
 #[test]
-fn a_cluster_of_one_is_healthy_ready_and_has_one_member() {
+fn single_node_cluster_is_healthy_ready_and_has_one_member() {
     let cluster = Cluster::start();
     assert_eq!(cluster.run_ok(&["cluster", "health", "--wait"]), "healthy\n");
     let http = cluster.broker.as_ref().unwrap().http_addr().to_string();

@@ -208,7 +208,7 @@ fn killed_restore_keeps_retention_suspended_and_resumes() {
 }
 
 #[test]
-fn restore_resumes_while_it_applies_the_settings() {
+fn restore_interrupted_while_applying_settings_resumes() {
     let gated = Gated::start(FaultPoint::Commit);
     let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
     interrupted_restore(&gated, path);

@@ -97,7 +97,7 @@ fn prune_needs_confirmation_and_deletes_only_unused_files() {
 }
 
 #[test]
-fn locks_keep_writers_apart_and_prune_away_from_readers() {
+fn writers_exclude_each_other_and_readers_exclude_prune() {
     let cluster = Cluster::start();
     let path = &folder_of(&cluster);
     create(&cluster, "orders", "one\n");
